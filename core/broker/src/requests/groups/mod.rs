@@ -19,6 +19,7 @@ mod queries;
 mod removals;
 mod shard;
 mod share;
+mod share_work;
 mod slices;
 mod topic_names;
 mod txn_offsets;

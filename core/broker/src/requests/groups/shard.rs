@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::share::ShareWork;
+use super::share_work::ShareWork;
 use super::{Cx, Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::state::State;

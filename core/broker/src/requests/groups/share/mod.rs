@@ -1,20 +1,15 @@
 //! The coordinator's side of share groups (KIP-932), apart from what they have in common with consumer groups.
 //!
 //! A group's start offsets are stored in the partitions that it reads. Every change to them first becomes an intent in
-//! the group's [`ShareTopics`], and [`intents`] then delivers it. A request that made intents succeeds once the group
+//! the group's [`ShareTopics`], and is then delivered. A request that made intents succeeds once the group
 //! table no longer has them. If it times out, they are still carried out.
 
-mod intents;
 mod members;
-mod offset_changes;
 
-use std::collections::BTreeMap;
-
-use self::intents::Deliveries;
 pub(super) use self::members::describe;
-use self::offset_changes::{OffsetChange, failure};
 use super::heartbeats::{self, plain};
 use super::modern::not_found;
+use super::share_work::{OffsetChange, Purpose, ShareWork, failure};
 use super::{Caller, Cx, GroupCoordinator, Key, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, Rejection};
@@ -30,26 +25,6 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ApiKey, ErrorCode};
 use crate::peer::ShareMessage;
-use crate::time::Instant;
-
-#[derive(Debug)]
-enum Purpose {
-    Offsets {
-        caller: Caller,
-        change: OffsetChange,
-        until: Instant,
-    },
-    /// One group of a DeleteGroups request, which continues once the group has no state in any partition.
-    Removal,
-}
-
-/// What the coordinator has in progress for one share group.
-#[derive(Debug, Default)]
-pub(super) struct ShareWork {
-    deliveries: Deliveries,
-    /// The requests that wait for the intents, by their key and the group's slot in them.
-    requests: BTreeMap<(Key, usize), Purpose>,
-}
 
 impl GroupCoordinator {
     pub(super) fn share_heartbeat(

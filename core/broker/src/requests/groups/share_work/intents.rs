@@ -42,23 +42,29 @@ struct Delivery {
 
 /// The intents of one share group that are being delivered.
 #[derive(Debug, Default)]
-pub(super) struct Deliveries {
+pub(in crate::requests::groups) struct Deliveries {
     partitions: BTreeMap<Partition, Delivery>,
     /// The number of them whose stage is `Responded`.
     responded: usize,
 }
 
 /// The responses of some partitions, each with the intent that it is for.
-pub(super) type Responses = Vec<(Partition, ShareChange, Result<(), ErrorCode>)>;
+pub(in crate::requests::groups) type Responses = Vec<(Partition, ShareChange, Result<(), ErrorCode>)>;
 
 impl Deliveries {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::requests::groups) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
     /// Brings the deliveries in line with the group's stored topics, and with those that it will have after its pending
     /// writes.
-    pub(super) fn update(&mut self, cx: &Cx<'_>, coordinator: RaftGroupId, group: &str, latest: &ShareTopics) {
+    pub(in crate::requests::groups) fn update(
+        &mut self,
+        cx: &Cx<'_>,
+        coordinator: RaftGroupId,
+        group: &str,
+        latest: &ShareTopics,
+    ) {
         let mut earlier = std::mem::take(self).partitions;
         let Some(table) = cx.view.groups(coordinator) else { return };
         let state = table.modern(group).filter(|state| state.kind() == GroupType::Share);
@@ -76,7 +82,7 @@ impl Deliveries {
     }
 
     /// Sends the requests that are due.
-    pub(super) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
+    pub(in crate::requests::groups) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
         let Some(image) = cx.view.image() else { return };
         let limit = cx.actions.len() + REQUESTS_PER_STEP;
         for ((topic, index), Delivery { change, epoch, stage, resend }) in &mut self.partitions {
@@ -94,7 +100,12 @@ impl Deliveries {
     }
 
     /// Records a partition's response. Returns whether all partitions have now responded.
-    pub(super) fn record(&mut self, partition: Partition, epoch: WriteId, result: Result<(), ErrorCode>) -> bool {
+    pub(in crate::requests::groups) fn record(
+        &mut self,
+        partition: Partition,
+        epoch: WriteId,
+        result: Result<(), ErrorCode>,
+    ) -> bool {
         let Some(delivery) = self.partitions.get_mut(&partition) else { return false };
         let is_final = matches!(result, Ok(()) | Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupMaxSizeReached));
         if delivery.epoch == epoch && is_final && matches!(delivery.stage, Stage::Sending(_)) {
@@ -105,7 +116,7 @@ impl Deliveries {
     }
 
     /// Returns the responses that have arrived since the last call.
-    pub(super) fn take_responses(&mut self, now: Instant) -> Responses {
+    pub(in crate::requests::groups) fn take_responses(&mut self, now: Instant) -> Responses {
         let mut responses = Responses::new();
         if std::mem::take(&mut self.responded) == 0 {
             return responses;

@@ -30,16 +30,16 @@ const _: () = assert!(SHARE_TOPICS_MAX == 10_000);
 
 /// A request whose intents are stored in its group.
 #[derive(Debug, Default)]
-pub(super) struct OffsetChange {
+pub(in crate::requests::groups) struct OffsetChange {
     results: Vec<TopicResult>,
     /// The partitions that got an intent.
-    pub(super) partitions: BTreeSet<Partition>,
+    pub(in crate::requests::groups) partitions: BTreeSet<Partition>,
     /// Those of them that refused it, because they have too many share groups.
-    pub(super) refused: BTreeSet<Partition>,
+    pub(in crate::requests::groups) refused: BTreeSet<Partition>,
 }
 
 impl OffsetChange {
-    pub(super) fn alter(
+    pub(in crate::requests::groups) fn alter(
         image: &Image,
         topics: &mut ShareTopics,
         requested: Vec<AlterShareGroupOffsetsRequestTopic>,
@@ -65,7 +65,7 @@ impl OffsetChange {
         change
     }
 
-    pub(super) fn delete(
+    pub(in crate::requests::groups) fn delete(
         image: &Image,
         topics: &mut ShareTopics,
         requested: Vec<DeleteShareGroupOffsetsRequestTopic>,
@@ -89,7 +89,7 @@ impl OffsetChange {
     }
 
     /// Builds the response once all partitions have applied their intents.
-    pub(super) fn into_response(self, api: ApiKey) -> ResponseBody {
+    pub(in crate::requests::groups) fn into_response(self, api: ApiKey) -> ResponseBody {
         let fields = |error: Option<(ErrorCode, &str)>| {
             error.map_or((0, None), |(error, message)| (error.code(), Some(message.to_owned())))
         };
@@ -122,7 +122,7 @@ impl OffsetChange {
 }
 
 /// The response to a request that failed as a whole.
-pub(super) fn failure(api: ApiKey, Rejection { error, message }: Rejection) -> ResponseBody {
+pub(in crate::requests::groups) fn failure(api: ApiKey, Rejection { error, message }: Rejection) -> ResponseBody {
     let fields = (error.code(), Some(message));
     if api == ApiKey::DeleteShareGroupOffsets {
         build::<DeleteShareGroupOffsetsResponse>(|it| (it.error_code, it.error_message) = fields).into()
