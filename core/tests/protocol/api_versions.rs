@@ -62,9 +62,17 @@ const GOLDEN: &str = "\
 65 DescribeTransactions 0-0
 66 ListTransactions 0-2
 68 ConsumerGroupHeartbeat 0-1
+69 ConsumerGroupDescribe 0-1
+74 ListConfigResources 0-1
 76 ShareGroupHeartbeat 1-1
+77 ShareGroupDescribe 1-1
+78 ShareFetch 1-2
+79 ShareAcknowledge 1-2
 80 AddRaftVoter 0-0
 81 RemoveRaftVoter 0-0
+90 DescribeShareGroupOffsets 0-1
+91 AlterShareGroupOffsets 0-0
+92 DeleteShareGroupOffsets 0-0
 ";
 
 #[test]

@@ -1,7 +1,7 @@
 //! A request for a feature that tidelog lacks fails at once, with a code that clients treat as final and a message.
 
+use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, ErrorCode};
 
 use super::{Client, error};
 
@@ -18,26 +18,13 @@ fn assert_error((code, message): (i16, &Option<String>), expected: ErrorCode, te
 }
 
 #[test]
-fn other_group_protocols_and_sasl_are_rejected_and_logged() {
+fn sasl_on_a_plaintext_listener_is_rejected_and_logged() {
     let mut client = Client::of_one();
     client.cluster.notes.clear();
-    let it = told!(ConsumerGroupHeartbeat, client.ask(1, ConsumerGroupHeartbeatRequest::default()));
-    assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "group.protocol=classic");
-    let it = told!(ShareGroupHeartbeat, client.ask(1, ShareGroupHeartbeatRequest::default()));
-    assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "share groups");
     let it = told!(SaslHandshake, client.ask(1, SaslHandshakeRequest::default()));
     assert_eq!((error(it.error_code), it.mechanisms.len()), (ErrorCode::IllegalSaslState, 0));
-
-    assert_eq!(client.cluster.notes.len(), 3);
-    for ((_, note), feature) in client.cluster.notes.iter().zip(["group.protocol", "share", "SASL"]) {
-        assert!(note.contains(feature), "{note}");
-    }
-}
-
-/// Admin clients try ConsumerGroupDescribe first if a broker advertises it.
-#[test]
-fn admin_clients_are_left_to_describe_groups_with_the_classic_api() {
-    assert_eq!(ApiKey::from_code(69), None);
+    let [(_, note)] = &client.cluster.notes[..] else { panic!("{:?}", client.cluster.notes) };
+    assert!(note.contains("SASL"), "{note}");
 }
 
 #[test]

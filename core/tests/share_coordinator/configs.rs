@@ -1,11 +1,17 @@
 //! Group configs are validated, stored in the metadata image, and limited by each broker's settings.
 
-use tidelog_core::id::NodeId;
+use bytes::Bytes;
+use tidelog_core::controller::command::{Command, CommandError};
+use tidelog_core::controller::image::{Applied, Image};
+use tidelog_core::controller::snapshot::SnapshotError;
+use tidelog_core::id::{Index, NodeId};
 use tidelog_core::kafka::ErrorCode::*;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::level::FeatureLevel;
 
 use super::{GROUP, OFFSETS, OK, Queues, build, code, unwrap};
+use crate::support::codec::unhex;
+use crate::support::controller::{CLUSTER, register};
 
 /// Returns a config's value and source.
 fn describe(queues: &mut Queues, group: &str, name: &str) -> (String, i8) {
@@ -92,4 +98,32 @@ fn lower_levels_name_the_upgrade() {
     let request = build::<ConsumerGroupDescribeRequest>(|it| it.group_ids.push("g".into()));
     let group = unwrap!(ConsumerGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
     assert_eq!((code(group.error_code), &*group.group_id), (UnsupportedVersion, "g"));
+}
+
+#[test]
+fn consumer_protocol_can_be_turned_off() {
+    let mut queues = Queues::new(1, |cluster| cluster.options.groups.consumer.enabled = false);
+    let response =
+        unwrap!(ConsumerGroupHeartbeat, queues.0.request(OFFSETS, 1, ConsumerGroupHeartbeatRequest::default()));
+    assert_eq!(code(response.error_code), UnsupportedVersion);
+    assert!(queues.0.cluster.notes.iter().any(|(_, note)| note.contains("Set group.protocol=classic")));
+}
+
+/// Add files for a new version instead of changing these.
+#[test]
+fn formats_of_level_10_are_written_and_read() {
+    let golden =
+        |text: &str| Bytes::from(unhex(&text.lines().filter(|line| !line.starts_with('#')).collect::<String>()));
+    let command = golden(include_str!("../golden/controller_commands_v8.hex"));
+    let snapshot = golden(include_str!("../golden/controller_snapshot_v7.hex"));
+    let level = FeatureLevel::CONSUMER_GROUPS;
+    let mut image = Image::new(CLUSTER).with_initial_members(level, []);
+    image.apply(Index(1), Command::RegisterBroker(register(1))).unwrap();
+    assert_eq!(Command::decode(command.clone(), FeatureLevel::SCALING), Err(CommandError::Version(8)));
+    let decoded = Command::decode(command.clone(), level).unwrap();
+    assert_eq!(decoded.encode(), command);
+    assert_eq!(image.apply(Index(2), decoded), Ok(Applied::GroupConfigsAltered { group: "g".into() }));
+    assert_eq!(format!("{:x}", image.encode()), format!("{snapshot:x}"));
+    assert_eq!(Image::decode(snapshot.clone(), level), Ok(image));
+    assert_eq!(Image::decode(snapshot, FeatureLevel::SCALING), Err(SnapshotError::Version(7)));
 }

@@ -74,7 +74,8 @@ def test_kafkas_tools_operate_both_types() -> None:
 
         # Kafka's formatter reads the group's records, of types 10 to 15.
         formatter = f"--formatter {TOOLS}.consumer.ShareGroupMessageFormatter"
-        lines = tool(node, CONSUMER, f"--topic __consumer_offsets --from-beginning --timeout-ms 4000 {formatter}")
+        records = f"--partition 0 --offset earliest --max-messages {node.count('__consumer_offsets')}"
+        lines = tool(node, CONSUMER, f"--topic __consumer_offsets {records} {formatter}")
         text = "".join(sum(lines, []))
         assert set(re.findall(r'"type":(\d+)', text)) == {str(number) for number in range(10, 16)}
         assert re.search(r'"initializedTopics":\[\{"topicId":"[\w-]+","topicName":"jobs","partitions":\[0\]', text)
