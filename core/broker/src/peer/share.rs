@@ -33,6 +33,8 @@ pub(crate) enum ShareBody {
     Describe { call: CallId },
     /// The response to `Describe`. It holds `None` if the group has no state in the partition.
     Described { call: CallId, result: Result<Option<ShareOffsets>, ErrorCode> },
+    /// Reports to the coordinator that a member found no state in a partition that has had a forced recovery.
+    StateMissing,
 }
 
 /// A group's progress in a partition.
@@ -53,8 +55,8 @@ impl ShareMessage {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Wire {
-    /// 1 to 3 initialize (earliest, latest, since), 4 alter, 5 delete, 6 changed, 7 describe, 8 described, and
-    /// 9 described without state.
+    /// 1 to 3 initialize (earliest, latest, since), 4 alter, 5 delete, 6 changed, 7 describe, 8 described,
+    /// 9 described without state, and 10 state missing.
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(string, tag = "2")]
@@ -105,6 +107,7 @@ impl Wire {
             ShareBody::Described { call: (boot, call), result } => {
                 Self { kind: 9, boot, call, error: code(result.err()), ..wire }
             }
+            ShareBody::StateMissing => Self { kind: 10, ..wire },
         }
     }
 
@@ -129,6 +132,7 @@ impl Wire {
             7 => ShareBody::Describe { call },
             8 => ShareBody::Described { call, result: Ok(Some(offsets)) },
             9 => ShareBody::Described { call, result: result.map(|()| None) },
+            10 => ShareBody::StateMissing,
             _ => return None,
         };
         Some((self.group, body))
@@ -150,12 +154,13 @@ mod tests {
             ShareBody::Changed { epoch, result: Ok(()) },
             ShareBody::Changed { epoch, result: Err(ErrorCode::FencedStateEpoch) },
             ShareBody::Describe { call },
+            ShareBody::StateMissing,
             ShareBody::Described { call, result: Ok(Some(offsets)) },
             ShareBody::Described { call, result: Ok(None) },
             ShareBody::Described { call, result: Err(ErrorCode::KafkaStorageError) },
         ]) {
             assert_eq!(Wire::new("g".into(), body).parse(), Some(("g".into(), body)));
         }
-        assert_eq!(Wire { kind: 10, ..Wire::default() }.parse(), None);
+        assert_eq!(Wire { kind: 11, ..Wire::default() }.parse(), None);
     }
 }

@@ -550,6 +550,7 @@ impl Requests {
                 self.handlers.groups.share_state_changed(cx, &message, epoch, result)
             }
             ShareBody::Described { call, result } => self.handlers.share_offsets.described(cx, call, result),
+            ShareBody::StateMissing => self.handlers.groups.share_state_missing(cx, &message),
         }
     }
 

@@ -65,7 +65,8 @@ pub struct Metrics {
     pub omitted_topics: u64,
     /// The consumer groups that this broker coordinates.
     pub consumer_groups: ConsumerGroups,
-    /// The lags of those groups, and of share groups in the partitions that this broker leads: at most [`Self::LAGS_MAX`], largest first.
+    /// The lags of those groups, and of share groups in the partitions that this broker leads: at most
+    /// [`Self::LAGS_MAX`], largest first.
     pub lags: Vec<ConsumerLag>,
     /// The number of lags that did not fit into `lags`.
     pub omitted_lags: u64,

@@ -135,6 +135,13 @@ impl ShareTopics {
         }
     }
 
+    /// Requests the state of a partition that has lost it.
+    pub(crate) fn initialize_again(&mut self, (id, index): Partition) {
+        if let Some(topic) = self.0.get_mut(&id) {
+            topic.request(index, ShareChange::Initialize(StartAt::Earliest));
+        }
+    }
+
     /// Records that a partition has applied its intent.
     pub(crate) fn confirm(&mut self, (id, index): Partition) {
         let Some(topic) = self.0.get_mut(&id) else { return };

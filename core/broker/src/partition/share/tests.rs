@@ -199,7 +199,8 @@ proptest! {
                     model = changed;
                 }
                 let effects = apply(&mut state, &operation, range(model.log_start, LOG_END)).ok().map(|changes| {
-                    let delivered = changes.deliveries.iter().flat_map(|it| offsets(it.offsets).map(|at| (at, it.count)));
+                    let counted = |it: &Delivery| offsets(it.offsets).zip(std::iter::repeat(it.count));
+                    let delivered = changes.deliveries.iter().flat_map(counted);
                     (delivered.collect(), changes.exhausted.iter().copied().flat_map(offsets).collect())
                 });
                 prop_assert_eq!(effects, expected, "{:?}", operation);

@@ -228,7 +228,7 @@ mod tests {
         let groups = WirePart { kind: GROUPS, version: Groups::default().version(), bytes: Groups::default().encode() };
         let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
         let ids = WirePart { kind: TRANSACTIONS, version: txn_table::VERSION, bytes: Transactions::default().encode() };
-        let pending = WirePart { version: table::PENDING_VERSION, ..groups.clone() };
+        let pending = WirePart { version: 2, ..groups.clone() };
         let shares = WirePart { kind: SHARES, version: share::VERSION, bytes: ShareState::default().encode() };
         for (part, since) in [(&groups, 3), (&goal, 4), (&ids, 6), (&pending, 6), (&shares, 11)] {
             assert!(with(&[part]).parts(FeatureLevel(since)).is_ok());

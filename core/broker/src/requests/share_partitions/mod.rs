@@ -1,5 +1,5 @@
-//! Serves share groups (KIP-932) from the partitions that this broker leads: ShareFetch, ShareAcknowledge, and the share
-//! state requests of group coordinators.
+//! Serves share groups (KIP-932) from the partitions that this broker leads: ShareFetch, ShareAcknowledge, and the
+//! share state requests of group coordinators.
 //!
 //! A response carries only what is applied, so a new leader knows who holds each record and how often it was delivered.
 //! Sessions and lock timers are the only state that a leader change loses.
@@ -125,7 +125,7 @@ impl SharePartitions {
             request.phase = Phase::Ended;
             request.has_last_deadline = true;
             deadline = cx.now.mono + cx.config.settings.request_timeout;
-        } else if request.parts.iter().any(|part| lacks_state(cx, &request.group, part)) {
+        } else if request.parts.iter().any(|part| uninitialized(cx, &request.group, part).is_some()) {
             deadline = cx.now.mono + INITIALIZATION_WAIT;
         } else if request.limits.min_bytes == 0 {
             request.stop_waiting();
@@ -284,10 +284,10 @@ impl SharePartitions {
     }
 }
 
-/// Returns whether this broker leads a partition of the fetch, but the group has no state in it.
-fn lacks_state(cx: &Cx<'_>, group: &str, part: &Part) -> bool {
-    let Part { partition: Ok(partition), is_fetched: true, .. } = *part else { return false };
-    cx.view.shares(partition).is_some_and(|shares| shares.records(group).is_none())
+/// Returns the partition if it is being fetched, and the group has no state in the local replica.
+fn uninitialized(cx: &Cx<'_>, group: &str, part: &Part) -> Option<RaftGroupId> {
+    let Part { partition: Ok(partition), is_fetched: true, .. } = *part else { return None };
+    cx.view.shares(partition)?.records(group).is_none().then_some(partition)
 }
 
 /// Gives back the records that a request has acquired in a partition, because they will not be sent.
@@ -336,7 +336,9 @@ impl Handler for SharePartitions {
             return self.settle(cx);
         }
         let mut is_over = cx.now.mono >= request.wait_until;
-        for part in request.parts.iter_mut().filter(|part| lacks_state(cx, &request.group, part)) {
+        for part in &mut request.parts {
+            let Some(partition) = uninitialized(cx, &request.group, part) else { continue };
+            state_requests::report_missing_state(cx, &request.group, partition);
             part.error = ErrorCode::NotLeaderOrFollower;
             part.is_fetched = false;
             is_over = true;

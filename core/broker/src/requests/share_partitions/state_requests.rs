@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 
 use super::writer::{Owner, Writer, new_waiter, report_change};
 use crate::compute::{Job, Output};
-use crate::id::{NodeId, Offset};
+use crate::controller::command::TopicKind;
+use crate::id::{NodeId, Offset, RaftGroupId};
 use crate::log::{Candidate, Lookup};
 use crate::partition::share::{OperationKind, StateEpoch};
 use crate::peer::{ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 use crate::requests::pending::Wait;
-use crate::requests::{Action, Cx, Kind, Outcome, Search, Waiter};
+use crate::requests::{Action, Cx, Kind, Outcome, Search, Waiter, coordinator};
 
 /// A request that waits for a read barrier, or for the search of its start offset.
 #[derive(Debug)]
@@ -31,6 +32,17 @@ struct StateRequest {
 #[derive(Debug, Default)]
 pub(super) struct StateRequests {
     pending: BTreeMap<Waiter, StateRequest>,
+}
+
+/// Notifies a group's coordinator that a fetch has waited in vain for its state, if the partition can have lost that.
+pub(super) fn report_missing_state(cx: &mut Cx<'_>, group: &str, partition: RaftGroupId) {
+    if cx.view.image().is_some_and(|image| image.was_recovered(partition))
+        && let Some(coordinator) = coordinator::partition_of(cx.view, TopicKind::Offsets, group)
+        && let Some(leader) = cx.view.leader(coordinator)
+    {
+        let message = ShareMessage { coordinator, partition, group: group.to_owned(), body: ShareBody::StateMissing };
+        cx.actions.push(Action::Send { to: leader.node, message: message.into() });
+    }
 }
 
 impl StateRequests {
@@ -60,7 +72,7 @@ impl StateRequests {
                 };
                 return request.submit(cx, start, writer);
             }
-            ShareBody::Changed { .. } | ShareBody::Described { .. } => return,
+            ShareBody::Changed { .. } | ShareBody::Described { .. } | ShareBody::StateMissing => return,
         }
         self.pending.insert(waiter, request);
     }

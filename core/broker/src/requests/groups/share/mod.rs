@@ -204,6 +204,18 @@ impl GroupCoordinator {
         }
     }
 
+    /// Initializes a ready partition again, because a forced recovery has lost the group's state in it. The group's
+    /// progress is unknown, so it starts at the first record. A partition that does have state keeps it.
+    pub(in crate::requests) fn share_state_missing(&mut self, cx: &mut Cx<'_>, message: &ShareMessage) {
+        let Ok(coordinator) = served(cx.view, TopicKind::Offsets, &message.group) else { return };
+        let partition = cx.view.image().and_then(|image| image.partition_of(message.partition));
+        let Some((id, index)) = partition.map(|(topic, index, _)| (topic.id, index)) else { return };
+        let topic = self.latest_topics(cx, coordinator, &message.group).get(id);
+        if topic.is_some_and(|topic| topic.ready().contains(&index)) {
+            self.change_topics(cx, coordinator, &message.group, |_, topics| topics.initialize_again((id, index)));
+        }
+    }
+
     fn store_responses(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, name: &str) {
         let Some(work) = self.shards.get_mut(&partition).and_then(|shard| shard.share_work.get_mut(name)) else {
             return;
