@@ -21,6 +21,7 @@ mod replicas;
 mod responses;
 mod security;
 mod share_coordinator;
+mod share_partitions;
 mod storage_faults;
 mod support;
 mod topics;

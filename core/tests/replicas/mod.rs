@@ -10,7 +10,7 @@ mod invalid_snapshot_messages;
 mod lend_files;
 mod rest;
 mod snapshot_transfer;
-mod support;
+pub(crate) mod support;
 mod take_files;
 mod unrepairable;
 mod volumes;

@@ -84,7 +84,7 @@ pub(super) fn delete(cluster: &mut TestCluster, name: &str) {
 }
 
 /// A request to have the log of `t` start at this offset.
-pub(super) fn start_at(offset: i64) -> DeleteRecordsRequest {
+pub(crate) fn start_at(offset: i64) -> DeleteRecordsRequest {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 5_000 }
 }
@@ -174,7 +174,7 @@ pub(super) fn disk(cluster: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
     &mut cluster.nodes.get_mut(&node).expect("it lives").disk
 }
 
-pub(super) fn writes_journal(command: &DiskCommand) -> bool {
+pub(crate) fn writes_journal(command: &DiskCommand) -> bool {
     matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Journal)
 }
 

@@ -11,10 +11,10 @@ use crate::support::disk::MemoryDisk;
 use crate::support::requests;
 use crate::support::test_cluster::TestCluster;
 
-pub(super) const STATE: &str = "__transaction_state";
+pub(crate) const STATE: &str = "__transaction_state";
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 pub(crate) const OK: ErrorCode = ErrorCode::None;
-pub(super) const TIMEOUT_MS: i32 = 10_000;
+pub(crate) const TIMEOUT_MS: i32 = 10_000;
 
 /// Unwraps a response of the given type.
 macro_rules! unwrap {
@@ -40,15 +40,15 @@ pub(crate) fn code(code: i16) -> ErrorCode {
 
 /// A transactional producer. `v2` selects the protocol of KIP-890.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Producer {
-    pub(super) name: &'static str,
-    pub(super) id: i64,
-    pub(super) epoch: i16,
-    pub(super) v2: bool,
+pub(crate) struct Producer {
+    pub(crate) name: &'static str,
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+    pub(crate) v2: bool,
 }
 
 impl Producer {
-    pub(super) fn add_request(self, topics: &[&str]) -> AddPartitionsToTxnRequest {
+    pub(crate) fn add_request(self, topics: &[&str]) -> AddPartitionsToTxnRequest {
         build::<AddPartitionsToTxnRequest>(|it| {
             it.v3_and_below_transactional_id = self.name.into();
             (it.v3_and_below_producer_id, it.v3_and_below_producer_epoch) = (self.id, self.epoch);
@@ -56,7 +56,7 @@ impl Producer {
         })
     }
 
-    pub(super) fn end_request(self, committed: bool) -> EndTxnRequest {
+    pub(crate) fn end_request(self, committed: bool) -> EndTxnRequest {
         build::<EndTxnRequest>(|it| {
             (it.transactional_id, it.committed) = (self.name.into(), committed);
             (it.producer_id, it.producer_epoch) = (self.id, self.epoch);
@@ -64,7 +64,7 @@ impl Producer {
     }
 
     /// A Produce request with one record, whose key and value are `value`.
-    pub(super) fn produce_request(self, topic: &str, sequence: i32, value: &str) -> ProduceRequest {
+    pub(crate) fn produce_request(self, topic: &str, sequence: i32, value: &str) -> ProduceRequest {
         let mut batch = Builder::new().producer(ProducerId(self.id), self.epoch, sequence).transactional();
         batch.push(Timestamp(1), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
         let RequestBody::Produce(request) = requests::produce(topic, batch.build()) else { unreachable!() };
@@ -72,11 +72,11 @@ impl Producer {
     }
 }
 
-pub(super) fn first_partition(topic: &str) -> TxnTopic {
+pub(crate) fn first_partition(topic: &str) -> TxnTopic {
     build::<TxnTopic>(|it| (it.name, it.partitions) = (topic.into(), vec![0]))
 }
 
-pub(super) fn init_request(name: &str, current: Option<Producer>, timeout_ms: i32) -> InitProducerIdRequest {
+pub(crate) fn init_request(name: &str, current: Option<Producer>, timeout_ms: i32) -> InitProducerIdRequest {
     InitProducerIdRequest {
         transactional_id: Some(name.into()),
         transaction_timeout_ms: timeout_ms,
@@ -107,16 +107,16 @@ impl Fixture {
         fixture
     }
 
-    pub(super) fn single() -> Self {
+    pub(crate) fn single() -> Self {
         Self::new(1, |_| {})
     }
 
-    pub(super) fn find_coordinator(&mut self, version: i16) -> FindCoordinatorResponse {
+    pub(crate) fn find_coordinator(&mut self, version: i16) -> FindCoordinatorResponse {
         let request = FindCoordinatorRequest { key: "a".into(), coordinator_keys: vec!["a".into()], key_type: 1 };
         unwrap!(FindCoordinator, self.request_to(NodeId(1), version, request))
     }
 
-    pub(super) fn create(&mut self, name: &str) {
+    pub(crate) fn create(&mut self, name: &str) {
         let replication_factor = self.cluster.nodes.len() as i16;
         let topic = CreatableTopic { name: name.into(), num_partitions: 1, replication_factor, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
@@ -143,7 +143,7 @@ impl Fixture {
         panic!("{topic} has no leader");
     }
 
-    pub(super) fn connect(&mut self, node: NodeId) -> ConnId {
+    pub(crate) fn connect(&mut self, node: NodeId) -> ConnId {
         self.conns += 1;
         self.cluster.open(node, self.conns)
     }
@@ -160,23 +160,23 @@ impl Fixture {
         self.request_to(node, version, body)
     }
 
-    pub(super) fn try_init(&mut self, name: &'static str, current: Option<Producer>) -> Result<Producer, ErrorCode> {
+    pub(crate) fn try_init(&mut self, name: &'static str, current: Option<Producer>) -> Result<Producer, ErrorCode> {
         let response = unwrap!(InitProducerId, self.request(STATE, 5, init_request(name, current, TIMEOUT_MS)));
         let (id, epoch, v2) = (response.producer_id, response.producer_epoch, current.is_some_and(|it| it.v2));
         if response.error_code == 0 { Ok(Producer { name, id, epoch, v2 }) } else { Err(code(response.error_code)) }
     }
 
-    pub(super) fn init(&mut self, name: &'static str, v2: bool) -> Producer {
+    pub(crate) fn init(&mut self, name: &'static str, v2: bool) -> Producer {
         Producer { v2, ..self.try_init(name, None).unwrap() }
     }
 
-    pub(super) fn add(&mut self, producer: Producer, topics: &[&str]) -> Vec<ErrorCode> {
+    pub(crate) fn add(&mut self, producer: Producer, topics: &[&str]) -> Vec<ErrorCode> {
         let response = unwrap!(AddPartitionsToTxn, self.request(STATE, 3, producer.add_request(topics)));
         response.results_by_topic_v3_and_below.iter().map(|topic| code(topic.partitions[0].error_code)).collect()
     }
 
     /// Sends one record without adding its partition.
-    pub(super) fn produce(&mut self, producer: Producer, topic: &str, sequence: i32, value: &str) -> ErrorCode {
+    pub(crate) fn produce(&mut self, producer: Producer, topic: &str, sequence: i32, value: &str) -> ErrorCode {
         let request = producer.produce_request(topic, sequence, value);
         let response = unwrap!(Produce, self.request(topic, if producer.v2 { 12 } else { 9 }, request));
         code(response.responses[0].partition_responses[0].error_code)
@@ -184,7 +184,7 @@ impl Fixture {
 
     /// Adds a partition if the protocol needs that, and writes one record to it.
     #[track_caller]
-    pub(super) fn write(&mut self, producer: Producer, topic: &str, sequence: i32, value: &str) {
+    pub(crate) fn write(&mut self, producer: Producer, topic: &str, sequence: i32, value: &str) {
         if !producer.v2 {
             assert_eq!(self.add(producer, &[topic]), [OK]);
         }
@@ -192,7 +192,7 @@ impl Fixture {
     }
 
     /// Sends EndTxn, and returns the producer for the next transaction.
-    pub(super) fn end(&mut self, producer: Producer, commit: bool) -> Result<Producer, ErrorCode> {
+    pub(crate) fn end(&mut self, producer: Producer, commit: bool) -> Result<Producer, ErrorCode> {
         let response = self.request(STATE, if producer.v2 { 5 } else { 3 }, producer.end_request(commit));
         match unwrap!(EndTxn, response) {
             response if response.error_code != 0 => Err(code(response.error_code)),
@@ -203,7 +203,7 @@ impl Fixture {
         }
     }
 
-    pub(super) fn fetch(&mut self, topic: &str, offset: i64, isolation_level: i8) -> PartitionData {
+    pub(crate) fn fetch(&mut self, topic: &str, offset: i64, isolation_level: i8) -> PartitionData {
         let RequestBody::Fetch(request) = requests::fetch(topic, offset, 0) else { unreachable!() };
         let response = self.request(topic, 12, FetchRequest { isolation_level, ..request });
         unwrap!(Fetch, response).responses.remove(0).partitions.remove(0)
@@ -211,7 +211,7 @@ impl Fixture {
 
     /// Returns the log as its values and the words `commit` and `abort`, with `|` before the last stable offset if that
     /// is not the end.
-    pub(super) fn log(&mut self, topic: &str) -> String {
+    pub(crate) fn log(&mut self, topic: &str) -> String {
         let (mut words, mut next) = (Vec::new(), 0);
         loop {
             let data = self.fetch(topic, next, 0);
@@ -230,16 +230,16 @@ impl Fixture {
         }
     }
 
-    pub(super) fn describe(&mut self, name: &str) -> DescribedTransaction {
+    pub(crate) fn describe(&mut self, name: &str) -> DescribedTransaction {
         let request = build::<DescribeTransactionsRequest>(|it| it.transactional_ids = vec![name.into()]);
         unwrap!(DescribeTransactions, self.request(STATE, 0, request)).transaction_states.remove(0)
     }
 
-    pub(super) fn state(&mut self, name: &str) -> String {
+    pub(crate) fn state(&mut self, name: &str) -> String {
         self.describe(name).transaction_state
     }
 
-    pub(super) fn metrics(&self, node: NodeId) -> Metrics {
+    pub(crate) fn metrics(&self, node: NodeId) -> Metrics {
         let mut scan = MetricsScan::default();
         while !scan.is_complete() {
             self.cluster.nodes[&node].broker.scan_metrics(&mut scan);

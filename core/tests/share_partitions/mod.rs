@@ -1,0 +1,8 @@
+//! ShareFetch and ShareAcknowledge on whole brokers.
+
+mod access;
+mod acknowledgements;
+mod acquisitions;
+mod faults;
+mod sessions;
+mod support;
