@@ -1,6 +1,6 @@
 // Clients in Go, as further.py asks them: `clients NAME ADDRESS`; as groups.py has them follow a topic: `clients NAME ADDRESS follow
 // TOPIC GROUP`. `clients frames` is for frames.py, and `clients transactions` for transactions.py.
-// `clients secure` is for security.py.
+// `clients secure` is for security.py, and `clients queue` for node/e2e/queues.
 package main
 
 import (
@@ -158,6 +158,9 @@ func main() {
 	if os.Args[1] == "transactions" {
 		serveTransactional(os.Args[2], strings.Split(os.Args[3], ","))
 		return
+	}
+	if os.Args[1] == "queue" {
+		panic(runQueueWorker(os.Args[2], os.Args[3], os.Args[4]))
 	}
 	if os.Args[1] == "secure" {
 		if err := runRoundTrip(os.Args[2:]); err != nil {

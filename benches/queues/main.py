@@ -1,0 +1,83 @@
+"""Measure how fast the members of a share group acknowledge the records of one partition.
+
+    python3 benches/queues/main.py target/release/tidelog --kafka DIR
+
+docs/test/benchmarks.md describes the method. Only one cluster runs at a time.
+"""
+
+import argparse
+import re
+import statistics
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from harness import Broker, Cluster, Kafka, jars, java, run
+from harness.kafka import BROKER_JVM
+
+CLIENT = Path(__file__).with_name("Members.java")
+CLIENT_JVM = ("-Xms1G", "-Xmx1G", "-XX:+UseParallelGC")
+CLIENT_TIMEOUT = 3600
+
+
+def positive(text: str) -> int:
+    if (number := int(text)) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return number
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, help="benchmark this tidelog executable")
+    parser.add_argument("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from the jars in DIR")
+    parser.add_argument("--brokers", type=positive, nargs="+", default=[1, 3], help="cluster sizes (default: 1 3)")
+    parser.add_argument("--members", type=positive, default=100, help="share consumers (default: 100)")
+    parser.add_argument("--records", type=positive, default=2_000_000, help="records per round (default: 2000000)")
+    parser.add_argument("--bytes", type=positive, default=100, help="size of a record's value (default: 100)")
+    parser.add_argument("--rounds", type=positive, default=3, help="rounds after the warm-up (default: 3)")
+    parser.add_argument("--dir", type=Path, help="create the data directories here, on the disk to measure")
+    return parser.parse_args()
+
+
+def measure(arguments: argparse.Namespace, size: int, broker: Callable[[Path], Broker]) -> list[float]:
+    """Returns the acknowledged records per second of each round but the first."""
+    with (
+        tempfile.TemporaryDirectory(dir=arguments.dir) as parent,
+        Cluster(size, lambda: broker(Path(tempfile.mkdtemp(dir=parent)))) as cluster,
+    ):
+        sizes = (min(size, 3), arguments.members, arguments.records, arguments.bytes, 1 + arguments.rounds)
+        command = [*java(jars("pom.xml"), options=CLIENT_JVM), CLIENT, cluster.bootstrap, *sizes]
+        output = run(*command, timeout=CLIENT_TIMEOUT)
+        cluster.assert_healthy()
+    return [float(rate) for rate in re.findall(r"^rate (\S+)", output, re.MULTILINE)[1:]]
+
+
+def spread(rates: list[float]) -> str:
+    return f"{statistics.median(rates):,.0f} ({min(rates):,.0f}-{max(rates):,.0f})"
+
+
+def compare(arguments: argparse.Namespace, size: int) -> str:
+    """Returns the table's row for one cluster size."""
+    ours = measure(arguments, size, lambda directory: Broker(program=arguments.binary, directory=directory))
+    row = f"{size:<8}{spread(ours):>34}"
+    if not arguments.kafka:
+        return row
+    replicas = min(size, 3)
+    settings = {
+        "share.coordinator.state.topic.replication.factor": replicas,
+        "share.coordinator.state.topic.min.isr": replicas // 2 + 1,
+    }
+    theirs = measure(arguments, size, lambda it: Kafka(arguments.kafka, BROKER_JVM, settings=settings, directory=it))
+    return f"{row}{spread(theirs):>34}{statistics.median(ours) / statistics.median(theirs):>8.2f}"
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    print(f"Acknowledged records per second with {arguments.members} members, median (min-max)")
+    print(f"{'brokers':<8}{'tidelog':>34}{'Kafka':>34}{'ratio':>8}", flush=True)
+    for size in arguments.brokers:
+        print(compare(arguments, size), flush=True)
+
+
+if __name__ == "__main__":
+    main()
