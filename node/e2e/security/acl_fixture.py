@@ -132,9 +132,12 @@ class Fixture:
 
     def join(self, kind: str, group: str, topic: str) -> None:
         """Adds a member to a group of the kind Consumer or Share, and waits until it is assigned the topic."""
+        request: Message = {"GroupId": group, "MemberId": MEMBER, "SubscribedTopicNames": [topic]}
+        if kind == "Consumer":
+            request |= {"RebalanceTimeoutMs": 1000, "TopicPartitions": []}
+
         def assigned() -> Any:
-            response = self.admin(f"{kind}GroupHeartbeat", 1, GroupId=group, MemberId=MEMBER, RebalanceTimeoutMs=1000,
-                                  SubscribedTopicNames=[topic], TopicPartitions=[])
+            response = self.admin(f"{kind}GroupHeartbeat", 1, **request)
             return response["Assignment"] and response["Assignment"]["TopicPartitions"]
 
         wait_for("an assignment", assigned, 0.02)

@@ -10,9 +10,9 @@ use super::{
     is_legal, message_for, operations,
 };
 
-/// The feature that selects the transaction protocol of KIP-890, and its level.
-const TRANSACTION_FEATURE: &str = "transaction.version";
-const TRANSACTION_VERSION: i16 = 2;
+/// Kafka's features, each with its version and the first level that has it.
+const KAFKA_FEATURES: [(&str, i16, i16); 3] =
+    [("transaction.version", 2, TRANSACTIONS_FROM), ("group.version", 1, 10), ("share.version", 1, 11)];
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
@@ -171,14 +171,16 @@ impl Cluster {
             let (name, max_version_level, min_version_level) = (FEATURE.into(), self.level, self.level);
             response.finalized_features.push(FinalizedFeatureKey { name, max_version_level, min_version_level });
         }
-        if self.newest_level >= TRANSACTIONS_FROM {
-            let (name, max_version) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
-            response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version });
-        }
-        if self.level >= TRANSACTIONS_FROM {
-            let (name, level) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
-            let finalized = FinalizedFeatureKey { name, max_version_level: level, min_version_level: level };
-            response.finalized_features.push(finalized);
+        for (name, version, first_level) in KAFKA_FEATURES {
+            if self.newest_level >= first_level {
+                let supported = SupportedFeatureKey { name: name.into(), min_version: 1, max_version: version };
+                response.supported_features.push(supported);
+            }
+            if self.level >= first_level {
+                let finalized =
+                    FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
+                response.finalized_features.push(finalized);
+            }
         }
         response
     }

@@ -168,3 +168,39 @@ fn consumer_assignors(value: &str) -> Result<Vec<ServerAssignor>, String> {
         .filter(|assignors| !assignors.is_empty())
         .ok_or_else(|| "must list uniform, range or both, because tidelog cannot load Java classes".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<GroupProtocolSettings, String> {
+        KafkaSettings::parse(text).broker_options().map(|options| options.groups)
+    }
+
+    #[test]
+    fn settings_of_kafka_brokers_are_applied() {
+        let text = "group.coordinator.rebalance.protocols=classic, consumer,share\n\
+                    group.consumer.assignors=org.apache.kafka.coordinator.group.assignor.RangeAssignor\n\
+                    group.consumer.migration.policy=UPGRADE\ngroup.share.record.lock.duration.ms=15000";
+        let mut expected = GroupProtocolSettings::default();
+        expected.consumer.assignors = vec![ServerAssignor::Range];
+        expected.consumer.migration_policy = MigrationPolicy::Upgrade;
+        expected.share.record_lock_duration_ms.default = 15_000;
+        assert_eq!(parse(text), Ok(expected));
+        assert_eq!(parse("group.coordinator.rebalance.protocols=classic").map(|it| it.consumer.enabled), Ok(false));
+    }
+
+    #[test]
+    fn contradictory_settings_are_rejected() {
+        for (text, reason) in [
+            ("group.share.record.lock.duration.ms=5000", "below group.share.min.record.lock.duration.ms=15000"),
+            ("group.consumer.session.timeout.ms=90000", "above group.consumer.max.session.timeout.ms=60000"),
+            ("group.share.min.session.timeout.ms=1\ngroup.share.session.timeout.ms=5000", "must be less than"),
+            ("group.coordinator.rebalance.protocols=consumer", "must list classic"),
+            ("group.consumer.assignors=com.example.Sticky", "cannot load Java classes"),
+        ] {
+            let message = parse(text).expect_err(text);
+            assert!(message.contains(reason), "{message}");
+        }
+    }
+}

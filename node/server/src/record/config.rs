@@ -3,7 +3,7 @@
 //! Planted bugs are not recorded, because a node never enables them.
 
 use bytes::BufMut;
-use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Options, Settings};
+use tidelog_core::broker::{Boot, Config, Defaults, GroupProtocolSettings, GroupSettings, Options, Settings};
 use tidelog_core::controller::describe::StartupSetting;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
@@ -13,6 +13,7 @@ use tidelog_core::security::Endpoint;
 use tidelog_core::time::Duration;
 
 use super::bytes::{Malformed, Reader, put_bytes};
+use super::group_settings;
 
 pub(super) fn put(out: &mut Vec<u8>, config: &Config, options: &Options, boot: &Boot) {
     let Boot { counter, seed } = boot;
@@ -100,9 +101,13 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
     }
     let has_defaults =
         options.membership == MembershipSettings::default() && options.follower_fetching && options.balancer.is_none();
-    if !has_defaults {
+    let has_group_settings = options.groups != GroupProtocolSettings::default();
+    if !has_defaults || has_group_settings {
         out.put_u64_le(options.bulk_batch_bytes_min.unwrap_or(0));
         put_membership(out, options);
+        if has_group_settings {
+            group_settings::put(out, &options.groups);
+        }
     } else if let Some(bytes) = options.bulk_batch_bytes_min {
         out.put_u64_le(bytes);
     }
@@ -161,6 +166,9 @@ fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malfo
     options.bulk_batch_bytes_min = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
     if !r.0.is_empty() {
         take_membership(r, options)?;
+    }
+    if !r.0.is_empty() {
+        options.groups = group_settings::take(r)?;
     }
     Ok(())
 }
@@ -346,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn membership_settings_round_trip() {
+    fn membership_and_group_settings_round_trip() {
         for bulk_batch_bytes_min in [None, Some(5)] {
             let mut options = Options::default();
             options.bulk_batch_bytes_min = bulk_batch_bytes_min;
@@ -356,6 +364,9 @@ mod tests {
             options.membership.role = NodeRole::Broker;
             options.membership.peer_address = Some(PeerAddress::new("here", 6));
             options.membership.voters = Some(5);
+            options.groups.share.record_locks_max.max = 7;
+            options.groups.consumer.members.size_max = 8;
+            options.groups.consumer.assignors.reverse();
             let mut bytes = Vec::new();
             put_later_options(&mut bytes, &options);
             let mut taken = Options::default();

@@ -24,6 +24,7 @@
 
 mod bytes;
 mod config;
+mod group_settings;
 mod header;
 mod input;
 mod outcome;
