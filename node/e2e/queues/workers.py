@@ -21,7 +21,6 @@ from collections.abc import Callable, Iterable
 from typing import Self
 
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from harness import TIMEOUT, Broker, Program, java, wait_until
 from harness.install import CLIENTS, go_clients
 from harness.kafka import compile_java
@@ -56,10 +55,7 @@ class Queue(contextlib.ExitStack):
         return self
 
     def configure(self, name: str, value: object) -> None:
-        entry = ConfigEntry(name, str(value), incremental_operation=AlterConfigOpType.SET)
-        admin = AdminClient(self.node.client_settings())
-        resource = ConfigResource(ResourceType.GROUP, self.name, incremental_configs=[entry])
-        admin.incremental_alter_configs([resource])[resource].result(TIMEOUT)
+        self.node.cli("group", "alter", self.name, f"--config={name}={value}")
 
     def add(self, count: int, kinds: tuple[str, ...] = KINDS) -> None:
         """Writes records in batches of at most 20."""
