@@ -3,6 +3,7 @@
 mod are_described;
 mod are_forgotten;
 mod commit_size_limits;
+mod consumer_protocol;
 mod find_their_coordinator;
 mod full_disks;
 mod many_groups;

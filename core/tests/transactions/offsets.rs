@@ -111,3 +111,30 @@ fn pending_offset_survives_a_restart_and_does_not_replace_a_later_commit() {
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.committed(true), Ok(8));
 }
+
+#[test]
+fn pending_offset_survives_a_change_of_group_type_and_member_epochs_fence_producers() {
+    let mut fixture = Fixture::single();
+    let producer = fixture.init("a", false);
+    fixture.add_offsets(producer);
+    assert_eq!(fixture.send_offsets(3, commit_request(producer, 5)), OK);
+    let join = build::<ConsumerGroupHeartbeatRequest>(|it| {
+        it.group_id = "g".into();
+        it.member_id = "m".into();
+        it.rebalance_timeout_ms = 1_000;
+        it.subscribed_topic_names = Some(vec!["t".into()]);
+        it.topic_partitions = Some(Vec::new());
+    });
+    assert_eq!(unwrap!(ConsumerGroupHeartbeat, fixture.request(OFFSETS, 1, join)).member_epoch, 2);
+    assert_eq!(fixture.committed(true), Err(UnstableOffsetCommit));
+    for (member, epoch, expected) in
+        [("m", 1, IllegalGeneration), ("x", 2, UnknownMemberId), ("", -1, OK), ("m", 2, OK)]
+    {
+        let mut request = commit_request(producer, 9);
+        request.member_id = member.into();
+        request.generation_id = epoch;
+        assert_eq!(fixture.send_offsets(3, request), expected);
+    }
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.committed(true), Ok(9));
+}

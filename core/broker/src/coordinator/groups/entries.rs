@@ -464,3 +464,53 @@ fn read_first_tag<T: Wire>(r: &mut Reader) -> Result<Option<T>, Flaw> {
     })?;
     Ok(value)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `.ci/group-tables` writes the table with Apache Kafka's classes.
+    #[test]
+    fn entries_have_the_encoding_of_kafka() {
+        let topic = TopicId(1_u128.to_be_bytes());
+        let protocols = vec![("range".to_owned(), Bytes::from_static(&[1, 255]))];
+        let member = Member {
+            instance: Some("i".into()),
+            rack: None,
+            client_id: "c".into(),
+            client_host: "/h".into(),
+            topics: ["t".into(), "u".into()].into(),
+            pattern: "t.*".into(),
+            rebalance_timeout_ms: 8,
+            assignor: Some("uniform".into()),
+            classic: Some(ClassicMember { session_timeout_ms: 9, protocols }),
+        };
+        let assignment = Assignment {
+            epoch: 5,
+            previous_epoch: 4,
+            progress: Progress::Unrevoked,
+            assigned: [((topic, 0), 3), ((topic, 2), 5)].into(),
+            revoking: [((topic, 1), 4)].into(),
+        };
+        let matches = Matches { topics: ["t".into()].into(), image: Index(12), computed_at: Timestamp(99) };
+        let entries = [
+            Entry::Epoch(Some(GroupEpoch { epoch: 7, hash: -2, image: Index(0), since: Timestamp(0) })),
+            Entry::Member("m".into(), Some(Arc::new(member))),
+            Entry::TargetEpoch(Some(TargetEpoch { epoch: 6, computed_at: Timestamp(99) })),
+            Entry::Target("m".into(), Some(Arc::new([(topic, 0), (topic, 2)].into()))),
+            Entry::Assignment("m".into(), Some(Arc::new(assignment))),
+            Entry::Pattern("t.*".into(), Some(Arc::new(matches))),
+        ];
+        let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let mut table = String::new();
+        for entry in entries {
+            let value = entry.encode(GroupType::Consumer).unwrap();
+            table += &format!("{}\t{}\n", hex(&entry.key().encode(GroupType::Consumer, "g")), hex(&value));
+            assert_eq!(Entry::read(GroupType::Consumer, entry.key(), Some(&value)).as_ref(), Ok(&entry));
+            for length in 0..value.len() {
+                assert!(Entry::read(GroupType::Consumer, entry.key(), Some(&value.slice(..length))).is_err());
+            }
+        }
+        assert_eq!(table, include_str!("../../../../tests/golden/kafka_group_records.tsv"));
+    }
+}
