@@ -1,6 +1,6 @@
 // Clients in Go, as further.py asks them: `clients NAME ADDRESS`; as groups.py has them follow a topic: `clients NAME ADDRESS follow
 // TOPIC GROUP`. `clients frames` is for frames.py, and `clients transactions` for transactions.py.
-// `clients secure` is for security.py, and `clients queue` for node/e2e/queues.
+// `clients secure` is for security.py, `clients queue` for node/e2e/queues, and `clients member` for node/e2e/consumer_protocol.
 package main
 
 import (
@@ -161,6 +161,12 @@ func main() {
 	}
 	if os.Args[1] == "queue" {
 		panic(runQueueWorker(os.Args[2], os.Args[3], os.Args[4]))
+	}
+	if os.Args[1] == "member" {
+		if err := runMember(os.Args[2], os.Args[3], os.Args[4], os.Args[5], os.Args[6], os.Args[7]); err != nil {
+			panic(err)
+		}
+		return
 	}
 	if os.Args[1] == "secure" {
 		if err := runRoundTrip(os.Args[2:]); err != nil {

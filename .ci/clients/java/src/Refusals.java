@@ -1,11 +1,8 @@
-import java.time.Duration;
 import java.util.List;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.errors.RecordTooLargeException;
-import org.apache.kafka.common.errors.UnsupportedVersionException;
 
 /** What the node does not do, and how a client learns of it. */
 final class Refusals {
@@ -28,18 +25,6 @@ final class Refusals {
             Checks.equal(before + 2, records.size());
             Checks.equal(20, records.get(before + 1).value().length);
             return null;
-        });
-        checks.check("subscribe() by the protocol of KIP-848 fails at once and for good", () -> {
-            try (KafkaConsumer<String, byte[]> consumer = checks.consumer("group.id", "none", "group.protocol", "consumer")) {
-                consumer.subscribe(List.of("one"));
-                Checks.fails(UnsupportedVersionException.class, () -> {
-                    for (int turn = 0; turn < 20; turn++) {
-                        Checks.equal(0, consumer.poll(Duration.ofSeconds(1)).count());
-                    }
-                });
-                Checks.equal(0, consumer.assignment().size());
-                return "UnsupportedVersionException";
-            }
         });
     }
 }

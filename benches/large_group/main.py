@@ -1,0 +1,114 @@
+"""Measures a large group that forms, in tidelog and in Apache Kafka. docs/test/benchmarks.md gives the method."""
+
+import argparse
+import asyncio
+import contextlib
+import multiprocessing
+import resource
+import statistics
+import struct
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from multiprocessing.connection import Connection as Pipe
+from pathlib import Path
+
+from client import Topic
+from cluster import Cluster, System
+from harness.report import positive, print_table
+from members import Group
+from protocol import TIMEOUT, BenchmarkError, Connection, check, retry, string
+
+FIND_COORDINATOR = 10
+PROBE_INTERVAL = 0.005
+TIME = "Until the group is stable, s"
+WAIT = "Longest wait of another client, ms"
+
+
+def find_coordinator(cluster: Cluster) -> None:
+    """Makes the broker create its offsets topic."""
+    with cluster.connect() as connection:
+        connection.write_frame(struct.pack(">hhi", FIND_COORDINATOR, 0, 0), string("bench"), string("any"))
+        check(connection.read_frame().number(">4xh"))
+
+
+def probe(port: int, topic: str, pipe: Pipe) -> None:
+    """Sends ListOffsets requests until the pipe has a message, and returns the longest wait through it."""
+    longest = 0.0
+    with Connection.to(port) as connection:
+        pipe.send(None)
+        while not pipe.poll(PROBE_INTERVAL):
+            started = time.monotonic()
+            connection.list_offset(topic, 0)
+            longest = max(longest, time.monotonic() - started)
+    pipe.send(longest)
+
+
+def form_group(cluster: Cluster, topic: Topic, other: Topic, members: int) -> dict[str, float]:
+    """The probe has its own process, so that it does not wait for the members' interpreter."""
+    pipe, remote = multiprocessing.Pipe()
+    process = multiprocessing.Process(target=probe, args=(cluster.ports[0], other.name, remote), daemon=True)
+    process.start()
+    remote.close()
+    pipe.recv()
+    group = Group(cluster.ports[0], topic.name, len(topic.partitions), members)
+    cpu = cluster.cpu_seconds()
+    try:
+        seconds = asyncio.run(group.join(TIMEOUT))
+    finally:
+        pipe.send(None)
+    cpu = cluster.cpu_seconds() - cpu
+    return {TIME: seconds, WAIT: 1000 * pipe.recv(), "Heartbeats": group.heartbeats, "Broker CPU, s": cpu}
+
+
+def measure(system: System, directory: Path, options: argparse.Namespace) -> Iterator[dict[str, float]]:
+    with contextlib.closing(Cluster(system, directory, 1)) as cluster:
+        try:
+            cluster.start()
+            other = Topic(cluster, 1)
+            topic = Topic(cluster, options.partitions)
+            retry(lambda: find_coordinator(cluster))
+            cluster.finish_writes()
+            # The first group is a warm-up.
+            retry(lambda: form_group(cluster, topic, other, options.members))
+            for _ in range(options.rounds):
+                yield form_group(cluster, topic, other, options.members)
+        except Exception:
+            print(cluster.brokers[0].log_tail(), file=sys.stderr)
+            raise
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    add = parser.add_argument
+    add("tidelog", type=Path, help="the executable to measure")
+    add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
+    add("--dir", type=Path, default=tempfile.gettempdir(), help="keep the data here")
+    add("--members", type=positive(int), default=1000, help="start this many members at once")
+    add("--partitions", type=positive(int), default=10_000, help="give their topic this many partitions")
+    add("--rounds", type=positive(int), default=3, help="form this many groups, one after the other")
+    options = parser.parse_args()
+    # The brokers inherit the limit. Kafka keeps files open for every partition.
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    systems = [System("tidelog", "tidelog", options.tidelog.absolute())]
+    # Kafka maps the indexes of every partition into memory.
+    systems += [System("Kafka", "kafka", options.kafka, ("log.index.size.max.bytes=65536",))] if options.kafka else []
+    columns: dict[str, dict[str, float]] = {system.name: {} for system in systems}
+    with tempfile.TemporaryDirectory(prefix="tidelog-large-group-", dir=options.dir) as directory:
+        for system in systems:
+            try:
+                rounds = list(measure(system, Path(directory), options))
+            except (BenchmarkError, EOFError, OSError) as error:
+                print(f"The measurement of {system.name} failed: {error}", file=sys.stderr)
+                continue
+            for row in rounds[0]:
+                values = [figures[row] for figures in rounds]
+                columns[system.name][row] = max(values) if row == WAIT else statistics.median(values)
+    print_table("Measurement", columns, ("tidelog", "Kafka") if options.kafka else None)
+    return 0 if all(columns.values()) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
