@@ -42,7 +42,7 @@ def main(bootstrap: str, group: str, protocol: str, subscription: str, instance:
     settings = {"group.id": group, "group.protocol": protocol, "enable.auto.commit": False}
     settings |= {"auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
     settings |= {"group.instance.id": instance} if instance else {}
-    settings |= {"heartbeat.interval.ms": 500} if protocol == "classic" else {}
+    settings |= {"heartbeat.interval.ms": 1000} if protocol == "classic" else {}
     consumer = Consumer({**common, **settings})
     producer = Producer({**common, "transactional.id": f"{group}-{os.getpid()}", "linger.ms": 0}) if target else None
     if producer is not None:

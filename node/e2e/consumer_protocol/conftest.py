@@ -1,4 +1,4 @@
-"""Three brokers with short heartbeat intervals."""
+"""Brokers with a short heartbeat interval."""
 
 from collections.abc import Iterator
 
@@ -9,24 +9,24 @@ from harness.observer import Observer
 from .member import Member
 
 SETTINGS = {
-    "group.consumer.heartbeat.interval.ms": 500,
-    "group.consumer.min.heartbeat.interval.ms": 500,
-    "group.initial.rebalance.delay.ms": 0,
-    "offsets.topic.num.partitions": 3,
-    "transaction.state.log.num.partitions": 3,
+    # librdkafka also uses the interval as the timeout of a heartbeat, so it cannot be much shorter.
+    "group.consumer.heartbeat.interval.ms": 2000,
+    "group.consumer.min.heartbeat.interval.ms": 2000,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
 }
 
 
-@pytest.fixture(scope="package")
-def cluster() -> Iterator[Cluster]:
-    with Cluster(broker=lambda: Broker(settings=SETTINGS)) as cluster:
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """One broker, unless the test has another number as an indirect parameter. Kills the test's members at the end."""
+    with Cluster(getattr(request, "param", 1), lambda: Broker(settings=SETTINGS)) as cluster:
         yield cluster
+        for member in [it for it in Server.started if isinstance(it, Member)]:
+            member.kill()
         cluster.assert_healthy()
 
 
 @pytest.fixture
-def observer(cluster: Cluster) -> Iterator[Observer]:
-    """Also kills the members that a test leaves behind."""
-    yield Observer(cluster.bootstrap)
-    for member in [it for it in Server.started if isinstance(it, Member)]:
-        member.kill()
+def observer(cluster: Cluster) -> Observer:
+    return Observer(cluster.bootstrap)

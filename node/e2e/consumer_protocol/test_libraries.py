@@ -25,7 +25,7 @@ def load(observer: Observer, topic: str) -> Iterator[list[str]]:
     done = threading.Event()
 
     def write() -> None:
-        while not done.wait(0.02):
+        while not done.wait(0.1):
             value = str(len(written))
             partition = len(written) % PARTITIONS
             producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
@@ -141,6 +141,7 @@ def test_group_migrates_in_both_directions_under_load(observer: Observer, librar
     expect_each_record(members, written)
 
 
+@pytest.mark.parametrize("cluster", [3], indirect=True)
 def test_failover_of_the_coordinator_causes_no_rebalance(cluster: Cluster, observer: Observer) -> None:
     topic = observer.create("failover", PARTITIONS)
     with load(observer, topic) as written:

@@ -88,6 +88,14 @@ fn pattern_matches_whole_names_and_follows_the_topics() {
 }
 
 #[test]
+fn new_member_gets_its_named_topics_before_those_of_its_pattern() {
+    let fixture = &mut start(1, |_| {});
+    let mut a = Consumer::new("a");
+    assert_eq!(a.beat_with(fixture, |it| it.subscribed_topic_regex = Some("u".into())), "2: t0 t1");
+    assert_eq!(a.beat(fixture), "3: t0 t1 u0 u1");
+}
+
+#[test]
 fn pattern_matches_only_the_topics_that_its_sender_may_describe() {
     let fixture = &mut start(1, |cluster| {
         cluster.options.security.authorizer = true;

@@ -20,6 +20,7 @@ use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 use crate::time::Duration;
 
 /// The longest heartbeat interval of a consumer that waits for partitions. A heartbeat is its only way to get them.
+/// librdkafka also uses the interval as the timeout of a heartbeat, so a shorter one would make it reconnect.
 const WAITING_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The same for a member that has just joined a share group whose partitions are being initialized.
 const INITIALIZING_INTERVAL_MAX: Duration = Duration::from_millis(100);
@@ -190,9 +191,7 @@ impl Group {
     fn accept(&mut self, env: &Env<'_>, request: &Heartbeat, update: Update, out: &mut Output) -> Accepted {
         let id = &request.member;
         let resubscribed = self.update_member(env, update, out);
-        if let Some(member) = self.state.members().get(id).cloned() {
-            self.update_pattern(env, &member.pattern, request.topics_version, out);
-        }
+        self.update_pattern(env, id, request.topics_version, out);
         self.update_target(env, out);
         // A member that has missed an epoch gets it before the next one, or a second lost response would fence it.
         let is_behind =

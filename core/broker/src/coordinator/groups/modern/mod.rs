@@ -213,8 +213,8 @@ pub(crate) struct Group {
     next_assignment: Instant,
     /// The [`Heartbeat::topics_version`] at which each pattern was last evaluated.
     evaluated: BTreeMap<String, u64>,
-    /// The patterns for which a job is running.
-    evaluating: BTreeSet<String>,
+    /// The patterns for which a job is running, each with whether its member had partitions when the job started.
+    evaluating: BTreeMap<String, bool>,
     /// Whether the write in flight turns this group into a classic one.
     is_downgrading: bool,
 }
@@ -231,7 +231,7 @@ impl Group {
             assigning: Assigning::Idle,
             next_assignment: Instant(0),
             evaluated: BTreeMap::new(),
-            evaluating: BTreeSet::new(),
+            evaluating: BTreeMap::new(),
             is_downgrading: false,
         }
     }

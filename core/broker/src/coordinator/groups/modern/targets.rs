@@ -77,11 +77,19 @@ impl Group {
 
     /// Whether the members have to wait for a target assignment that matches their subscriptions.
     pub(super) fn awaits_target(&self) -> bool {
-        self.state.target_epoch() != self.state.epoch() || self.awaits_matches()
+        self.state.target_epoch() != self.state.epoch() || self.new_patterns().next().is_some()
     }
 
+    /// For each pattern that is being evaluated for the first time, whether its member has partitions.
+    fn new_patterns(&self) -> impl Iterator<Item = bool> {
+        let new = self.evaluating.iter().filter(|(pattern, _)| !self.state.patterns().contains_key(*pattern));
+        new.map(|(_, has_partitions)| *has_partitions)
+    }
+
+    /// Whether an assignment would now take partitions from a member whose new pattern may still match them. As in
+    /// Kafka, a member without partitions gets its named topics first.
     fn awaits_matches(&self) -> bool {
-        self.evaluating.iter().any(|pattern| !self.state.patterns().contains_key(pattern))
+        self.new_patterns().any(|has_partitions| has_partitions)
     }
 
     /// Computes the target assignment of the group epoch, or starts a job or a timer for it.
@@ -144,15 +152,16 @@ impl Group {
     }
 
     /// Requests the evaluation of a member's pattern if it is new, or the topics or the ACLs have changed.
-    pub(super) fn update_pattern(&mut self, env: &Env<'_>, pattern: &str, version: u64, out: &mut Output) {
-        if pattern.is_empty() || self.evaluated.get(pattern) == Some(&version) || self.evaluating.contains(pattern) {
+    pub(super) fn update_pattern(&mut self, env: &Env<'_>, id: &str, version: u64, out: &mut Output) {
+        let Some(pattern) = self.state.members().get(id).map(|member| &member.pattern) else { return };
+        if pattern.is_empty() || self.evaluated.get(pattern) == Some(&version) || self.evaluating.contains_key(pattern) {
             return;
         }
         if self.state.patterns().get(pattern).is_some_and(|matches| self.awaits_image(env, matches.image)) {
             return;
         }
         self.evaluated.insert(pattern.to_owned(), version);
-        self.evaluating.insert(pattern.to_owned());
+        self.evaluating.insert(pattern.to_owned(), self.state.target(id).is_some_and(|target| !target.is_empty()));
         out.evaluate = Some(pattern.to_owned());
     }
 
