@@ -126,7 +126,8 @@ fn static_member_restarts_without_a_rebalance() {
     assert_eq!(next.beat(fixture), "3: t0");
     assert_eq!(a.error(fixture, |_| {}), ErrorCode::FencedInstanceId);
     assert_eq!([a.commit(fixture, 3, 0), next.commit(fixture, 3, 0)], [ErrorCode::UnknownMemberId, OK]);
-    next.leave(fixture, -2);
+    // franz-go omits the instance id.
+    Consumer { instance: None, ..next }.leave(fixture, -2);
     fixture.pass(SESSION_MS - 100);
     assert_eq!(b.beat(fixture), "3: t1");
     fixture.pass(200);

@@ -4,6 +4,7 @@ use super::{Caller, Cx};
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::modern::{Accepted, Heartbeat, JOIN_EPOCH, MEMBER_ID_BYTES_MAX, STATIC_LEAVE_EPOCH};
 use crate::coordinator::groups::partitions::{Partitions, by_topic};
+use crate::coordinator::groups::state::State;
 use crate::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatAssignment, GroupHeartbeatTopic,
     ShareGroupHeartbeatResponse,
@@ -44,8 +45,6 @@ fn flaw(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<String>
         "A member that joins must send an empty TopicPartitions."
     } else if joins && request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
         "A member that joins must send SubscribedTopicNames or SubscribedTopicRegex."
-    } else if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
-        "A member that leaves with epoch -2 must send InstanceId."
     } else if request.member_epoch < STATIC_LEAVE_EPOCH {
         "MemberEpoch cannot be below -2."
     } else {
@@ -89,6 +88,18 @@ pub(super) fn parse(
         topics_version: 0,
     };
     Ok((request.group_id, heartbeat))
+}
+
+/// Fills in the instance id of a static member that leaves without it, as franz-go does. Kafka rejects such a request,
+/// and the member's successor then cannot join until its session has expired.
+pub(super) fn complete_static_leave(stored: Option<&State>, request: &mut Heartbeat) -> Result<(), Rejection> {
+    if request.epoch != STATIC_LEAVE_EPOCH || request.instance.is_some() {
+        return Ok(());
+    }
+    let instance = stored.and_then(|state| state.members().get(&request.member)?.instance.clone());
+    let invalid = || Rejection::new(ErrorCode::InvalidRequest, "Only a static member can leave with epoch -2.");
+    request.instance = Some(instance.ok_or_else(invalid)?);
+    Ok(())
 }
 
 fn assignment(partitions: Partitions) -> GroupHeartbeatAssignment {

@@ -269,9 +269,11 @@ impl GroupCoordinator {
             request.member = new_member_id(cx, "member");
         }
         let partition = self.validate_name(cx, &name).and_then(|()| served(cx.view, TopicKind::Offsets, &name));
-        let prepared = partition
-            .map_err(plain)
-            .and_then(|partition| self.prepare_heartbeat(cx, partition, &name, kind, &request).map(|()| partition));
+        let prepared = partition.map_err(plain).and_then(|partition| {
+            let stored = cx.view.groups(partition).and_then(|table| table.modern(&name));
+            heartbeats::complete_static_leave(stored, &mut request)?;
+            self.prepare_heartbeat(cx, partition, &name, kind, &request).map(|()| partition)
+        });
         let (partition, image) = match (prepared, cx.view.image()) {
             (Ok(partition), Some(image)) => (partition, image),
             (Ok(_), None) => return cx.close_as_starting(&caller),

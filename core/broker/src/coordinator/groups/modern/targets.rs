@@ -154,7 +154,8 @@ impl Group {
     /// Requests the evaluation of a member's pattern if it is new, or the topics or the ACLs have changed.
     pub(super) fn update_pattern(&mut self, env: &Env<'_>, id: &str, version: u64, out: &mut Output) {
         let Some(pattern) = self.state.members().get(id).map(|member| &member.pattern) else { return };
-        if pattern.is_empty() || self.evaluated.get(pattern) == Some(&version) || self.evaluating.contains_key(pattern) {
+        if pattern.is_empty() || self.evaluated.get(pattern) == Some(&version) || self.evaluating.contains_key(pattern)
+        {
             return;
         }
         if self.state.patterns().get(pattern).is_some_and(|matches| self.awaits_image(env, matches.image)) {
