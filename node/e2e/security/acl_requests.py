@@ -211,19 +211,21 @@ fixed("AlterShareGroupOffsets", **{
 
 @case("ShareFetch")
 def share_fetch(fixture: Fixture, _version: int) -> Requests:
-    partitions = [{"TopicId": fixture.topic_ids[name], "Partitions": [{}]} for name in TOPICS]
+    # With an authorizer, Kafka fails the whole request with a server error if a topic id is unknown.
+    partitions = [{"TopicId": fixture.topic_ids[name], "Partitions": [{}]} for name in TOPICS[:2]]
     for group in QUEUES:
         yield group, {"GroupId": group, "MemberId": MEMBER, "MaxRecords": 1, "BatchSize": 1, "Topics": partitions}
 
 
 @case("ShareAcknowledge")
-def share_acknowledge(fixture: Fixture, _version: int) -> Requests:
-    # It closes the session of the case above, and acknowledges a record that the member does not hold.
+def share_acknowledge(fixture: Fixture, version: int) -> Requests:
+    # The member does not hold this record. Version 1 continues the session of the case above, and version 2 closes it.
     batches = [{"FirstOffset": 10**9, "LastOffset": 10**9, "AcknowledgeTypes": [1]}]
     partitions = [{"TopicId": fixture.topic_ids[name], "Partitions": [{"AcknowledgementBatches": batches}]}
-                  for name in TOPICS]
+                  for name in TOPICS[:2]]
     for group in QUEUES:
-        yield group, {"GroupId": group, "MemberId": MEMBER, "ShareSessionEpoch": -1, "Topics": partitions}
+        yield group, {"GroupId": group, "MemberId": MEMBER, "ShareSessionEpoch": 1 if version == 1 else -1,
+                      "Topics": partitions}
 
 
 @case("InitProducerId")

@@ -102,7 +102,8 @@ class Codec:
         message = {}
         for field in fields:
             if "tag" not in field:
-                is_null = field["type"] in self.structures and read_fixed(source, "int8") < 0
+                is_nullable = self.version in versions(field.get("nullableVersions", "none"))
+                is_null = is_nullable and field["type"] in self.structures and read_fixed(source, "int8") < 0
                 message[field["name"]] = None if is_null else self.decode(field["type"], source)
         for _ in range(read_varint(source) if self.flexible else 0):
             tag = read_varint(source)
