@@ -17,11 +17,11 @@ SHARE_CONSUMER = f"{TOOLS}.consumer.ConsoleShareConsumer"
 CONSUMER = f"{TOOLS}.consumer.ConsoleConsumer"
 
 
-def tool(node: Broker, name: str, arguments: str) -> list[list[str]]:
-    """Runs one of Kafka's tools, and returns the words of each line that it prints."""
+def tool(node: Broker, name: str, arguments: str) -> list[str]:
+    """Runs one of Kafka's tools, and returns the lines that it prints, with single spaces between their words."""
     result = attempt(*java(jars("tools.xml")), name, "--bootstrap-server", node.address, *arguments.split())
     assert result.returncode == 0 and "Error:" not in result.stdout, (result.stdout + result.stderr)[-2000:]
-    return [line.split() for line in result.stdout.splitlines() if line.strip()]
+    return [" ".join(line.split()) for line in result.stdout.splitlines() if line.strip()]
 
 
 def describe(node: Broker, group: str) -> Any:
@@ -57,26 +57,24 @@ def test_kafkas_tools_operate_both_types() -> None:
         node.produce("jobs", range(10))
         # ConfigCommand finds the groups that have configs with ListConfigResources.
         tool(node, CONFIGS, "--alter --group workers --add-config share.auto.offset.reset=earliest")
-        assert "share.auto.offset.reset=earliest" in sum(tool(node, CONFIGS, "--describe --entity-type groups"), [])
+        assert "share.auto.offset.reset=earliest" in "".join(tool(node, CONFIGS, "--describe --entity-type groups"))
         assert len(tool(node, SHARE_CONSUMER, "--topic jobs --group workers --max-messages 10")) == 10
 
         consumer = join_consumer_group(node)
-        assert sorted(tool(node, GROUPS, "--list")[1:]) == [["readers", "Consumer", "consumer"],
-                                                            ["workers", "Share", "share"]]
-        assert tool(node, CONSUMER_GROUPS, "--describe --group readers")[1][:6] == "readers jobs 0 4 10 6".split()
+        assert sorted(tool(node, GROUPS, "--list")[1:]) == ["readers Consumer consumer", "workers Share share"]
+        assert tool(node, CONSUMER_GROUPS, "--describe --group readers")[1].startswith("readers jobs 0 4 10 6 ")
         consumer.close()
 
         tool(node, SHARE_GROUPS, "--reset-offsets --group workers --topic jobs --to-earliest --execute")
         node.kill()
         node.start()
-        assert tool(node, SHARE_GROUPS, "--describe --group workers")[-1] == "workers jobs 0 0 10".split()
+        assert tool(node, SHARE_GROUPS, "--describe --group workers")[-1] == "workers jobs 0 0 10"
         assert "Empty" in tool(node, SHARE_GROUPS, "--describe --group workers --state")[-1]
 
         # Kafka's formatter reads the group's records, of types 10 to 15.
         formatter = f"--formatter {TOOLS}.consumer.ShareGroupMessageFormatter"
         records = f"--partition 0 --offset earliest --max-messages {node.count('__consumer_offsets')}"
-        lines = tool(node, CONSUMER, f"--topic __consumer_offsets {records} {formatter}")
-        text = "".join(sum(lines, []))
+        text = "".join(tool(node, CONSUMER, f"--topic __consumer_offsets {records} {formatter}"))
         assert set(re.findall(r'"type":(\d+)', text)) == {str(number) for number in range(10, 16)}
         assert re.search(r'"initializedTopics":\[\{"topicId":"[\w-]+","topicName":"jobs","partitions":\[0\]', text)
 
