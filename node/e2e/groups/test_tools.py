@@ -47,7 +47,7 @@ def join_consumer_group(node: Broker) -> Consumer:
     own = {"group.id": "readers", "group.protocol": "consumer", "auto.offset.reset": "earliest"}
     consumer = Consumer({**node.client_settings(), **own, "enable.auto.commit": False})
     consumer.subscribe(["jobs"])
-    consumer.commit(consumer.consume(4, TIMEOUT)[-1], asynchronous=False)
+    consumer.commit(message=consumer.consume(4, TIMEOUT)[-1], asynchronous=False)
     return consumer
 
 
