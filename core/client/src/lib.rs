@@ -42,6 +42,7 @@ pub mod compacted;
 mod connections;
 mod consumer;
 mod coordinator;
+mod coordinator_link;
 #[doc(hidden)]
 pub mod coverage;
 mod decode;

@@ -3,20 +3,17 @@
 //! Subscriptions and assignments are opaque bytes here, so any protocol type can build on this module. A member rejoins
 //! only when [`Member::join`] is called, which lets its owner finish its work first.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::api::{Config, Effect, Failure, GroupConfig, Rejection};
-use super::connections::{Channel, Connections, GroupApi, Lost, Node, Outgoing, RequestTag};
-use super::coordinator::CoordinatorKey;
-use super::metadata::{BrokerRotation, Metadata};
+use super::connections::{Connections, GroupApi, Lost, Outgoing};
+use super::coordinator_link::{CoordinatorLink, error_of, is_coordinator_error};
+use super::metadata::Metadata;
 use tidelog_protocol::kafka::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest, MemberIdentity, SyncGroupRequest,
     SyncGroupRequestAssignment,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
 
 /// A change of membership that the owner must handle.
@@ -53,49 +50,33 @@ enum State {
 pub(super) struct Member {
     config: GroupConfig,
     protocol_type: String,
-    retry_backoff: Duration,
+    pub(super) link: CoordinatorLink,
     protocols: Vec<(String, Bytes)>,
-    coordinator: Option<Node>,
     id: String,
     generation: i32,
     /// The protocol that the coordinator selected.
     protocol: String,
     state: State,
-    /// The number of the latest request in flight for each API. Responses to earlier requests are ignored.
-    in_flight: BTreeMap<GroupApi, u64>,
-    last: u64,
     next_heartbeat: Instant,
     /// When the latest membership request was sent, and the latest Heartbeat or SyncGroup that succeeded.
     sent_at: Instant,
     confirmed_at: Option<Instant>,
-    not_before: Instant,
-    rotation: BrokerRotation,
-    last_error: Option<ErrorCode>,
-    /// The error message of the last FindCoordinator response, if that request failed.
-    pub(super) find_error: Option<String>,
 }
 
 impl Member {
     pub(super) fn new(config: GroupConfig, protocol_type: String, client: &Config) -> Self {
         Self {
+            link: CoordinatorLink::new(config.group.clone(), client, 0),
             config,
             protocol_type,
-            retry_backoff: client.retry_backoff,
             protocols: Vec::new(),
-            coordinator: None,
             id: String::new(),
             generation: -1,
             protocol: String::new(),
             state: State::Idle,
-            in_flight: BTreeMap::new(),
-            last: 0,
             next_heartbeat: Instant(0),
             sent_at: Instant(0),
             confirmed_at: None,
-            not_before: Instant(0),
-            rotation: BrokerRotation::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),
-            last_error: None,
-            find_error: None,
         }
     }
 
@@ -109,13 +90,8 @@ impl Member {
     /// Ignores the responses to requests of the generation that is ending.
     fn cancel_generation_requests(&mut self) {
         for api in [GroupApi::Join, GroupApi::Sync, GroupApi::Heartbeat] {
-            self.in_flight.remove(&api);
+            self.link.ignore(api);
         }
-    }
-
-    /// Ignores the response to the request in flight for this API.
-    pub(super) fn ignore(&mut self, api: GroupApi) {
-        self.in_flight.remove(&api);
     }
 
     /// Submits the leader's assignments, keyed by member id.
@@ -128,7 +104,7 @@ impl Member {
         // The coordinator may know a static member by its instance id before the JoinGroup response arrives.
         let joined = match self.config.instance {
             None => !self.id.is_empty(),
-            Some(_) => for_good && (!self.id.is_empty() || self.in_flight.contains_key(&GroupApi::Join)),
+            Some(_) => for_good && (!self.id.is_empty() || self.link.is_in_flight(GroupApi::Join)),
         };
         self.cancel_generation_requests();
         self.state = if joined { State::Leaving } else { State::Left };
@@ -157,64 +133,6 @@ impl Member {
     /// Makes the next heartbeat due at once.
     pub(super) fn expedite_heartbeat(&mut self) {
         self.next_heartbeat = Instant(0);
-    }
-
-    pub(super) fn last_error(&self) -> Option<ErrorCode> {
-        self.last_error
-    }
-
-    /// Returns the coordinator if this request can be sent now. Otherwise starts finding it or connecting to it.
-    pub(super) fn reach(
-        &mut self,
-        now: Instant,
-        api: GroupApi,
-        (metadata, net): (&mut Metadata, &mut Connections),
-        out: &mut Vec<Effect>,
-    ) -> Option<Node> {
-        if now < self.not_before || self.in_flight.contains_key(&api) {
-            return None;
-        }
-        let Some(node) = self.coordinator else {
-            self.find_coordinator(now, net, out);
-            return None;
-        };
-        if !metadata.knows_broker(node) {
-            metadata.mark_stale();
-        } else if metadata.reach(now, net, node, channel(api), out) {
-            return Some(node);
-        }
-        if net.is_failing(node, channel(api)) {
-            // The coordinator may have moved.
-            self.coordinator = None;
-        }
-        None
-    }
-
-    fn find_coordinator(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
-        if self.in_flight.contains_key(&GroupApi::FindCoordinator) {
-            return;
-        }
-        let Some(node) = self.rotation.pick(now, net, out) else {
-            self.last_error.get_or_insert(ErrorCode::CoordinatorNotAvailable);
-            return;
-        };
-        let body = CoordinatorKey::Group(self.config.group.clone()).to_request();
-        self.send(now, (node, Channel::Main), GroupApi::FindCoordinator, Outgoing::new(body), net, out);
-    }
-
-    /// Sends a group request and records it as in flight.
-    pub(super) fn send(
-        &mut self,
-        now: Instant,
-        to: (Node, Channel),
-        api: GroupApi,
-        request: Outgoing,
-        net: &mut Connections,
-        out: &mut Vec<Effect>,
-    ) {
-        self.last += 1;
-        self.in_flight.insert(api, self.last);
-        net.send(now, to, RequestTag::Group(api, self.last), request, out);
     }
 
     /// Sends the next membership request or heartbeat, if one is due.
@@ -274,23 +192,14 @@ impl Member {
             }
             State::Idle | State::Stable | State::Left => return,
         };
-        if let Some(node) = self.reach(now, api, (metadata, net), out) {
+        if let Some(node) = self.link.reach(now, api, (metadata, net), out) {
             (self.sent_at, self.next_heartbeat) = (now, now + self.config.heartbeat);
             let request = Outgoing { extra_timeout, ..Outgoing::new(body) };
-            self.send(now, (node, channel(api)), api, request, net, out);
+            self.link.send(now, node, api, request, net, out);
         }
     }
 
-    /// Returns whether `number` is the latest request for this API, and if so marks it as completed.
-    pub(super) fn expects(&mut self, api: GroupApi, number: u64) -> bool {
-        let expected = self.in_flight.get(&api) == Some(&number);
-        if expected {
-            self.in_flight.remove(&api);
-        }
-        expected
-    }
-
-    /// Handles a result that [`Member::expects`] has accepted.
+    /// Handles a result that [`CoordinatorLink::expects`] has accepted.
     pub(super) fn on_result(&mut self, now: Instant, result: Result<ResponseBody, Lost>) -> Option<Event> {
         let body = match result {
             Ok(body) => body,
@@ -308,21 +217,14 @@ impl Member {
             }
         };
         match body {
-            ResponseBody::FindCoordinator(mut response) => {
-                let one = response.coordinators.pop().map(|one| (one.error_code, one.node_id, one.error_message));
-                let (code, node, message) =
-                    one.unwrap_or((response.error_code, response.node_id, response.error_message));
-                self.find_error = message.filter(|_| code != 0);
-                match (code, node) {
-                    (0, node) => (self.coordinator, self.last_error) = (Some(node), None),
-                    (code, _) => return self.on_error(now, error_of(code)),
-                }
+            ResponseBody::FindCoordinator(response) => {
+                return self.link.on_lookup(response).err().and_then(|error| self.on_error(now, error));
             }
             ResponseBody::JoinGroup(response) if response.error_code == ErrorCode::MemberIdRequired.code() => {
                 self.id = response.member_id;
             }
             ResponseBody::JoinGroup(response) if response.error_code == 0 => {
-                (self.id, self.generation, self.last_error) = (response.member_id, response.generation_id, None);
+                (self.id, self.generation, self.link.last_error) = (response.member_id, response.generation_id, None);
                 self.protocol = response.protocol_name.unwrap_or_default();
                 if response.leader != self.id {
                     self.state = State::Syncing(Vec::new());
@@ -343,7 +245,7 @@ impl Member {
             }
             ResponseBody::SyncGroup(response) => return self.on_error(now, error_of(response.error_code)),
             ResponseBody::Heartbeat(response) if response.error_code == 0 => {
-                self.last_error = None;
+                self.link.last_error = None;
                 if self.state == State::Stable {
                     self.confirmed_at = Some(self.sent_at);
                 }
@@ -354,16 +256,6 @@ impl Member {
             _ => {}
         }
         None
-    }
-
-    /// Backs off after a retriable error. Looks up the coordinator again unless it is loading or waiting for a
-    /// transaction.
-    pub(super) fn retry_later(&mut self, now: Instant, error: ErrorCode) {
-        self.last_error = Some(error);
-        self.not_before = now + self.retry_backoff;
-        if !matches!(error, ErrorCode::CoordinatorLoadInProgress | ErrorCode::UnstableOffsetCommit) {
-            self.coordinator = None;
-        }
     }
 
     /// The member id, or empty if none has been assigned.
@@ -377,10 +269,9 @@ impl Member {
     }
 
     fn on_error(&mut self, now: Instant, error: ErrorCode) -> Option<Event> {
-        self.last_error = Some(error);
-        self.not_before = now + self.retry_backoff;
+        self.link.back_off(now, error);
         if self.state == State::Leaving && is_coordinator_error(error) {
-            self.retry_later(now, error);
+            self.link.retry_later(now, error);
             return None;
         }
         if self.state == State::Leaving {
@@ -392,7 +283,7 @@ impl Member {
             ErrorCode::UnknownMemberId => self.id.clear(),
             ErrorCode::IllegalGeneration => {}
             error if error.is_retriable() || error == ErrorCode::UnknownServerError => {
-                self.retry_later(now, error);
+                self.link.retry_later(now, error);
                 return None;
             }
             error => {
@@ -413,21 +304,6 @@ impl Member {
     /// Returns the earliest heartbeat or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let heartbeat = (self.generation >= 0 && self.state != State::Left).then_some(self.next_heartbeat);
-        heartbeat.into_iter().chain([self.not_before]).filter(|at| *at > now).min()
+        heartbeat.into_iter().chain([self.link.not_before()]).filter(|at| *at > now).min()
     }
-}
-
-/// LeaveGroup uses the main connection, because a pending JoinGroup can block the group connection for a long time.
-fn channel(api: GroupApi) -> Channel {
-    if api == GroupApi::Leave { Channel::Main } else { Channel::Group }
-}
-
-/// Whether the error means that the coordinator has moved or is not ready yet.
-pub(super) fn is_coordinator_error(error: ErrorCode) -> bool {
-    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-    matches!(error, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
-}
-
-pub(super) fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }

@@ -86,7 +86,7 @@ impl GroupMembership {
         (api, number): (GroupApi, u64),
         result: Result<ResponseBody, Lost>,
     ) {
-        if !self.member.expects(api, number) {
+        if !self.member.link.expects(api, number) {
             return;
         }
         match self.member.on_result(now, result) {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::api::{GroupMetadata, OffsetToCommit, TransactionConfig, TransactionProtocol};
 use crate::connections::{Lost, Outgoing};
 use crate::coordinator::CoordinatorKey;
-use crate::member::error_of;
+use crate::coordinator_link::error_of;
 use crate::producer::{Identity, TopicPartition};
 use tidelog_protocol::id::ProducerId;
 use tidelog_protocol::kafka::messages::{

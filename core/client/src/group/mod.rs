@@ -5,6 +5,9 @@
 //! before it releases a partition, provided that the coordinator is reachable in time. The membership protocol itself
 //! is in [`super::member`].
 
+mod leader;
+mod offsets;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -13,19 +16,17 @@ use super::api::{
     Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec,
     OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
 };
-use super::assignors::{Subscription, TopicLayouts, assign, decode_assignment, decode_layouts, encode_assignment};
-use super::connections::{Channel, Connections, GroupApi, Lost, Outgoing};
+use super::assignors::{Subscription, decode_assignment};
+use super::connections::{Connections, GroupApi, Lost};
 use super::consumer::{Consumer, UNKNOWN};
-use super::groups::{VERSION_WITH_NAMES, offset_fetch_error};
-use super::member::{Event, Member, error_of, is_coordinator_error};
+use super::coordinator_link::{error_of, is_coordinator_error};
+use super::groups::offset_fetch_error;
+use super::member::{Event, Member};
 use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
+use leader::LeaderState;
 use tidelog_protocol::id::{Offset, TopicId};
-use tidelog_protocol::kafka::messages::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    OffsetFetchResponse,
-};
+use tidelog_protocol::kafka::messages::OffsetFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::time::{Duration, Instant};
@@ -43,16 +44,6 @@ enum Stage {
     /// Fetching the committed offsets of newly assigned partitions.
     FetchingOffsets(BTreeSet<TopicPartition>),
     Leaving,
-}
-
-/// The group leader's state: the subscriptions that await assignment, and the topic layouts behind the last assignment.
-#[derive(Debug, Default)]
-struct LeaderState {
-    unassigned: Option<(Assignor, BTreeMap<String, Subscription>)>,
-    topics: TopicLayouts,
-    /// Whether this static member resumed leadership without a rebalance. It then reads the layouts from its own
-    /// assignment.
-    resumed: bool,
 }
 
 /// A pending `Commit` call.
@@ -131,10 +122,18 @@ impl GroupConsumer {
         self.stage == Stage::Consuming && !self.needs_rejoin
     }
 
-    pub(super) fn on_records_polled(&mut self) {
+    fn group_metadata(&self) -> GroupMetadata {
         let (member_id, generation) = self.member.identity();
-        let (group, instance) = (self.config.group.clone(), self.config.instance.clone());
-        self.polled_as = Some(GroupMetadata { group, generation, member_id, instance });
+        GroupMetadata {
+            group: self.config.group.clone(),
+            generation,
+            member_id,
+            instance: self.config.instance.clone(),
+        }
+    }
+
+    pub(super) fn on_records_polled(&mut self) {
+        self.polled_as = Some(self.group_metadata());
     }
 
     pub(super) fn polled_as(&self) -> Option<GroupMetadata> {
@@ -256,8 +255,10 @@ impl GroupConsumer {
             Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, done),
             Stage::Revoking => self.send_commit(now, (metadata, net), out),
             Stage::FetchingOffsets(new) => {
-                let new = new.clone();
-                self.fetch_offsets(now, &new, consumer.isolation_level(), (metadata, net), out);
+                if let Some(node) = self.member.link.reach(now, GroupApi::OffsetFetch, (metadata, net), out) {
+                    let request = offsets::fetch_request(&self.config.group, new, consumer.isolation_level());
+                    self.member.link.send(now, node, GroupApi::OffsetFetch, request, net, out);
+                }
             }
             Stage::Consuming if self.commit.is_some() => {
                 if self.committing.is_empty() {
@@ -276,7 +277,9 @@ impl GroupConsumer {
             }
             Stage::Consuming | Stage::Leaving => {}
         }
-        self.assign_partitions(now, metadata);
+        if let Some(assignments) = self.leader_state.assign(now, self.member.id(), metadata, self.mutants) {
+            self.member.assign(assignments);
+        }
         self.member.drive(now, metadata, net, out);
         if self.member.is_gone() && self.stage == Stage::Leaving {
             let call = self.call.take().map(|(call, _)| call);
@@ -289,13 +292,7 @@ impl GroupConsumer {
             // Give up on LeaveGroup. The session will time out instead.
             self.member.end();
         }
-        let why = self.member.last_error().unwrap_or(ErrorCode::RequestTimedOut);
-        let message =
-            format!("group {}: timed out waiting for the coordinator; last error: {}", self.config.group, why.name());
-        let message = match &self.member.find_error {
-            Some(detail) => format!("{message}: {detail}"),
-            None => message,
-        };
+        let (why, message) = self.member.link.timeout_error();
         if self.stage != Stage::Leaving
             && let Some((call, _)) = self.call.take_if(|(_, until)| *until <= now)
         {
@@ -307,7 +304,7 @@ impl GroupConsumer {
         if late.is_some() && self.stage == Stage::Consuming {
             // A late response must not be mistaken for the response to the next commit.
             self.committing.clear();
-            self.member.ignore(GroupApi::Commit);
+            self.member.link.ignore(GroupApi::Commit);
         }
         done.extend(late.map(|commit| (commit.call, Err(Failure::unknown(message)))));
     }
@@ -332,34 +329,9 @@ impl GroupConsumer {
         self.stage = Stage::Consuming;
     }
 
-    /// As the group leader, computes the assignment once the topic metadata is current.
-    fn assign_partitions(&mut self, now: Instant, metadata: &mut Metadata) {
-        let Some((assignor, members)) = &self.leader_state.unassigned else { return };
-        let topics: BTreeSet<&String> = members.values().flat_map(|member| &member.topics).collect();
-        topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if metadata.is_refresh_pending() {
-            return;
-        }
-        let known = topics.into_iter().map(|topic| (topic.clone(), metadata.layout(topic)));
-        self.leader_state.topics = known.collect();
-        let counts = self.leader_state.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect();
-        let assignments = assign(*assignor, members, &counts, self.mutants);
-        self.leader_state.unassigned = None;
-        let layouts = &self.leader_state.topics;
-        let assignments = assignments.into_iter().map(|(id, assignment)| {
-            let bytes = encode_assignment(&assignment, Some(layouts).filter(|_| id == self.member.id()));
-            (id, bytes)
-        });
-        let assignments = assignments.collect();
-        self.member.assign(assignments);
-    }
-
     /// Reacts to topics that were created, expanded or recreated, and to positions that are out of range.
     fn follow_topics(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata) {
-        for (topic, layout) in &self.leader_state.topics {
-            metadata.watch(now, topic);
-            self.needs_rejoin |= metadata.layout(topic) != *layout && !metadata.is_refresh_pending();
-        }
+        self.needs_rejoin |= self.leader_state.have_topics_changed(now, metadata);
         let again = self.owned.iter().filter(|(tp, id)| metadata.topic_id(&tp.0).is_some_and(|now| now != **id));
         let mut again: BTreeSet<TopicPartition> = again.map(|(tp, _)| tp.clone()).collect();
         let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.owned.contains_key(tp));
@@ -372,70 +344,10 @@ impl GroupConsumer {
         }
     }
 
-    fn fetch_offsets(
-        &mut self,
-        now: Instant,
-        new: &BTreeSet<TopicPartition>,
-        level: IsolationLevel,
-        (metadata, net): (&mut Metadata, &mut Connections),
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(node) = self.member.reach(now, GroupApi::OffsetFetch, (metadata, net), out) else { return };
-        let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
-        new.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
-        let named = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
-            name: (*name).clone(),
-            topic_id: TopicId::ZERO,
-            partition_indexes: partitions.clone(),
-        });
-        let topics = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopic {
-            name: (*name).clone(),
-            partition_indexes: partitions.clone(),
-        });
-        let group_id = self.config.group.clone();
-        let group = OffsetFetchRequestGroup {
-            group_id: group_id.clone(),
-            topics: Some(named.collect()),
-            ..OffsetFetchRequestGroup::default()
-        };
-        let require_stable = level == IsolationLevel::ReadCommitted;
-        let body = OffsetFetchRequest { group_id, topics: Some(topics.collect()), groups: vec![group], require_stable };
-        let request = Outgoing { version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
-        self.member.send(now, (node, Channel::Group), GroupApi::OffsetFetch, request, net, out);
-    }
-
     fn send_commit(&mut self, now: Instant, (metadata, net): (&mut Metadata, &mut Connections), out: &mut Vec<Effect>) {
-        let Some(node) = self.member.reach(now, GroupApi::Commit, (metadata, net), out) else { return };
-        let mut topics: BTreeMap<&String, OffsetCommitRequestTopic> = BTreeMap::new();
-        let mut version_max = i16::MAX;
-        for at in &self.committing {
-            let id = self.owned.get(&(at.topic.clone(), at.partition)).copied().unwrap_or_default();
-            if id == TopicId::ZERO {
-                version_max = VERSION_WITH_NAMES;
-            }
-            let topic = topics.entry(&at.topic).or_insert_with(|| OffsetCommitRequestTopic {
-                name: at.topic.clone(),
-                topic_id: id,
-                partitions: Vec::new(),
-            });
-            topic.partitions.push(OffsetCommitRequestPartition {
-                partition_index: at.partition,
-                committed_offset: at.position.0,
-                committed_leader_epoch: -1,
-                committed_metadata: None,
-            });
-        }
-        let (member_id, generation_id) = self.member.identity();
-        let body = OffsetCommitRequest {
-            group_id: self.config.group.clone(),
-            generation_id,
-            member_id,
-            group_instance_id: self.config.instance.clone(),
-            topics: topics.into_values().collect(),
-            ..OffsetCommitRequest::default()
-        };
-        let request = Outgoing { version_max, ..Outgoing::new(body) };
-        self.member.send(now, (node, Channel::Group), GroupApi::Commit, request, net, out);
+        let Some(node) = self.member.link.reach(now, GroupApi::Commit, (metadata, net), out) else { return };
+        let request = offsets::commit_request(self.group_metadata(), &self.committing, &self.owned);
+        self.member.link.send(now, node, GroupApi::Commit, request, net, out);
     }
 
     /// Handles the result of a group request.
@@ -447,7 +359,7 @@ impl GroupConsumer {
         (consumer, metadata): (&mut Consumer, &mut Metadata),
         done: &mut Vec<Completion>,
     ) {
-        if !self.member.expects(api, number) {
+        if !self.member.link.expects(api, number) {
             return;
         }
         let is_rejected = matches!(result, Err(Lost::Rejected(_)));
@@ -464,13 +376,10 @@ impl GroupConsumer {
         };
         match event {
             Some(Event::ElectedLeader { protocol, members }) => {
-                let members =
-                    members.into_iter().map(|(id, subscription)| (id, Subscription::decode(&subscription))).collect();
-                let assignor = Assignor::ALL.into_iter().find(|assignor| assignor.name() == protocol);
-                self.leader_state.unassigned = Some((assignor.unwrap_or(Assignor::Range), members));
+                self.leader_state.on_elected(&protocol, members);
                 metadata.refresh(now);
             }
-            Some(Event::ResumedAsLeader) => self.leader_state = LeaderState { resumed: true, ..LeaderState::default() },
+            Some(Event::ResumedAsLeader) => self.leader_state = LeaderState::resumed(),
             Some(Event::Assigned(bytes)) => self.on_assignment(now, &bytes, consumer, done),
             Some(Event::Rebalance) => self.needs_rejoin = true,
             Some(Event::Lost) => {
@@ -533,13 +442,7 @@ impl GroupConsumer {
 
     /// Applies an assignment received in SyncGroup.
     fn on_assignment(&mut self, now: Instant, bytes: &Bytes, consumer: &mut Consumer, done: &mut Vec<Completion>) {
-        if std::mem::take(&mut self.leader_state.resumed) {
-            // Without stored layouts, use values that match no topic, which forces a rebalance.
-            let unknown = || self.topics.iter().map(|topic| (topic.clone(), (TopicId::ZERO, -1))).collect();
-            self.leader_state.topics = decode_layouts(bytes).unwrap_or_else(unknown);
-            // A subscription that gained topics across the restart also needs a rebalance.
-            self.needs_rejoin |= self.topics.iter().any(|topic| !self.leader_state.topics.contains_key(topic));
-        }
+        self.needs_rejoin |= self.leader_state.on_assignment(bytes, &self.topics);
         // A returning static member gets its old assignment, which may include topics that it no longer subscribes to.
         let mut assignment = decode_assignment(bytes);
         assignment.retain(|(topic, _)| self.topics.contains(topic));
@@ -552,7 +455,7 @@ impl GroupConsumer {
             self.read(now, Vec::new(), consumer, done);
         } else {
             self.stage = Stage::FetchingOffsets(new);
-            self.member.ignore(GroupApi::OffsetFetch);
+            self.member.link.ignore(GroupApi::OffsetFetch);
         }
     }
 
@@ -566,7 +469,6 @@ impl GroupConsumer {
         done: &mut Vec<Completion>,
     ) {
         let Stage::FetchingOffsets(new) = &self.stage else { return };
-        let of_group = response.groups.first();
         let error = offset_fetch_error(response);
         if is_unauthorized(error_of(error)) {
             let (group, topics) = (&self.config.group, self.topics.join(", "));
@@ -574,16 +476,10 @@ impl GroupConsumer {
             return self.deny(now, Failure::definite(error_of(error), message), consumer, done);
         }
         if error != 0 {
-            self.member.retry_later(now, error_of(error));
+            self.member.link.retry_later(now, error_of(error));
             return;
         }
-        let several = of_group.into_iter().flat_map(|group| &group.topics).flat_map(|topic| {
-            topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-        });
-        let one = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-        });
-        let known: BTreeMap<TopicPartition, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
+        let known = offsets::fetched(response);
         let out_of_range = std::mem::take(&mut self.out_of_range);
         let from = |tp: &TopicPartition| match known.get(tp) {
             _ if out_of_range.contains(tp) && self.mutants.planted(Mutant::OutOfRangeSkipsLog) => OffsetSpec::Latest,
@@ -625,7 +521,7 @@ impl GroupConsumer {
         let sent = std::mem::take(&mut self.committing);
         let again = if self.stage == Stage::Revoking { sent.clone() } else { Vec::new() };
         let result = match result {
-            Ok(ResponseBody::OffsetCommit(response)) => accepted(&response, sent, &self.owned),
+            Ok(ResponseBody::OffsetCommit(response)) => offsets::accepted(&response, sent, &self.owned),
             Ok(_) => Err(ErrorCode::UnknownServerError),
             Err(_) => Err(ErrorCode::NetworkException),
         };
@@ -633,7 +529,7 @@ impl GroupConsumer {
         if let Err(error) = &result
             && error.is_retriable()
         {
-            self.member.retry_later(now, *error);
+            self.member.link.retry_later(now, *error);
             // Retry the commit before a rebalance, or the next owner would read these records again.
             if is_coordinator_error(*error) || *error == ErrorCode::NetworkException {
                 self.committing = again;
@@ -656,7 +552,7 @@ impl GroupConsumer {
     }
 
     pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
-        let error = self.member.last_error().filter(|_| self.call.is_some() || self.commit.is_some());
+        let error = self.member.link.last_error.filter(|_| self.call.is_some() || self.commit.is_some());
         error.map(|error| RetriableError { place: None, broker: None, error }).into_iter()
     }
 
@@ -665,52 +561,5 @@ impl GroupConsumer {
         let commit = self.commit.as_ref().map(|commit| commit.until);
         let calls = self.call.map(|(_, until)| until).into_iter().chain(commit).chain(self.subscribe_deadline);
         calls.chain(self.member.deadline(now)).filter(|at| *at > now).min()
-    }
-}
-
-/// Returns the offsets that the broker committed, or the first error. Errors for deleted topics are ignored.
-fn accepted(
-    response: &OffsetCommitResponse,
-    sent: Vec<Progress>,
-    ids: &BTreeMap<TopicPartition, TopicId>,
-) -> Result<Vec<Progress>, ErrorCode> {
-    let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
-    let gone = |error: ErrorCode| matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-    let errors = partitions().map(|one| error_of(one.error_code)).filter(|error| *error != ErrorCode::None);
-    if let Some(error) = errors.clone().find(|error| !gone(*error)) {
-        return Err(error);
-    }
-    if errors.count() == 0 {
-        return Ok(sent);
-    }
-    let taken = |at: &Progress| {
-        let id = ids.get(&(at.topic.clone(), at.partition)).filter(|id| **id != TopicId::ZERO);
-        let mut topics = response.topics.iter().filter(|topic| topic.name == at.topic || Some(&topic.topic_id) == id);
-        topics
-            .any(|topic| topic.partitions.iter().any(|one| one.partition_index == at.partition && one.error_code == 0))
-    };
-    Ok(sent.into_iter().filter(taken).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tidelog_protocol::kafka::messages::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-
-    #[test]
-    fn deleted_topic_does_not_fail_the_whole_commit() {
-        let id = |name: &str| TopicId([name.as_bytes()[0]; 16]);
-        let at =
-            |name: &str| Progress { topic: name.to_owned(), partition: 0, position: Offset(7), high_watermark: None };
-        // From version 10, responses identify topics by id only.
-        let topic_response = |name, error: ErrorCode| OffsetCommitResponseTopic {
-            topic_id: id(name),
-            partitions: vec![OffsetCommitResponsePartition { partition_index: 0, error_code: error.code() }],
-            ..OffsetCommitResponseTopic::default()
-        };
-        let topics = vec![topic_response("gone", ErrorCode::UnknownTopicId), topic_response("there", ErrorCode::None)];
-        let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
-        let ids = ["gone", "there"].map(|name| ((name.to_owned(), 0), id(name))).into();
-        assert_eq!(accepted(&response, vec![at("gone"), at("there")], &ids), Ok(vec![at("there")]));
     }
 }
