@@ -4,6 +4,7 @@
 //! Every other case is [`Failure::Unknown`].
 
 mod config;
+mod consumer_group;
 mod group_admin;
 mod login;
 mod membership;
@@ -13,12 +14,14 @@ mod outcome;
 mod partitions;
 mod reads;
 mod security;
+mod share_consumer;
 mod transactions;
 
 use std::fmt;
 
 use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
+pub use consumer_group::{ConsumerGroupConfig, GroupProtocol};
 pub use group_admin::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use login::Login;
 pub use membership::{Membership, MembershipConfig};
@@ -29,6 +32,7 @@ pub use partitions::{Candidate, Election, Moves, PartitionMove, PartitionOperati
 pub(crate) use reads::Chunk;
 pub use reads::{PartitionOffset, ScanFetch, ScanFetched};
 pub use security::{Acl, AclFilter, QuotaEntity, Quotas, SecurityOperation};
+pub use share_consumer::{AcknowledgeType, Acknowledgement, AcquiredRecord, ShareConfig, ShareConsumerOperation};
 pub use transactions::{
     ActiveProducer, GroupMetadata, IsolationLevel, TransactionConfig, TransactionDescription, TransactionFailure,
     TransactionFilter, TransactionListing, TransactionProtocol,

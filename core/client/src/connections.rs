@@ -477,6 +477,7 @@ pub(super) fn throttled_until(now: Instant, response: &ResponseBody) -> Option<I
     let millis = match response {
         ResponseBody::Produce(response) => response.throttle_time_ms,
         ResponseBody::Fetch(response) => response.throttle_time_ms,
+        ResponseBody::ShareFetch(response) => response.throttle_time_ms,
         _ => 0,
     };
     (millis > 0).then(|| now + Duration::from_millis(millis.unsigned_abs().into()))

@@ -108,6 +108,11 @@ impl CoordinatorLink {
         net.send(now, (node, channel(api)), RequestTag::Group(api, self.last), request, out);
     }
 
+    /// Returns the number of the latest request.
+    pub(super) fn last_number(&self) -> u64 {
+        self.last
+    }
+
     pub(super) fn is_in_flight(&self, api: GroupApi) -> bool {
         self.in_flight.contains_key(&api)
     }

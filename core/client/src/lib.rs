@@ -3,6 +3,7 @@
 //! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
 //! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials
 //! of each connection with [`Input::Authenticate`].
+//! A consumer joins a group with either [`GroupProtocol`], or a share group with [`ShareConsumerOperation`].
 //! [`Operation::InitTransactions`] makes the producer transactional. The module [`call`] pairs operations with the
 //! types of their results. Applications use the trait [`Kafka`], which hosts implement.
 //!
@@ -51,6 +52,7 @@ mod fetch;
 mod group;
 mod group_admin;
 mod groups;
+mod heartbeat;
 mod limits;
 #[doc(hidden)]
 pub mod link;
@@ -66,6 +68,7 @@ mod replies;
 pub mod scan;
 mod security_admin;
 mod settle;
+mod share;
 mod topics;
 mod transaction_admin;
 mod transactions;
@@ -73,6 +76,7 @@ mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use api::{AcknowledgeType, Acknowledgement, AcquiredRecord, ShareConfig, ShareConsumerOperation};
 pub use api::{
     Acl, AclFilter, ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed,
     DamagedReplica, Effect, Failure, GroupConfig, GroupMember, GroupMetadata, GroupOffset, Input, IsolationLevel,
@@ -82,6 +86,7 @@ pub use api::{
     TransactionFilter, TransactionListing, TransactionProtocol,
 };
 pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
+pub use api::{ConsumerGroupConfig, GroupProtocol};
 pub use api::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use api::{NodeDescription, NodeOperation};
 
@@ -105,6 +110,7 @@ use membership::GroupMembership;
 use metadata::Metadata;
 use producer::Completion;
 pub use producer::SEQUENCE_BROKEN;
+use share::ShareConsumer;
 use transaction_admin::TransactionRequest;
 use transactions::Transactions;
 use validate::validate;
@@ -122,6 +128,7 @@ const STREAM_PRODUCER: u64 = 4;
 const STREAM_CALLS: u64 = 5;
 const STREAM_GROUP: u64 = 6;
 const STREAM_TRANSACTIONS: u64 = 7;
+const STREAM_MEMBER_ID: u64 = 8;
 
 /// A producer, consumer and admin client. See the [crate documentation](crate) for its guarantees.
 #[derive(Debug)]
@@ -135,6 +142,7 @@ pub struct Client {
     calls: Calls,
     group: Option<GroupConsumer>,
     membership: Option<GroupMembership>,
+    share: Option<ShareConsumer>,
     config: Config,
     open: call_set::CallSet,
     may_create: bool,
@@ -157,6 +165,7 @@ impl Client {
             calls: Calls::new(&config),
             group: None,
             membership: None,
+            share: None,
             open: call_set::CallSet::default(),
             may_create: config.allow_auto_topic_creation,
             out_of_range_reset: None,
@@ -242,7 +251,8 @@ impl Client {
             .chain(self.delivery.retriable_errors())
             .chain(self.transactions.retriable_error())
             .chain(self.calls.retriable_errors());
-        errors.chain(of_group).chain(self.metadata.last_error()).collect()
+        let of_share = self.share.iter().flat_map(ShareConsumer::retriable_errors);
+        errors.chain(of_group).chain(of_share).chain(self.metadata.last_error()).collect()
     }
 
     /// Returns the first of [`Self::retriable_errors`], unless some partition is still being consumed.
@@ -349,16 +359,15 @@ impl Client {
             Operation::StartMembership { .. } | Operation::SendHeartbeat | Operation::EndMembership => {
                 self.update_membership(mono, call, operation, done)?;
             }
-            Operation::Subscribe { .. }
-                if self.membership.is_some() || self.group.as_ref().is_some_and(|group| !group.is_leaving()) =>
-            {
-                let message = "the consumer is already in a group; unsubscribe first";
-                return Err(Failure::definite(ErrorCode::InvalidRequest, message));
-            }
             Operation::Subscribe { topics, group } => {
-                self.consumer.assign_for_group(mono, Vec::new(), done);
-                let group = self.group.insert(GroupConsumer::new(mono, call, group, topics, &self.config));
-                group.out_of_range_reset = self.out_of_range_reset.unwrap_or(group.out_of_range_reset);
+                self.subscribe(mono, GroupConsumer::classic(mono, call, group, topics, &self.config), done)?;
+            }
+            Operation::JoinConsumerGroup { config } => {
+                self.subscribe(mono, GroupConsumer::with_heartbeats(now, call, config, &self.config), done)?;
+            }
+            Operation::ShareConsumer(operation) => {
+                let is_in_group = self.is_in_group();
+                ShareConsumer::start(&mut self.share, (now, call), *operation, (&self.config, is_in_group), done)?;
             }
             Operation::Commit { at } => self.group.as_mut().ok_or_else(no_group)?.commit(mono, call, at, done),
             Operation::Unsubscribe { for_good } => {
@@ -396,6 +405,24 @@ impl Client {
         Ok(())
     }
 
+    /// Whether the client has a membership that a new one must not replace.
+    fn is_in_group(&self) -> bool {
+        self.membership.is_some()
+            || self.group.as_ref().is_some_and(|group| !group.is_leaving())
+            || self.share.as_ref().is_some_and(|share| !share.is_replaceable())
+    }
+
+    fn subscribe(&mut self, now: Instant, mut group: GroupConsumer, done: &mut Vec<Completion>) -> Result<(), Failure> {
+        if self.is_in_group() {
+            let message = "the consumer is already in a group; unsubscribe first";
+            return Err(Failure::definite(ErrorCode::InvalidRequest, message));
+        }
+        self.consumer.assign_for_group(now, Vec::new(), done);
+        group.out_of_range_reset = self.out_of_range_reset.unwrap_or(group.out_of_range_reset);
+        self.group = Some(group);
+        Ok(())
+    }
+
     fn update_membership(
         &mut self,
         now: Instant,
@@ -405,7 +432,7 @@ impl Client {
     ) -> Result<(), Failure> {
         let refusal = |message| Err(Failure::definite(ErrorCode::InvalidRequest, message));
         match (operation, &mut self.membership) {
-            (Operation::StartMembership { config }, None) if self.group.is_none() => {
+            (Operation::StartMembership { config }, None) if self.group.is_none() && self.share.is_none() => {
                 self.membership = Some(GroupMembership::new(*config, &self.config));
             }
             (Operation::StartMembership { .. }, _) => {
@@ -441,7 +468,17 @@ impl Client {
             RequestTag::Fetch(number) => {
                 self.fetcher.on_result(now, number, &result, &mut self.consumer, &mut self.metadata);
             }
+            RequestTag::Share(number) => {
+                if let Some(share) = &mut self.share {
+                    share.on_result(now, number, result, &mut self.metadata, done);
+                }
+            }
             RequestTag::Group(api, number) => {
+                if let Some(share) = &mut self.share
+                    && share.expects(api, number)
+                {
+                    return share.on_group_result(now, result, done);
+                }
                 if let Some(membership) = &mut self.membership {
                     return membership.on_result(now, (api, number), result);
                 }
@@ -484,6 +521,10 @@ impl Client {
             self.group.take_if(|group| group.is_over());
         }
         self.membership.take_if(|it| !it.drive(now, (&mut self.metadata, &mut self.net), done, out));
+        if let Some(share) = &mut self.share {
+            share.drive(now, (&mut self.metadata, &mut self.net), done, out);
+            self.share.take_if(|share| share.is_over());
+        }
         let lookups = self.consumer.due_lookups(now);
         let again = !lookups.is_empty();
         lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, &owner, request));
@@ -521,6 +562,7 @@ impl Client {
             self.calls.deadline(now),
             self.group.as_ref().and_then(|group| group.deadline(now)),
             self.membership.as_ref().and_then(|membership| membership.deadline(now)),
+            self.share.as_ref().and_then(|share| share.deadline(now)),
         ];
         // Work that is already due is waiting for a connection or a response, so it needs no timer.
         let next = parts.into_iter().flatten().filter(|at| *at > now).min();

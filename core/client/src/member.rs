@@ -28,7 +28,8 @@ pub(super) enum Event {
     ResumedAsLeader,
     /// This member's assignment has arrived.
     Assigned(Bytes),
-    /// The group is rebalancing. Finish the current work, then call [`Member::join`].
+    /// The group is rebalancing. Finish the current work, then call [`Member::join`]. For a
+    /// [`HeartbeatMember`](crate::heartbeat::HeartbeatMember), the assignment has changed.
     Rebalance,
     /// The member was removed from the group, and its work may already have been reassigned.
     Lost,
@@ -118,11 +119,6 @@ impl Member {
     /// The current generation, or -1.
     pub(super) fn generation(&self) -> i32 {
         self.generation
-    }
-
-    /// The member id and generation for an OffsetCommit request.
-    pub(super) fn identity(&self) -> (String, i32) {
-        (self.id.clone(), self.generation)
     }
 
     /// When the last successful Heartbeat or SyncGroup request was sent.

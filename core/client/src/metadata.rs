@@ -40,6 +40,10 @@ pub(super) struct Metadata {
     controller: Option<Node>,
     topics: BTreeMap<String, Topic>,
     names: BTreeMap<TopicId, String>,
+    /// The ids of assigned topics whose names are unknown.
+    unresolved: BTreeSet<TopicId>,
+    /// The ids that the latest request asked for. A request names either ids or topics, so the two kinds alternate.
+    resolving: BTreeSet<TopicId>,
     needed: bool,
     /// Whether a request is waiting for a leader. Like `needed` this triggers a refresh, but the cache may well be
     /// current, because a partition can be leaderless for a long time.
@@ -110,6 +114,8 @@ impl Metadata {
             controller: None,
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
+            unresolved: BTreeSet::new(),
+            resolving: BTreeSet::new(),
             needed: false,
             wanted: false,
             first_miss: None,
@@ -125,6 +131,7 @@ impl Metadata {
     /// Clears the previous step's miss, which may have been resolved.
     pub(super) fn begin_step(&mut self) {
         self.first_miss = None;
+        self.unresolved.clear();
     }
 
     /// Returns the reason why a request cannot be routed, if there is one.
@@ -225,6 +232,15 @@ impl Metadata {
         self.names.get(&id).map(String::as_str)
     }
 
+    /// Like [`Self::topic_name`], but requests the metadata of an unknown topic.
+    pub(super) fn resolve(&mut self, id: TopicId) -> Option<&str> {
+        if !self.names.contains_key(&id) {
+            self.unresolved.insert(id);
+            self.wanted = true;
+        }
+        self.topic_name(id)
+    }
+
     /// Returns the controller, if its address is known.
     pub(super) fn controller(&self) -> Option<Node> {
         self.controller.filter(|node| self.brokers.contains_key(node))
@@ -291,16 +307,20 @@ impl Metadata {
         let age_max = self.age_max;
         // Existing topics are never evicted, so that their leader epochs cannot go backwards.
         self.topics.retain(|_, topic| topic.id != TopicId::ZERO || now < topic.wanted_at + age_max);
-        let topics = self
-            .topics
-            .keys()
-            .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() });
+        self.resolving = if self.resolving.is_empty() { std::mem::take(&mut self.unresolved) } else { BTreeSet::new() };
+        let topics = if self.resolving.is_empty() {
+            (self.needed, self.wanted) = (false, false);
+            let by_name = |name: &String| MetadataRequestTopic { name: Some(name.clone()), topic_id: TopicId::ZERO };
+            self.topics.keys().map(by_name).collect()
+        } else {
+            self.resolving.iter().map(|id| MetadataRequestTopic { name: None, topic_id: *id }).collect()
+        };
         let body = MetadataRequest {
-            topics: Some(topics.collect()),
-            allow_auto_topic_creation: self.auto_create,
+            topics: Some(topics),
+            allow_auto_topic_creation: self.auto_create && self.resolving.is_empty(),
             ..MetadataRequest::default()
         };
-        (self.needed, self.wanted, self.in_flight) = (false, false, true);
+        self.in_flight = true;
         net.send(now, (node, Channel::Main), RequestTag::Metadata, Outgoing::new(body), out);
     }
 
@@ -368,6 +388,11 @@ impl Metadata {
         self.brokers = brokers;
         self.controller = Some(response.controller_id).filter(|id| *id >= 0);
         for entry in &response.topics {
+            if let Some(name) = entry.name.as_ref().filter(|name| !name.is_empty())
+                && self.resolving.contains(&entry.topic_id)
+            {
+                self.track(now, name);
+            }
             let Some(topic) = entry.name.as_ref().and_then(|name| self.topics.get_mut(name)) else {
                 continue;
             };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::api::{Failure, GroupOffset, GroupOperation, Operation, Resource};
+use super::api::{Failure, GroupOffset, GroupOperation, Operation, Resource, ShareConsumerOperation};
 use super::{group_admin, limits, partition_admin, security_admin};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
@@ -29,6 +29,16 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
             })
         }
         Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
+        Operation::JoinConsumerGroup { config } => {
+            let texts =
+                [("pattern", &config.pattern), ("assignor", &config.assignor), ("instance id", &config.group.instance)];
+            check_subscription(&config.group.group, &config.topics)
+                .or_else(|| texts.iter().find_map(|(label, text)| check_length(label, text.as_ref()?)))
+        }
+        Operation::ShareConsumer(operation) => match &**operation {
+            ShareConsumerOperation::Subscribe(config) => check_subscription(&config.group, &config.topics),
+            _ => None,
+        },
         Operation::Seek { to } => check_name(&to.topic),
         Operation::Describe { topics } | Operation::DescribeTopics { topics } => {
             topics.iter().flatten().find_map(|topic| check_name(topic))
@@ -90,6 +100,10 @@ fn check_name(name: &str) -> Option<Failure> {
         let message = format!("invalid topic name {name:?}: must be 1 to {TOPIC_NAME_BYTES_MAX} bytes long");
         Failure::definite(ErrorCode::InvalidTopicException, message)
     })
+}
+
+fn check_subscription(group: &str, topics: &[String]) -> Option<Failure> {
+    check_length("group id", group).or_else(|| topics.iter().find_map(|topic| check_name(topic)))
 }
 
 fn check_configs(configs: &[(String, String)]) -> Option<Failure> {

@@ -123,6 +123,8 @@ pub const CLIENT_SESSION: tidelog_protocol::time::Duration = tidelog_protocol::t
 pub const CLIENT_METADATA_AGE: tidelog_protocol::time::Duration = tidelog_protocol::time::Duration::from_secs(10);
 /// `tidelog consume --group --exit-at-end` exits after this long without an assigned partition.
 pub const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
+/// The same for a group whose coordinator assigns the partitions. A partition takes two heartbeat intervals to move.
+pub const CLIENT_ASSIGNMENT_MAX: Duration = Duration::from_secs(15);
 /// How long `tidelog group list` waits for each broker.
 pub const CLIENT_BROKER_MAX: Duration = Duration::from_secs(5);
 /// The default memory limit of `tidelog consume --table`.

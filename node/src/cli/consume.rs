@@ -2,6 +2,7 @@
 
 mod follow;
 mod print;
+mod share;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -10,7 +11,8 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use tidelog_core::client::call::{self, Call, Polled};
 use tidelog_core::client::{
-    Assignment, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Progress, Topic,
+    AcknowledgeType, Assignment, Config, Consumed, Failure, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec,
+    Operation, Progress, Topic,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
@@ -52,13 +54,29 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["offset", "from_timestamp", "partition"])]
     pub group: Option<String>,
+    /// Select the protocol of --group; consumer is that of KIP-848
+    #[arg(long, value_name = "PROTOCOL", default_value = "classic", value_parser = group_protocol_parser())]
+    #[arg(requires = "group", conflicts_with_all = ["offset", "from_timestamp", "partition", "table"])]
+    pub group_protocol: GroupProtocol,
+    /// Read the topic as a queue in this share group, and acknowledge the records that were printed; the group's configs
+    /// select where it starts and its isolation level
+    #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "table", "group", "group_protocol"])]
+    #[arg(conflicts_with_all = ["partition", "isolation_level"])]
+    pub share_group: Option<String>,
+    /// Select how --share-group acknowledges a record; a released one is delivered again, up to the delivery limit
+    #[arg(long, value_name = "TYPE", default_value = "accept", value_parser = acknowledge_type_parser())]
+    #[arg(requires = "share_group", conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "table"])]
+    #[arg(conflicts_with_all = ["group", "partition", "isolation_level"])]
+    pub acknowledge: AcknowledgeType,
     /// Read only this partition
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
     /// Exit after this many records
     #[arg(long, value_name = "N")]
     pub max_messages: Option<usize>,
-    /// Exit on reaching the end offsets that the partitions had when the command started
+    /// Exit on reaching the end offsets that the partitions had when the command started; with --share-group, once no
+    /// record is available
     #[arg(long)]
     pub exit_at_end: bool,
     /// Select which records of transactions to print; read_committed omits aborted ones, and ends each partition before
@@ -85,6 +103,18 @@ fn isolation_level_parser() -> impl TypedValueParser<Value = IsolationLevel> {
     .map(|name| IsolationLevel::from_name(&name).expect("the possible values are level names"))
 }
 
+fn group_protocol_parser() -> impl TypedValueParser<Value = GroupProtocol> {
+    PossibleValuesParser::new(GroupProtocol::ALL.map(GroupProtocol::name)).map(|name| {
+        GroupProtocol::ALL.into_iter().find(|it| it.name() == name).expect("the possible values are protocol names")
+    })
+}
+
+fn acknowledge_type_parser() -> impl TypedValueParser<Value = AcknowledgeType> {
+    const TYPES: [AcknowledgeType; 3] = [AcknowledgeType::Accept, AcknowledgeType::Release, AcknowledgeType::Reject];
+    PossibleValuesParser::new(TYPES.map(AcknowledgeType::name))
+        .map(|name| TYPES.into_iter().find(|it| it.name() == name).expect("the possible values are type names"))
+}
+
 /// Applies `--isolation-level` to all later polls and offset lookups, and finds the topic.
 pub(super) async fn open_topic(args: &ConsumeArgs, driver: &mut Driver) -> Result<Topic, CommandError> {
     let set = driver.run(Operation::SetIsolationLevel { level: args.isolation_level }).await;
@@ -94,10 +124,16 @@ pub(super) async fn open_topic(args: &ConsumeArgs, driver: &mut Driver) -> Resul
 
 pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
     // Refresh metadata often: the topic may be recreated or gain partitions during the read.
-    let config = Config { metadata_max_age: limits::CLIENT_METADATA_AGE, ..args.client.config() };
-    args.client.run_on_brokers(config, async |mut driver| match &args.group {
-        Some(group) => consume_in_group(&args, group, &mut driver).await,
-        None => consume(&args, &mut driver).await,
+    let config = Config {
+        metadata_max_age: limits::CLIENT_METADATA_AGE,
+        // Member ids derive from the seed, and containers often have the same process id.
+        seed: u64::from_le_bytes(tidelog_service::host::random()),
+        ..args.client.config()
+    };
+    args.client.run_on_brokers(config, async |mut driver| match (&args.group, &args.share_group) {
+        (Some(group), _) => consume_in_group(&args, group, &mut driver).await,
+        (None, Some(group)) => share::consume(&args, group, &mut driver).await,
+        (None, None) => consume(&args, &mut driver).await,
     })
 }
 
@@ -250,7 +286,7 @@ async fn consume_in_group(args: &ConsumeArgs, group: &str, driver: &mut Driver) 
     let reset = if args.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
     // A short session, because the group waits for it to expire if this process is killed.
     let config = GroupConfig { reset, session: limits::CLIENT_SESSION, ..GroupConfig::new(group) };
-    let subscribe = Operation::Subscribe { topics: vec![args.topic.clone()], group: config };
+    let subscribe = args.group_protocol.subscribe(vec![args.topic.clone()], config);
     // The records that retention has left are still unread.
     driver.client().set_out_of_range_reset(OffsetSpec::Earliest);
     let mut signals = Signals::new()?;
@@ -304,7 +340,7 @@ async fn poll_group(
         let at_end = |at: &Progress| ends.unreached.get(&at.partition).is_none_or(|end| at.position.0 >= *end);
         // This member may never be assigned a partition, so stop waiting after a while.
         let done = if progress.is_empty() {
-            last_assigned.elapsed() > limits::CLIENT_IDLE_MAX
+            last_assigned.elapsed() > idle_max(args.group_protocol)
         } else {
             progress.iter().all(at_end)
         };
@@ -328,6 +364,11 @@ async fn poll_group(
     }
     signals.run_to_completion(commit(driver)).await;
     result
+}
+
+/// Returns how long a member waits for a partition before `--exit-at-end` gives up.
+fn idle_max(protocol: GroupProtocol) -> std::time::Duration {
+    if protocol == GroupProtocol::Classic { limits::CLIENT_IDLE_MAX } else { limits::CLIENT_ASSIGNMENT_MAX }
 }
 
 /// Commits the offsets of the printed records. If the commit fails, another member may print them again.

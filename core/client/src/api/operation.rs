@@ -372,4 +372,12 @@ pub enum Operation {
     Groups(Box<super::GroupOperation>),
     /// Describes or changes the members of the cluster.
     Nodes(super::NodeOperation),
+    /// Like [`Operation::Subscribe`], but with the consumer protocol of KIP-848. The first assignment may be empty or
+    /// partial, and polls continue in the other partitions while one moves.
+    JoinConsumerGroup {
+        /// The subscription and the member's settings.
+        config: Box<super::ConsumerGroupConfig>,
+    },
+    /// Acquires or acknowledges records as a member of a share group.
+    ShareConsumer(Box<super::ShareConsumerOperation>),
 }

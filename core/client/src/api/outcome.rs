@@ -291,4 +291,18 @@ pub enum Outcome {
     },
     /// A change of a member was made, or has started.
     NodeChanged,
+    /// The result of a share consumer's poll.
+    Acquired {
+        /// The records, which stay locked until they are acknowledged or their locks expire.
+        records: Vec<super::AcquiredRecord>,
+        /// The partitions that are assigned to the consumer, as topic name and index.
+        partitions: Vec<(String, i32)>,
+        /// Whether the consumer has partitions, and their leaders have reported that no record is available.
+        is_drained: bool,
+    },
+    /// The results of a share consumer's acknowledgements. Each partition succeeds or fails as a whole.
+    Acknowledged {
+        /// Topic, partition and failure. The records of these partitions may be delivered again.
+        failures: Vec<(String, i32, super::Failure)>,
+    },
 }

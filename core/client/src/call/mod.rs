@@ -25,13 +25,14 @@ use std::marker::PhantomData;
 use std::ops::Range;
 
 pub use output::{
-    Cluster, Consumer, Features, Group, ListedOffset, Nodes, Output, Polled, Produced, Quorum, TopicConfigs, Topics,
-    TransactionsInitialized,
+    Acquired, Cluster, Consumer, Features, Group, ListedOffset, Nodes, Output, Polled, Produced, Quorum, TopicConfigs,
+    Topics, TransactionsInitialized,
 };
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::Duration;
 
+use crate::api::{Acknowledgement, Failure, ShareConsumerOperation};
 use crate::api::{
     Acl, AclFilter, ActiveProducer, Assignment, Broker, ConfigEntry, DamagedReplica, GroupOffset, IsolationLevel,
     NodeOperation, OffsetSpec, OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress,
@@ -132,6 +133,16 @@ calls! {
     list_transactions = ListTransactions(broker: i32, filter: TransactionFilter) -> Vec<TransactionListing>;
     describe_transaction = DescribeTransaction(transactional_id: &str) -> TransactionDescription;
     describe_producers = DescribeProducers(topic: &str, partition: i32) -> Vec<ActiveProducer>;
+}
+
+/// See [`ShareConsumerOperation::Poll`].
+pub fn acquire(max_records: usize, max_wait: Duration) -> Call<Acquired> {
+    Call(ShareConsumerOperation::Poll { max_records, max_wait }.into(), PhantomData)
+}
+
+/// Sends acknowledgements at once. See [`ShareConsumerOperation::Acknowledge`].
+pub fn acknowledge(acknowledgements: Vec<Acknowledgement>) -> Call<Vec<(String, i32, Failure)>> {
+    Call(ShareConsumerOperation::Acknowledge { acknowledgements, linger: Duration::ZERO }.into(), PhantomData)
 }
 
 /// See [`NodeOperation::Describe`].

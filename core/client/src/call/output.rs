@@ -8,6 +8,7 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::{Duration, Timestamp};
 
+use crate::api::AcquiredRecord;
 use crate::api::{
     Acl, ActiveProducer, Broker, ConfigEntry, Consumed, DamagedReplica, Failure, GroupMember, GroupMetadata,
     GroupOffset, NodeDescription, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched,
@@ -55,6 +56,7 @@ macro_rules! structs {
 }
 
 structs! {
+    Acquired = Acquired { records: Vec<AcquiredRecord>, partitions: Vec<(String, i32)>, is_drained: bool }
     Produced = Produced { partition: i32, offset: Option<Offset>, timestamp: Timestamp }
     TransactionsInitialized = TransactionsInitialized {
         producer_id: ProducerId, producer_epoch: i16, protocol: TransactionProtocol,
@@ -87,6 +89,7 @@ outputs! {
         Outcome::Polled { records, progress } => Self { records, progress, is_rebalancing: false },
         Outcome::Rebalances => Self { records: Vec::new(), progress: Vec::new(), is_rebalancing: true };
     Vec<Progress>: Outcome::Assigned { progress } => progress, Outcome::Committed { positions } => positions;
+    Vec<(String, i32, Failure)>: Outcome::Acknowledged { failures } => failures;
     ScanFetched: Outcome::ScanFetched { response } => response;
     Vec<PartitionOffset>: Outcome::PartitionOffsets { offsets } => offsets;
     Vec<(String, i32, Range<Offset>)>: Outcome::Watermarks { partitions } => partitions;

@@ -30,6 +30,8 @@ pub(crate) enum RequestTag {
     ProducerId,
     Produce(u64),
     Fetch(u64),
+    /// A ShareFetch or ShareAcknowledge request.
+    Share(u64),
     Call(u64),
     Group(GroupApi, u64),
     /// The transactional producer's coordinator lookup.

@@ -1,35 +1,38 @@
 //! The consumer side of group membership: rebalances, assignments and offset commits.
 //!
-//! The consumer reads its assigned partitions from the group's committed offsets. It rejoins only while a poll is
-//! pending, because the caller has then processed all earlier records. With automatic commits it commits their offsets
-//! before it releases a partition, provided that the coordinator is reachable in time. The membership protocol itself
-//! is in [`super::member`].
+//! The consumer reads its assigned partitions from the group's committed offsets. It rejoins or gives up partitions only
+//! while a poll is pending, because the caller has then processed all earlier records. With automatic commits it commits
+//! their offsets before it releases a partition, provided that the coordinator is reachable in time. The membership
+//! protocols themselves are in [`super::member`] and [`super::heartbeat`].
 
 mod leader;
 mod offsets;
+mod protocol;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::api::{
-    Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec,
-    OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
+    Assignment, Assignor, CallId, Config, ConsumerGroupConfig, Effect, Failure, GroupConfig, GroupMetadata,
+    IsolationLevel, OffsetSpec, OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
 };
 use super::assignors::{Subscription, decode_assignment};
 use super::connections::{Connections, GroupApi, Lost};
 use super::consumer::{Consumer, UNKNOWN};
 use super::coordinator_link::{error_of, is_coordinator_error};
 use super::groups::offset_fetch_error;
+use super::heartbeat::{self, HeartbeatMember};
 use super::member::{Event, Member};
 use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
 use leader::LeaderState;
+use protocol::AnyMember;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::messages::OffsetFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::mutants::{Mutant, Mutants};
-use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::time::{Duration, Instant, Now};
 
 /// How long `Subscribe` waits for start offsets. The wait is bounded because a partition may have no leader.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +42,7 @@ const PROTOCOL_TYPE: &str = "consumer";
 enum Stage {
     /// Consuming the current assignment, which may be empty.
     Consuming,
-    /// Committing the current positions before rejoining.
+    /// Committing the current positions before rejoining or giving up partitions.
     Revoking,
     /// Fetching the committed offsets of newly assigned partitions.
     FetchingOffsets(BTreeSet<TopicPartition>),
@@ -61,10 +64,10 @@ pub(super) struct GroupConsumer {
     mutants: Mutants,
     topics: Vec<String>,
     timeout: Duration,
-    member: Member,
+    member: AnyMember,
     stage: Stage,
-    /// Whether to rejoin at the next opportunity. A caller that commits manually first gets [`Outcome::Rebalances`],
-    /// which `rebalance_reported` records.
+    /// Whether to rejoin, or to give up the revoked partitions, at the next opportunity. A caller that commits manually
+    /// first gets [`Outcome::Rebalances`], which `rebalance_reported` records.
     needs_rejoin: bool,
     rebalance_reported: bool,
     /// The assigned partitions, each with its topic id.
@@ -92,9 +95,33 @@ pub(super) struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    pub(super) fn new(now: Instant, call: CallId, config: GroupConfig, topics: Vec<String>, client: &Config) -> Self {
+    pub(super) fn classic(
+        now: Instant,
+        call: CallId,
+        config: GroupConfig,
+        topics: Vec<String>,
+        client: &Config,
+    ) -> Self {
+        let member = Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client);
+        Self::new((now, call), AnyMember::Classic(Box::new(member)), config, topics, client)
+    }
+
+    /// Creates a consumer that uses the protocol of KIP-848.
+    pub(super) fn with_heartbeats(now: Now, call: CallId, config: Box<ConsumerGroupConfig>, client: &Config) -> Self {
+        let ConsumerGroupConfig { group, topics, .. } = (*config).clone();
+        let member = HeartbeatMember::new(now, group.group.clone(), heartbeat::Subscription::Consumer(config), client);
+        Self::new((now.mono, call), AnyMember::Consumer(Box::new(member)), group, topics, client)
+    }
+
+    fn new(
+        (now, call): (Instant, CallId),
+        member: AnyMember,
+        config: GroupConfig,
+        topics: Vec<String>,
+        client: &Config,
+    ) -> Self {
         Self {
-            member: Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client),
+            member,
             out_of_range_reset: config.reset,
             abandoned_positions: BTreeMap::new(),
             config,
@@ -123,11 +150,10 @@ impl GroupConsumer {
     }
 
     fn group_metadata(&self) -> GroupMetadata {
-        let (member_id, generation) = self.member.identity();
         GroupMetadata {
             group: self.config.group.clone(),
-            generation,
-            member_id,
+            generation: self.member.generation(),
+            member_id: self.member.id().to_owned(),
             instance: self.config.instance.clone(),
         }
     }
@@ -223,14 +249,56 @@ impl GroupConsumer {
             consumer.fail(now, failure, done);
             return;
         }
-        if self.subscribe_deadline.take_if(|at| *at <= now || !consumer.has_lookups()).is_some() {
-            let call = self.call.take().map(|(call, _)| call);
-            done.extend(call.map(|call| (call, Ok(Outcome::Subscribed))));
-        }
+        self.complete_subscribe(now, consumer, done);
         self.topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if self.stage == Stage::Consuming {
+        let is_revoking = self.reconcile(now, consumer, metadata, done);
+        if self.stage == Stage::Consuming && !is_revoking {
             self.follow_topics(now, consumer, metadata);
         }
+        self.begin_revocation(consumer, done);
+        match &self.stage {
+            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, metadata, done),
+            Stage::Revoking => self.send_commit(now, (metadata, net), out),
+            Stage::FetchingOffsets(new) => {
+                if let Some(node) = self.member.link_mut().reach(now, GroupApi::OffsetFetch, (metadata, net), out) {
+                    let request = offsets::fetch_request(&self.config.group, new, consumer.isolation_level());
+                    self.member.link_mut().send(now, node, GroupApi::OffsetFetch, request, net, out);
+                }
+            }
+            Stage::Consuming if self.commit.is_some() => {
+                if self.committing.is_empty() {
+                    let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
+                    self.committing = match at {
+                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
+                        None => self.positions(consumer),
+                    };
+                }
+                if self.committing.is_empty() {
+                    let commit = self.commit.take();
+                    done.extend(commit.map(|it| (it.call, Ok(Outcome::Committed { positions: Vec::new() }))));
+                } else {
+                    self.send_commit(now, (metadata, net), out);
+                }
+            }
+            Stage::Consuming | Stage::Leaving => {}
+        }
+        match &mut self.member {
+            AnyMember::Classic(member) => {
+                if let Some(assignments) = self.leader_state.assign(now, member.id(), metadata, self.mutants) {
+                    member.assign(assignments);
+                }
+            }
+            AnyMember::Consumer(member) => member.set_owned(self.owned.iter().map(|(tp, id)| (*id, tp.1))),
+        }
+        self.member.drive(now, metadata, net, out);
+        if self.member.is_gone() && self.stage == Stage::Leaving {
+            let call = self.call.take().map(|(call, _)| call);
+            done.extend(call.map(|call| (call, Ok(Outcome::Unsubscribed))));
+        }
+    }
+
+    /// Starts to rejoin or to give up partitions, if that is due and the caller has processed its records.
+    fn begin_revocation(&mut self, consumer: &mut Consumer, done: &mut Vec<Completion>) {
         // After an abort, a transactional application seeks back to the records that it polled. If it has lost their
         // partitions, that seek must not move the positions of a newer assignment.
         let may_seek_back = self.polled_as.is_some() && consumer.isolation_level() == IsolationLevel::ReadCommitted;
@@ -251,39 +319,51 @@ impl GroupConsumer {
                 Vec::new()
             };
         }
-        match &self.stage {
-            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, done),
-            Stage::Revoking => self.send_commit(now, (metadata, net), out),
-            Stage::FetchingOffsets(new) => {
-                if let Some(node) = self.member.link.reach(now, GroupApi::OffsetFetch, (metadata, net), out) {
-                    let request = offsets::fetch_request(&self.config.group, new, consumer.isolation_level());
-                    self.member.link.send(now, node, GroupApi::OffsetFetch, request, net, out);
-                }
-            }
-            Stage::Consuming if self.commit.is_some() => {
-                if self.committing.is_empty() {
-                    let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
-                    self.committing = match at {
-                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
-                        None => self.positions(consumer),
-                    };
-                }
-                if self.committing.is_empty() {
-                    let commit = self.commit.take();
-                    done.extend(commit.map(|it| (it.call, Ok(Outcome::Committed { positions: Vec::new() }))));
-                } else {
-                    self.send_commit(now, (metadata, net), out);
-                }
-            }
-            Stage::Consuming | Stage::Leaving => {}
+    }
+
+    /// Compares the partitions of a KIP-848 member with its assignment, and starts to take the new ones. Returns whether
+    /// it must give up some first.
+    fn reconcile(
+        &mut self,
+        now: Instant,
+        consumer: &mut Consumer,
+        metadata: &mut Metadata,
+        done: &mut Vec<Completion>,
+    ) -> bool {
+        let AnyMember::Consumer(member) = &self.member else { return false };
+        let (assigned, is_complete) = member.named_assignment(metadata);
+        self.out_of_range.retain(|tp| self.owned.contains_key(tp));
+        let is_revoking = self.owned.iter().any(|(tp, id)| assigned.get(tp) != Some(id));
+        self.needs_rejoin |= is_revoking;
+        if matches!(&self.stage, Stage::FetchingOffsets(new) if is_revoking || new.iter().any(|tp| !assigned.contains_key(tp)))
+        {
+            self.stop_fetching_offsets();
         }
-        if let Some(assignments) = self.leader_state.assign(now, self.member.id(), metadata, self.mutants) {
-            self.member.assign(assignments);
+        if self.is_consuming() {
+            let new: BTreeSet<TopicPartition> =
+                assigned.into_keys().filter(|tp| !self.owned.contains_key(tp)).collect();
+            if !new.is_empty() {
+                self.stage = Stage::FetchingOffsets(new);
+                self.member.link_mut().ignore(GroupApi::OffsetFetch);
+            } else if is_complete && self.call.is_some() && self.subscribe_deadline.is_none() {
+                self.read(now, Vec::new(), consumer, done);
+                self.complete_subscribe(now, consumer, done);
+            }
         }
-        self.member.drive(now, metadata, net, out);
-        if self.member.is_gone() && self.stage == Stage::Leaving {
+        is_revoking
+    }
+
+    fn complete_subscribe(&mut self, now: Instant, consumer: &Consumer, done: &mut Vec<Completion>) {
+        if self.subscribe_deadline.take_if(|at| *at <= now || !consumer.has_lookups()).is_some() {
             let call = self.call.take().map(|(call, _)| call);
-            done.extend(call.map(|call| (call, Ok(Outcome::Unsubscribed))));
+            done.extend(call.map(|call| (call, Ok(Outcome::Subscribed))));
+        }
+    }
+
+    fn stop_fetching_offsets(&mut self) {
+        if matches!(self.stage, Stage::FetchingOffsets(_)) {
+            self.stage = Stage::Consuming;
+            self.member.link_mut().ignore(GroupApi::OffsetFetch);
         }
     }
 
@@ -292,7 +372,7 @@ impl GroupConsumer {
             // Give up on LeaveGroup. The session will time out instead.
             self.member.end();
         }
-        let (why, message) = self.member.link.timeout_error();
+        let (why, message) = self.member.link().timeout_error();
         if self.stage != Stage::Leaving
             && let Some((call, _)) = self.call.take_if(|(_, until)| *until <= now)
         {
@@ -304,29 +384,37 @@ impl GroupConsumer {
         if late.is_some() && self.stage == Stage::Consuming {
             // A late response must not be mistaken for the response to the next commit.
             self.committing.clear();
-            self.member.link.ignore(GroupApi::Commit);
+            self.member.link_mut().ignore(GroupApi::Commit);
         }
         done.extend(late.map(|commit| (commit.call, Err(Failure::unknown(message)))));
     }
 
-    /// Whether all configured assignors let members keep their partitions during a rebalance.
-    fn is_cooperative(&self) -> bool {
-        self.config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
-    }
-
-    /// Rejoins the group. With an eager assignor, revokes all partitions first.
-    fn join(&mut self, now: Instant, consumer: &mut Consumer, done: &mut Vec<Completion>) {
+    /// Gives up the revoked partitions, which are all of them with an eager assignor, and rejoins the group if needed.
+    fn join(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata, done: &mut Vec<Completion>) {
         self.leader_state = LeaderState::default();
-        if !self.is_cooperative() && !self.owned.is_empty() {
-            self.owned.clear();
-            consumer.assign_for_group(now, Vec::new(), done);
-        }
-        let owned = self.owned.keys().cloned().collect();
-        let subscription =
-            Subscription { topics: self.topics.clone(), owned, generation: self.member.generation() }.encode();
-        let protocols = self.config.assignors.iter().map(|assignor| (assignor.name().to_owned(), subscription.clone()));
-        self.member.join(protocols.collect());
         self.stage = Stage::Consuming;
+        match &mut self.member {
+            AnyMember::Classic(member) => {
+                if !is_cooperative(&self.config) && !self.owned.is_empty() {
+                    self.owned.clear();
+                    consumer.assign_for_group(now, Vec::new(), done);
+                }
+                let owned = self.owned.keys().cloned().collect();
+                let subscription =
+                    Subscription { topics: self.topics.clone(), owned, generation: member.generation() }.encode();
+                let assignors = self.config.assignors.iter();
+                member.join(assignors.map(|assignor| (assignor.name().to_owned(), subscription.clone())).collect());
+            }
+            AnyMember::Consumer(member) => {
+                let (assigned, _) = member.named_assignment(metadata);
+                self.owned.retain(|tp, id| assigned.get(tp) == Some(&*id));
+                self.needs_rejoin = false;
+                member.join();
+                let mut kept = consumer.assignments();
+                kept.retain(|it| self.owned.contains_key(&(it.topic.clone(), it.partition)));
+                consumer.assign_for_group(now, kept, done);
+            }
+        }
     }
 
     /// Reacts to topics that were created, expanded or recreated, and to positions that are out of range.
@@ -345,9 +433,9 @@ impl GroupConsumer {
     }
 
     fn send_commit(&mut self, now: Instant, (metadata, net): (&mut Metadata, &mut Connections), out: &mut Vec<Effect>) {
-        let Some(node) = self.member.link.reach(now, GroupApi::Commit, (metadata, net), out) else { return };
+        let Some(node) = self.member.link_mut().reach(now, GroupApi::Commit, (metadata, net), out) else { return };
         let request = offsets::commit_request(self.group_metadata(), &self.committing, &self.owned);
-        self.member.link.send(now, node, GroupApi::Commit, request, net, out);
+        self.member.link_mut().send(now, node, GroupApi::Commit, request, net, out);
     }
 
     /// Handles the result of a group request.
@@ -359,7 +447,7 @@ impl GroupConsumer {
         (consumer, metadata): (&mut Consumer, &mut Metadata),
         done: &mut Vec<Completion>,
     ) {
-        if !self.member.link.expects(api, number) {
+        if !self.member.link_mut().expects(api, number) {
             return;
         }
         let is_rejected = matches!(result, Err(Lost::Rejected(_)));
@@ -381,6 +469,7 @@ impl GroupConsumer {
             }
             Some(Event::ResumedAsLeader) => self.leader_state = LeaderState::resumed(),
             Some(Event::Assigned(bytes)) => self.on_assignment(now, &bytes, consumer, done),
+            Some(Event::Rebalance) if matches!(self.member, AnyMember::Consumer(_)) => self.stop_fetching_offsets(),
             Some(Event::Rebalance) => self.needs_rejoin = true,
             Some(Event::Lost) => {
                 (self.needs_rejoin, self.committing) = (true, Vec::new());
@@ -449,13 +538,13 @@ impl GroupConsumer {
         let before = self.owned.len();
         self.owned.retain(|tp, _| assignment.contains(tp));
         // Revoked partitions reach their new owner only in another rebalance (KIP-429).
-        self.needs_rejoin |= self.is_cooperative() && self.owned.len() < before;
+        self.needs_rejoin |= is_cooperative(&self.config) && self.owned.len() < before;
         let new: BTreeSet<TopicPartition> = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect();
         if new.is_empty() {
             self.read(now, Vec::new(), consumer, done);
         } else {
             self.stage = Stage::FetchingOffsets(new);
-            self.member.link.ignore(GroupApi::OffsetFetch);
+            self.member.link_mut().ignore(GroupApi::OffsetFetch);
         }
     }
 
@@ -476,7 +565,7 @@ impl GroupConsumer {
             return self.deny(now, Failure::definite(error_of(error), message), consumer, done);
         }
         if error != 0 {
-            self.member.link.retry_later(now, error_of(error));
+            self.member.link_mut().retry_later(now, error_of(error));
             return;
         }
         let known = offsets::fetched(response);
@@ -525,11 +614,17 @@ impl GroupConsumer {
             Ok(_) => Err(ErrorCode::UnknownServerError),
             Err(_) => Err(ErrorCode::NetworkException),
         };
+        if matches!(result, Err(ErrorCode::StaleMemberEpoch)) {
+            // The commit is repeated once a heartbeat has returned the current epoch.
+            self.committing = again;
+            self.member.expedite_heartbeat();
+            return self.member.link_mut().back_off(now, ErrorCode::StaleMemberEpoch);
+        }
         // Membership errors are handled when the next heartbeat reports them.
         if let Err(error) = &result
             && error.is_retriable()
         {
-            self.member.link.retry_later(now, *error);
+            self.member.link_mut().retry_later(now, *error);
             // Retry the commit before a rebalance, or the next owner would read these records again.
             if is_coordinator_error(*error) || *error == ErrorCode::NetworkException {
                 self.committing = again;
@@ -552,7 +647,7 @@ impl GroupConsumer {
     }
 
     pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
-        let error = self.member.link.last_error.filter(|_| self.call.is_some() || self.commit.is_some());
+        let error = self.member.link().last_error.filter(|_| self.call.is_some() || self.commit.is_some());
         error.map(|error| RetriableError { place: None, broker: None, error }).into_iter()
     }
 
@@ -562,4 +657,9 @@ impl GroupConsumer {
         let calls = self.call.map(|(_, until)| until).into_iter().chain(commit).chain(self.subscribe_deadline);
         calls.chain(self.member.deadline(now)).filter(|at| *at > now).min()
     }
+}
+
+/// Whether all configured assignors let members keep their partitions during a rebalance.
+fn is_cooperative(config: &GroupConfig) -> bool {
+    config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
 }
