@@ -96,25 +96,21 @@ pub(super) type TopicLayouts = BTreeMap<String, (TopicId, i32)>;
 
 /// Encodes a member's assignment.
 ///
-/// The leader stores `layouts` in the user data of its own assignment. A static leader that restarts gets that
-/// assignment back without a rebalance, and needs them to detect topic changes.
+/// The leader appends `layouts` to its own assignment. A static leader that restarts gets that assignment back without
+/// a rebalance, and needs them to detect topic changes. They follow the last field, where other readers ignore them,
+/// because a coordinator does not upgrade a group to the protocol of KIP-848 if an assignment has user data.
 pub(super) fn encode_assignment(tps: &BTreeSet<TopicPartition>, layouts: Option<&TopicLayouts>) -> Bytes {
     let mut w = Writer::new(0, false);
     w.put(&0_i16);
     put_partitions(&mut w, tps);
-    let data = layouts.map(|layouts| {
-        let mut w = Writer::new(0, false);
-        for (topic, (id, count)) in layouts {
-            w.put(topic);
-            w.put(id);
-            w.put(count);
-        }
-        w.into_bytes()
-    });
-    w.put(&data.as_ref().map_or(-1, |data| data.len() as i32));
-    let mut bytes = w.into_bytes().to_vec();
-    bytes.extend(data.into_iter().flatten());
-    Bytes::from(bytes)
+    // No user data.
+    w.put(&-1_i32);
+    for (topic, (id, count)) in layouts.into_iter().flatten() {
+        w.put(topic);
+        w.put(id);
+        w.put(count);
+    }
+    w.into_bytes()
 }
 
 /// Decodes the topic layouts from a leader's assignment, if it has any.
@@ -122,12 +118,15 @@ pub(super) fn decode_layouts(bytes: &Bytes) -> Option<TopicLayouts> {
     let mut r = Reader::new(bytes.clone(), 0, false);
     let _version: i16 = r.get().ok()?;
     get_partitions(&mut r)?;
-    let data = nullable(&mut r)??;
-    let (mut r, mut layouts) = (Reader::new(data, 0, false), TopicLayouts::new());
+    // Release 0.2.0 wrote the layouts as user data.
+    if let Some(user_data) = nullable(&mut r)? {
+        r = Reader::new(user_data, 0, false);
+    }
+    let mut layouts = TopicLayouts::new();
     while let Ok(topic) = r.get::<String>() {
         layouts.insert(topic, (r.get().ok()?, r.get().ok()?));
     }
-    Some(layouts)
+    (!layouts.is_empty()).then_some(layouts)
 }
 
 /// Decodes the partitions of an assignment. Empty or malformed bytes yield an empty set.

@@ -22,7 +22,7 @@ pub(super) fn select(
     budget: &mut usize,
 ) -> Result<(Vec<AcquiredRecord>, Vec<Range>), Damage> {
     let from = data.acquired_records.first().map_or(0, |range| range.first_offset);
-    let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
+    let bytes = data.records.to_bytes();
     let mut fetched = decode(tp, topic_id, from, bytes, AbortedTransactions::default(), budget)?;
     let mut records = Vec::new();
     let mut unseen = Vec::new();

@@ -213,8 +213,10 @@ impl Sessions {
         let forgotten: Vec<_> = session.partitions.keys().filter(|id| !wanted.contains_key(id)).copied().collect();
         // A request that opens a session must not acknowledge, and one that renews must not fetch.
         let unsent = self.acknowledgements.unsent().filter(|(id, part)| wanted.contains_key(id) && !part.has_renewal());
-        let carried: Vec<PartitionId> = if epoch == OPEN_EPOCH { Vec::new() } else { unsent.map(|it| it.0).collect() };
-        named.extend(carried.into_iter().map(|id| (id, self.acknowledgements.send(id, self.last_request))));
+        let carried: Vec<PartitionId> = unsent.map(|(id, _)| id).collect();
+        if epoch != OPEN_EPOCH {
+            named.extend(carried.into_iter().map(|id| (id, self.acknowledgements.send(id, self.last_request))));
+        }
         session.partitions = wanted;
         session.fetch = Some((self.last_request, limits.0));
         self.builder.fetch(epoch, limits, named, &forgotten)
