@@ -3,8 +3,9 @@
 use tidelog_core::client::call::{self, Output as _, Polled, Produced};
 use tidelog_core::client::scan::{Scan, Selection};
 use tidelog_core::client::{
-    Acl, AclFilter, Assignment, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Resource,
-    SecurityOperation, TransactionConfig,
+    AcknowledgeType, Acl, AclFilter, Assignment, Failure, GroupConfig, GroupOperation, GroupProtocol, IsolationLevel,
+    OffsetSpec, Operation, Outcome, Resource, SecurityOperation, ShareConfig, ShareConsumerOperation,
+    TransactionConfig,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::level::FeatureLevel;
@@ -50,6 +51,40 @@ fn admin_calls_return_their_results() {
     assert_eq!(offsets[0].offset, Ok(Some(start)));
     let partitions = vec![("t".into(), 0, topic.partitions[0].leader_epoch)];
     assert_eq!(client.request(cluster, call::read_watermarks(1, partitions))[0].2.start, start);
+}
+
+#[test]
+fn consumer_resumes_with_either_protocol_where_the_other_committed() {
+    let cluster = &mut one_broker(|_| {});
+    let mut client = writer(cluster);
+    // The last position is after the transaction's marker.
+    for (offset, next, protocol) in [(0, 1, GroupProtocol::Classic), (1, 3, GroupProtocol::Consumer)] {
+        let group = GroupConfig { reset: OffsetSpec::Earliest, ..GroupConfig::new("g") };
+        client.ok(cluster, protocol.subscribe(vec!["t".into()], group));
+        assert_eq!(client.request(cluster, call::poll(1, Duration::from_secs(15))).records[0].offset, Offset(offset));
+        assert_eq!(client.request(cluster, call::commit(None))[0].position, Offset(next));
+        client.ok(cluster, Operation::Unsubscribe { for_good: true });
+    }
+}
+
+#[test]
+fn share_consumer_receives_a_released_record_again() {
+    let cluster = &mut one_broker(|_| {});
+    let mut client = writer(cluster);
+    let earliest = vec![("share.auto.offset.reset".into(), Some("earliest".into()))];
+    client.ok(cluster, Operation::Groups(Box::new(GroupOperation::AlterConfigs("g".into(), earliest))));
+    client.ok(cluster, ShareConsumerOperation::Subscribe(ShareConfig::new("g", vec!["t".into()])).into());
+    for (offset, count, kind) in
+        [(0, 1, AcknowledgeType::Release), (0, 2, AcknowledgeType::Reject), (1, 1, AcknowledgeType::Accept)]
+    {
+        let acquired = client.request(cluster, call::acquire(1, Duration::from_secs(15))).records.remove(0);
+        assert_eq!((acquired.record.offset, acquired.delivery_count), (Offset(offset), count));
+        for kind in [AcknowledgeType::Renew, kind] {
+            assert_eq!(client.request(cluster, call::acknowledge(vec![acquired.acknowledge(kind)])), []);
+        }
+    }
+    assert_eq!(client.request(cluster, call::acquire(1, Duration::from_secs(1))).records, []);
+    client.ok(cluster, ShareConsumerOperation::Unsubscribe.into());
 }
 
 #[test]
