@@ -3,6 +3,9 @@
 //! Call it with every request that reaches a broker and every response that leaves one. An offset commit is certain
 //! once a broker acknowledges it. A commit without a response may still take effect, once, at any later time. The
 //! checker does not know which broker is the coordinator or what its log contains.
+//!
+//! Once a member has tried to join a group with the protocol of KIP-848, only the group's offsets are checked here. Its
+//! members then have epochs of their own, which [`Ownership`](crate::Ownership) checks.
 
 mod commits;
 
@@ -22,7 +25,8 @@ use crate::{DetailedViolation, Details, Stamp, Subject};
 type Connection = (NodeId, ConnId);
 
 /// Errors that guarantee that a commit has no effect.
-const DEFINITE_ERRORS: [ErrorCode; 8] = [
+const DEFINITE_ERRORS: [ErrorCode; 9] = [
+    ErrorCode::StaleMemberEpoch,
     ErrorCode::IllegalGeneration,
     ErrorCode::UnknownMemberId,
     ErrorCode::RebalanceInProgress,
@@ -120,6 +124,8 @@ struct Group {
     joined: u64,
     /// The sequence number of the JoinGroup request whose response first carried the newest generation.
     newest_requested_at: u64,
+    /// Whether the group has received a ConsumerGroupHeartbeat request.
+    has_member_epochs: bool,
 }
 
 impl Group {
@@ -253,6 +259,12 @@ impl ConsumerGroups {
                 let offsets = commit.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.committed_offset);
                 return self.groups.entry(commit.group_id.clone()).or_default().unresolved_offsets.extend(offsets);
             }
+            RequestBody::ConsumerGroupHeartbeat(heartbeat) => {
+                let group = self.groups.entry(heartbeat.group_id.clone()).or_default();
+                group.has_member_epochs = true;
+                group.generations.clear();
+                return group.first_seen.clear();
+            }
             RequestBody::SyncGroup(sync) if !sync.assignments.is_empty() => self.assigns(sync),
             RequestBody::DeleteTopics(delete) => {
                 let named = delete.topics.iter().map(|topic| match &topic.name {
@@ -282,6 +294,11 @@ impl ConsumerGroups {
         [self.requested, self.current] = [now, self.now].map(|at| Stamp::broker(at, connection.0));
         self.track_activity(&body, &response.body, now);
         match (body, &response.body) {
+            (
+                RequestBody::JoinGroup(JoinGroupRequest { group_id, .. })
+                | RequestBody::SyncGroup(SyncGroupRequest { group_id, .. }),
+                _,
+            ) if self.has_member_epochs(&group_id) => {}
             (RequestBody::JoinGroup(request), ResponseBody::JoinGroup(response)) if response.error_code == 0 => {
                 self.check_subscriptions(&request, response);
                 // A static member that replaces another has a new member id, but joins the same generation.
@@ -339,6 +356,11 @@ impl ConsumerGroups {
             }
             _ => {}
         }
+    }
+
+    /// Whether a member has tried to join the group with the protocol of KIP-848.
+    pub fn has_member_epochs(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|group| group.has_member_epochs)
     }
 
     /// Records that a connection closed. Its pending requests may still take effect.

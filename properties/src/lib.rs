@@ -48,6 +48,8 @@
 //! | [`responses`] | requests and responses | each request gets one response, in order |
 //! | [`fields`] | requests, responses, applied entries | the fields of responses |
 //! | [`groups`] | requests and responses | committed offsets, generations and assignments |
+//! | [`ownership`] | requests and responses | a partition of a KIP-848 group has one owner, and the group converges |
+//! | [`share_groups`] | requests and responses | locks, delivery counts and acknowledgements of share groups |
 //! | [`producers`] | produce requests, applied entries | deduplication and fencing of idempotent producers |
 //! | [`sequences`] | produce requests, applied entries | errors for pipelined batches |
 //! | [`gaps`] | fetched batches | stored sequence numbers are contiguous |
@@ -71,12 +73,14 @@ pub mod groups;
 pub mod history;
 pub mod model;
 pub mod offset_expiry;
+pub mod ownership;
 pub mod producers;
 mod requests;
 pub mod responses;
 pub mod retention;
 pub mod rows;
 pub mod sequences;
+pub mod share_groups;
 pub mod tables;
 pub mod timestamps;
 pub mod transactions;
@@ -92,11 +96,13 @@ pub use gaps::Gaps;
 pub use groups::ConsumerGroups;
 pub use history::History;
 pub use offset_expiry::OffsetExpiry;
+pub use ownership::Ownership;
 pub use producers::Producers;
 pub use responses::Responses;
 pub use retention::Retention;
 pub use rows::Rows;
 pub use sequences::Sequences;
+pub use share_groups::ShareGroups;
 pub use tables::Tables;
 pub use timestamps::Timestamps;
 pub use transactions::Transactions;

@@ -24,6 +24,8 @@ use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// The key version of a group's metadata. Lower versions are keys of committed offsets.
 const GROUP_KEY: i16 = 2;
+/// The key version of a member of a KIP-848 group. The other versions above [`GROUP_KEY`] do not affect expiry.
+const MEMBER_KEY: i16 = 5;
 
 /// The partition that a group committed an offset for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -68,6 +70,8 @@ pub struct OffsetExpiry {
     topics: BTreeSet<String>,
     exempt: BTreeSet<String>,
     members: BTreeMap<String, (Members, Stamp)>,
+    /// The topic names that each member of a KIP-848 group subscribes to, by group and member id.
+    subscriptions: BTreeMap<String, BTreeMap<String, Vec<String>>>,
     committed_at: BTreeMap<OffsetKey, (Timestamp, Stamp)>,
     situations: BTreeSet<&'static str>,
 }
@@ -107,10 +111,25 @@ impl OffsetExpiry {
         let mut key = Reader::new(record.key.clone().unwrap_or_default(), 0, false);
         let version: i16 = key.get().map_err(malformed)?;
         let group: String = key.get().map_err(malformed)?;
+        if version == MEMBER_KEY {
+            let topics = record
+                .value
+                .clone()
+                .map(|it| read_topic_names(Reader::new(it, 0, true)))
+                .transpose()
+                .map_err(malformed)?;
+            self.member_changed(group, key.get().map_err(malformed)?, topics, record.timestamp);
+            return Ok(None);
+        }
+        if version > GROUP_KEY {
+            return Ok(None);
+        }
         if version == GROUP_KEY {
             let value = record.value.clone().map(|value| Reader::new(value, 0, false));
             match value.map(|value| read_members(value, record.timestamp)).transpose().map_err(malformed)? {
                 Some(members) => drop(self.members.insert(group, (members, self.now))),
+                // An upgrade to KIP-848 removes this record too.
+                None if self.subscriptions.contains_key(&group) => {}
                 None => self.group_removed(&group)?,
             }
             return Ok(None);
@@ -121,6 +140,26 @@ impl OffsetExpiry {
             return Ok(None);
         }
         self.offset_removed(&key, record.timestamp).map(|()| Some(key))
+    }
+
+    /// Records that a member has tried to join a group with the protocol of KIP-848, which may upgrade the group.
+    pub fn may_upgrade(&mut self, group: &str) {
+        self.subscriptions.entry(group.to_owned()).or_default();
+    }
+
+    /// Records the topics of a member of a KIP-848 group, or `None` if it is removed.
+    fn member_changed(&mut self, group: String, member: String, topics: Option<Vec<String>>, at: Timestamp) {
+        let subscriptions = self.subscriptions.entry(group.clone()).or_default();
+        match topics {
+            Some(topics) => subscriptions.insert(member, topics),
+            None => subscriptions.remove(&member),
+        };
+        let members = if subscriptions.is_empty() {
+            Members::Empty(at)
+        } else {
+            Members::Consumers(subscriptions.values().flatten().cloned().collect())
+        };
+        self.members.insert(group, (members, self.now));
     }
 
     fn group_removed(&mut self, group: &str) -> Result<(), Box<DetailedViolation>> {
@@ -205,4 +244,12 @@ fn read_members(mut value: Reader, at: Timestamp) -> Result<Members, Flaw> {
         topics.extend(Subscription::decode(&subscription).topics);
     }
     Ok(Members::Consumers(topics))
+}
+
+/// Decodes the subscribed topic names in Kafka's `ConsumerGroupMemberMetadataValue`.
+fn read_topic_names(mut value: Reader) -> Result<Vec<String>, Flaw> {
+    let _version: i16 = value.get()?;
+    let _instance_and_rack: [Option<String>; 2] = [value.get()?, value.get()?];
+    let _client_id_and_host: [String; 2] = [value.get()?, value.get()?];
+    value.get()
 }

@@ -1,0 +1,110 @@
+use tidelog_core::client::AcknowledgeType::{self, Accept, Release, Renew};
+use tidelog_core::id::RequestId;
+use tidelog_core::kafka::messages::{
+    AcknowledgementBatch, AcquiredRecords, ShareFetchPartition, ShareFetchPartitionResponse, ShareFetchRequest,
+    ShareFetchTopic, ShareFetchTopicResponse,
+};
+
+use super::*;
+
+const PARTITION: RaftGroupId = RaftGroupId(10);
+const NODE: NodeId = NodeId(1);
+const LIMIT: i16 = 3;
+const LOCK_MS: u64 = 8_000;
+
+/// The events of members 1 and 2, each on the connection with its number. They are all about offset 0.
+#[derive(Clone, Copy)]
+enum Event {
+    /// A fetch that gets the record with this delivery count, or nothing for 0.
+    Fetch(u64, i16),
+    Acknowledge(u64, AcknowledgeType),
+    Close(u64),
+    Wait(u64),
+    FaultsEnd,
+    Finish,
+}
+use Event::{Acknowledge, Close, FaultsEnd, Fetch, Finish, Wait};
+
+fn build<T: Default>(fill: impl FnOnce(&mut T)) -> T {
+    let mut value = T::default();
+    fill(&mut value);
+    value
+}
+
+fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), kind: Option<AcknowledgeType>, count: i16) {
+    let key = (NODE, ConnId(member), RequestId(0));
+    let batch = kind.map(|kind| build::<AcknowledgementBatch>(|it| it.acknowledge_types = vec![kind.code()]));
+    let partition = build::<ShareFetchPartition>(|it| it.acknowledgement_batches.extend(batch));
+    let request = build::<ShareFetchRequest>(|it| {
+        it.group_id = Some("g".to_owned());
+        it.member_id = Some(member.to_string());
+        it.share_session_epoch = epoch;
+        it.max_records = 1;
+        it.topics = vec![build::<ShareFetchTopic>(|it| it.partitions = vec![partition])];
+    });
+    checker.requested(key, &request.into(), &|_, _| Some(PARTITION));
+    checker.at(checker.now.stamp, checker.now.clock);
+    let acquired = (count > 0).then(|| build::<AcquiredRecords>(|it| it.delivery_count = count));
+    let data = build::<ShareFetchPartitionResponse>(|it| it.acquired_records.extend(acquired));
+    let response = build::<ShareFetchResponse>(|it| {
+        it.acquisition_lock_timeout_ms = LOCK_MS as i32;
+        it.responses = vec![build::<ShareFetchTopicResponse>(|it| it.partitions = vec![data])];
+    });
+    checker.responded(key, &response.into(), &|_, _| Some(PARTITION));
+}
+
+#[track_caller]
+fn assert_finds(events: &[Event], expected: &[&str]) {
+    let mut checker = ShareGroups::new(Some(LIMIT));
+    let mut now = 0;
+    (1..=2).for_each(|member| exchange(&mut checker, (member, OPEN_EPOCH), None, 0));
+    for event in events {
+        checker.at(Stamp::broker(now, NODE), now);
+        match *event {
+            Fetch(member, count) => exchange(&mut checker, (member, 1), None, count),
+            Acknowledge(member, kind) => exchange(&mut checker, (member, 1), Some(kind), 0),
+            Close(member) => checker.closed(NODE, ConnId(member)),
+            Wait(millis) => now += millis * 1_000,
+            FaultsEnd => checker.expect_progress(),
+            Finish => checker.finished("g", PARTITION, &[0], true),
+        }
+    }
+    assert_eq!(checker.violations().iter().map(|it| it.kind).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn lock_holds_until_it_is_released_or_expires() {
+    assert_finds(&[Fetch(1, 1), Wait(6_999), Fetch(2, 2)], &["lock-broken"]);
+    assert_finds(&[Fetch(1, 1), Wait(7_000), Fetch(2, 2)], &[]);
+    assert_finds(&[Fetch(1, 1), Wait(5_000), Acknowledge(1, Renew), Wait(5_000), Fetch(2, 2)], &["lock-broken"]);
+    assert_finds(&[Fetch(1, 1), Acknowledge(1, Release), Fetch(2, 2)], &[]);
+    assert_finds(&[Fetch(1, 1), Acknowledge(2, Release), Fetch(2, 2)], &["lock-broken"]);
+    assert_finds(&[Fetch(1, 1), Close(1), Fetch(2, 2)], &[]);
+}
+
+#[test]
+fn delivery_counts_rise_up_to_the_limit() {
+    assert_finds(&[Fetch(1, 1), Close(1), Fetch(2, 1)], &["delivery-count"]);
+    assert_finds(&[Fetch(1, 2), Close(1), Fetch(2, 1)], &["delivery-count"]);
+    assert_finds(&[Fetch(1, LIMIT + 1)], &["delivery-count"]);
+}
+
+#[test]
+fn accepted_record_is_not_delivered_again() {
+    assert_finds(&[Fetch(1, 1), Acknowledge(1, Accept), Wait(LOCK_MS), Fetch(2, 2)], &["redelivered"]);
+}
+
+#[test]
+fn record_is_finished_only_by_an_acknowledgement_or_the_limit() {
+    assert_finds(&[Finish], &["share-skip"]);
+    assert_finds(&[Fetch(1, 1), Acknowledge(1, Release), Finish], &["share-skip"]);
+    assert_finds(&[Fetch(1, 1), Acknowledge(1, Accept), Finish], &[]);
+    assert_finds(&[Fetch(1, LIMIT), Finish], &[]);
+}
+
+#[test]
+fn expired_record_is_delivered_again_once_faults_have_ended() {
+    let late = [Fetch(1, 1), Wait(LOCK_MS + 2_001), Fetch(2, 0), Wait(1_000), Fetch(2, 0)];
+    assert_finds(&late, &[]);
+    assert_finds(&[&[FaultsEnd][..], &late].concat(), &["share-late"]);
+}
