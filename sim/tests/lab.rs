@@ -56,6 +56,26 @@ fn latency_follows_from_the_network_and_the_disk() {
 }
 
 #[test]
+fn other_members_take_over_from_a_killed_one_in_both_new_group_types() {
+    let timers = "[cluster.config]
+        group.consumer = { session.timeout.ms = 600, heartbeat.interval.ms = 100 }
+        group.share = { session.timeout.ms = 600, heartbeat.interval.ms = 100, record.lock.duration.ms = 1000 }";
+    for group in ["group = 'g'\nconfig = { group.protocol = 'consumer' }", "share_group = 'g'"] {
+        let file = format!("{timers}\n[consumer.first]\n{group}\n[consumer.second]\n{group}");
+        let get = measure(&file, r#"{ at = "500ms", kind = "kill", target = "client:first", for = "1s" }"#, &[]);
+        assert_eq!([Measure::Received, Measure::Missed].map(&get), [40, 0], "{group}");
+    }
+}
+
+#[test]
+fn configs_of_the_other_group_protocol_are_refused() {
+    let consumer = |config: &str| error(&format!("[consumer.c]\ngroup = 'g'\nconfig = {{ {config} }}"));
+    assert!(consumer("group.protocol = 'consumer', session.timeout.ms = 600").contains("= \"classic\""));
+    assert!(consumer("group.remote.assignor = 'range'").contains("= \"consumer\""));
+    assert!(error("[consumer.c]\ngroup = 'g'\nshare_group = 'g'").contains("cannot be combined"));
+}
+
+#[test]
 fn producer_keeps_its_rate_while_a_partition_is_unavailable() {
     let fault = r#"{ at = "500ms", kind = "pause", target = "leader:orders-0" }"#;
     let get = measure("", fault, &["cluster.brokers=1", "producer.shop.rate=300"]);

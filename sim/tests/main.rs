@@ -31,6 +31,7 @@ mod draws;
 mod file_rotation;
 mod fixtures;
 mod focus;
+mod group_protocols;
 mod lab;
 mod planted_bugs;
 mod planted_pairs;

@@ -12,6 +12,8 @@ fn shape(brokers: u32, workloads: &[&str]) -> Result<Shape, String> {
 fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
     vec![
         ("groups", !scenario.groups.is_empty()),
+        ("consumer-protocol", scenario.variations.consumer_protocol.is_some()),
+        ("share-groups", scenario.variations.share_group.is_some()),
         ("compaction", scenario.table.is_some()),
         ("topic-changes", scenario.changes.is_some()),
         ("raw-producers", !scenario.raw.is_empty()),
@@ -52,7 +54,8 @@ fn scenarios_have_exactly_the_requested_shape() {
             assert_eq!((scenario.seed, scenario.brokers), (seed, brokers));
             let is_named = |name| name == one.name() || name == other.name();
             for (name, present) in optional_workloads(&scenario) {
-                assert_eq!(present, is_named(name), "{name} in {names:?}, seed {seed}");
+                let is_implied = name == "groups" && is_named("consumer-protocol");
+                assert_eq!(present, is_named(name) || is_implied, "{name} in {names:?}, seed {seed}");
             }
             for (name, present) in background(&scenario) {
                 assert!(present || !is_named(name), "{name} in {names:?}, seed {seed}");

@@ -186,6 +186,7 @@ pub(crate) fn options(scenario: &Scenario) -> Options {
     options.replica_lag_time_max = Duration(8 * longest_election(scenario));
     options.balancer = Some(false);
     options.transactions = scenario.transaction_settings();
+    options.groups = scenario.group_protocol_settings();
     options.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
     options
 }

@@ -111,6 +111,59 @@ fn ports(response: &ResponseBody) -> Vec<i32> {
     }
 }
 
+/// Whether the authorization errors of a response may differ from the `expected` ones.
+fn may_differ(
+    response: &Response,
+    errors: &BTreeSet<ErrorCode>,
+    expected: &BTreeSet<ErrorCode>,
+    acls_changed: bool,
+) -> bool {
+    // As in Kafka, an error of the whole group or session replaces those of its topics.
+    let is_replaced = |error_code: i16| {
+        error_code != 0 && errors.is_empty() && !expected.contains(&ErrorCode::GroupAuthorizationFailed)
+    };
+    match &response.body {
+        // A fetch is checked again after it has waited, and is left empty while its client is far above the quota.
+        ResponseBody::Fetch(it) => it.responses.is_empty() || acls_changed,
+        // Older versions have no error code. As in Kafka, a denied client gets an empty list.
+        ResponseBody::DescribeLogDirs(it) => response.api_version < 3 && it.results.is_empty() && it.error_code != 0,
+        ResponseBody::OffsetDelete(it) => is_replaced(it.error_code),
+        ResponseBody::ShareFetch(it) => is_replaced(it.error_code),
+        ResponseBody::ShareAcknowledge(it) => is_replaced(it.error_code),
+        ResponseBody::AlterShareGroupOffsets(it) => is_replaced(it.error_code),
+        ResponseBody::DeleteShareGroupOffsets(it) => is_replaced(it.error_code),
+        // One topic of a member that the client may not describe denies the whole group.
+        ResponseBody::ConsumerGroupDescribe(_) | ResponseBody::ShareGroupDescribe(_) => {
+            errors.symmetric_difference(expected).eq([&ErrorCode::TopicAuthorizationFailed])
+        }
+        _ => false,
+    }
+}
+
+/// Checks that a ShareFetch response has records only of the topics that the user may read, in any of `models`. Its
+/// session also fetches partitions that the request does not name. Returns whether they explain its errors.
+fn check_shares(
+    broker: &Broker,
+    user: &str,
+    response: &ResponseBody,
+    (errors, expected): (&BTreeSet<ErrorCode>, &BTreeSet<ErrorCode>),
+    (models, acls_changed): (&[&AccessModel], bool),
+) -> Result<bool, Violation> {
+    let (ResponseBody::ShareFetch(fetch), Some(image)) = (response, broker.inspect().image()) else { return Ok(false) };
+    let mut is_explained = errors.is_superset(expected) && fetch.error_code == 0;
+    for topic in &fetch.responses {
+        let Some(name) = image.topics().get(&topic.topic_id).map(|it| &it.name) else { continue };
+        let may_read = |model: &&AccessModel| model.allows(user, AclOperation::Read, ResourceType::Topic, name);
+        let has_records = topic.partitions.iter().any(|it| !it.records.is_empty() || !it.acquired_records.is_empty());
+        require(!has_records || models.iter().any(may_read), "unauthorized-read", "only what the ACLs allow", || {
+            format!("sends {user} a ShareFetch response that needs Read on Topic {name}")
+        })?;
+        let is_denied = topic.partitions.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        is_explained &= !is_denied || acls_changed || !models.iter().all(may_read);
+    }
+    Ok(is_explained)
+}
+
 fn contains_secret(request: &Request) -> bool {
     if !matches!(request.header.api_key, ApiKey::SaslAuthenticate | ApiKey::AlterUserScramCredentials) {
         return false;
@@ -261,23 +314,10 @@ impl AccessOracle {
             format!("denies {user} a {api:?} request, but also sends what it asked for")
         })?;
         let errors = authorization_errors(response);
-        // A fetch is checked again after it has waited, and is left empty while its client is far above the quota.
-        let may_differ = match &response.body {
-            ResponseBody::Fetch(it) => {
-                it.responses.is_empty() || states(&self.models, pending.applied, applied).len() > 1
-            }
-            // Older versions have no error code. As in Kafka, a denied client gets an empty list.
-            ResponseBody::DescribeLogDirs(it) => {
-                response.api_version < 3 && it.results.is_empty() && it.error_code != 0
-            }
-            // As in Kafka, an error of the whole group replaces those of its topics.
-            ResponseBody::OffsetDelete(it) => {
-                it.error_code != 0
-                    && errors.is_empty()
-                    && !pending.errors.contains(&ErrorCode::GroupAuthorizationFailed)
-            }
-            _ => false,
-        };
+        let acls_changed = states(&self.models, pending.applied, applied).len() > 1;
+        let may_differ =
+            check_shares(broker, user, &response.body, (&errors, &pending.errors), (&models, acls_changed))?
+                || may_differ(response, &errors, &pending.errors, acls_changed);
         require(
             errors == pending.errors || may_differ,
             "wrong-authorization",
@@ -307,6 +347,10 @@ impl AccessOracle {
                 if bytes > 0 || errors.is_empty() {
                     state.charge(conn, (applied, model), FETCH_QUOTA, bytes, now);
                 }
+            }
+            (ResponseBody::ShareFetch(it), [model]) if pending.is_first && it.error_code == 0 => {
+                let bytes = it.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.records.len() as u64);
+                state.charge(conn, (applied, model), FETCH_QUOTA, bytes.sum(), now);
             }
             _ => {}
         }

@@ -16,6 +16,7 @@ use tidelog_properties::fields::Topic;
 use tidelog_properties::retention::{Decision, Policy, Retention};
 use tidelog_properties::{DetailedViolation, Stamp, Subject};
 
+use super::fastest_clock::FastestClock;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use crate::report::verdict::Verdict;
@@ -51,22 +52,6 @@ impl KnownConfigs {
     /// Returns the configs that the broker may have used in its step at `now`.
     fn at(&self, now: u64) -> &[Policy] {
         &self.policies[usize::from(self.changed_at != now)..]
-    }
-}
-
-/// A clock that advances at least as much as any broker's monotonic clock, including its drift and its leaps.
-#[derive(Default)]
-struct FastestClock {
-    now: u64,
-    /// The last reading of each running broker's clock, and of this one at the same time.
-    readings: BTreeMap<NodeId, (Instant, u64)>,
-}
-
-impl FastestClock {
-    fn observe(&mut self, node: NodeId, mono: Instant) {
-        let (theirs, ours) = self.readings.entry(node).or_insert((mono, self.now));
-        self.now = self.now.max(*ours + mono.since(*theirs).0);
-        (*theirs, *ours) = (mono, self.now);
     }
 }
 
@@ -108,7 +93,7 @@ impl CleanupOracle {
         self.read_metadata(cx.node, cx.now, emitted.broker.inspect());
         let partition = self.partitions.get_mut(&group)?;
         let policies = self.configs.get(&cx.node)?.get(&partition.topic)?.at(cx.now);
-        let decision = Decision::new(emitted.clocks.wall, Instant(self.clock.now), policies);
+        let decision = Decision::new(emitted.clocks.wall, Instant(self.clock.now()), policies);
         partition.checker.at(cx.stamp());
         match cleanup {
             Cleanup::LogStart(offset) => Some(partition.checker.deletion_decided(offset.0, &decision)),
@@ -188,7 +173,7 @@ impl Oracle for CleanupOracle {
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
-        self.clock.readings.remove(&cx.node);
+        self.clock.forget(cx.node);
         self.fetches.retain(|(node, ..), _| *node != cx.node);
     }
 
@@ -251,23 +236,5 @@ impl Oracle for CleanupOracle {
 
     fn on_finish(&mut self, _: &Run<'_>, findings: &mut Findings) {
         findings.situations.extend(self.partitions.values().flat_map(|partition| partition.checker.situations()));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fastest_clock_follows_the_broker_that_advances_most() {
-        let mut clock = FastestClock::default();
-        let mut observe = |node, mono| {
-            clock.observe(NodeId(node), Instant(mono));
-            clock.now
-        };
-        assert_eq!([observe(1, 500), observe(2, 9_000)], [0, 0], "clocks start at arbitrary values");
-        assert_eq!([observe(1, 510), observe(2, 9_010)], [10, 10], "time that passes on both counts once");
-        assert_eq!([observe(2, 9_110), observe(1, 511)], [110, 110], "broker 2 leaps");
-        assert_eq!(observe(1, 521), 120, "time passes on broker 1 after the leap");
     }
 }

@@ -71,8 +71,9 @@ impl Oracle for GroupsOracle {
         let rule = match missed {
             // The coordinator has not yet read the heartbeats that arrived during its own pause.
             _ if emitted.after_pause => "pause-blamed",
-            // A static member may rejoin until its session expires, even if it misses a rebalance.
-            Missed::Join if *named => "static-missed",
+            // A static member may rejoin until its session expires, even if it misses a rebalance. With KIP-848 it is
+            // removed like any other member that does not revoke its partitions in time.
+            Missed::Join if *named && !self.checker.has_member_epochs(group) => "static-missed",
             Missed::Join | Missed::Session | Missed::Assignment => return,
         };
         let node = cx.node;

@@ -17,7 +17,7 @@ use super::findings::Findings;
 use crate::machine::disk::Disk;
 use crate::machine::host::{Host, Process};
 use crate::scenario::{Scenario, TopicSpec};
-use crate::workload::shared_state::MODEL_CHECK_CLIENT_ID;
+use crate::workload::shared_state::{MODEL_CHECK_CLIENT_ID, SharedState};
 
 /// Observes a run and reports violations of its rules. Every hook does nothing by default.
 ///
@@ -148,6 +148,7 @@ pub(crate) struct Run<'a> {
     pub(crate) scenario: &'a Scenario,
     pub(crate) hosts: &'a [Host],
     pub(crate) history: &'a History,
+    pub(crate) shared: &'a SharedState,
 }
 
 /// The argument of [`Oracle::on_access`].

@@ -24,6 +24,7 @@ pub(crate) mod disk_usage;
 mod disks;
 mod dispatch;
 mod durability;
+mod fastest_clock;
 mod fields;
 mod findings;
 mod forbidden_changes;
@@ -33,10 +34,12 @@ mod hooks;
 mod min_insync;
 mod moves;
 mod offset_expiry;
+mod ownership;
 mod producers;
 mod readiness;
 mod responses;
 mod sequences;
+mod share_groups;
 mod timestamps;
 mod transaction_requests;
 mod volumes;
@@ -52,6 +55,8 @@ dispatch::register! {
     sequences: sequences::SequencesOracle,
     fields: fields::FieldsOracle,
     groups: groups::GroupsOracle,
+    owners: ownership::OwnershipOracle,
+    shares: share_groups::ShareGroupsOracle,
     producers: producers::ProducersOracle,
     timestamps: timestamps::TimestampsOracle,
     cleanup: cleanup::CleanupOracle,

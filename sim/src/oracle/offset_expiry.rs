@@ -35,6 +35,7 @@ impl OffsetsLog {
     pub(super) fn on_request(&mut self, request: &RequestBody) {
         match request {
             RequestBody::DeleteGroups(delete) => delete.groups_names.iter().for_each(|it| self.checker.exempt(it)),
+            RequestBody::ConsumerGroupHeartbeat(heartbeat) => self.checker.may_upgrade(&heartbeat.group_id),
             RequestBody::OffsetDelete(delete) => self.checker.exempt(&delete.group_id),
             RequestBody::OffsetCommit(commit) if commit.retention_time_ms >= 0 => self.checker.exempt(&commit.group_id),
             _ => {}

@@ -100,6 +100,8 @@ impl Scenario {
         self.keep_focused_checks();
         self.draw_variations();
         self.draw_transactions(shape);
+        self.draw_consumer_protocol(shape);
+        self.draw_share_group(shape);
         self.draw_connect_cluster(shape);
         self.draw_mirror(shape);
         self.draw_registry(shape);

@@ -87,7 +87,8 @@ impl Scenario {
     /// Adds consumer groups to some runs whose final feature level supports them.
     pub(super) fn draw_groups(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::GROUPS]);
-        if !self.has_groups() || !shape.has(Feature::Groups, rng.per_mille(GROUPS_PER_MILLE)) {
+        let is_drawn = shape.has(Feature::Groups, rng.per_mille(GROUPS_PER_MILLE));
+        if !self.has_groups() || !(is_drawn || shape.features.contains(Feature::ConsumerProtocol)) {
             return;
         }
         for _ in 0..[1, 1, 1, 2][rng.below(4) as usize] {

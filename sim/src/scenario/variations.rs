@@ -55,6 +55,12 @@ pub struct Variations {
     /// The cluster of Connect workers, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connect_cluster: Option<ConnectClusterSpec>,
+    /// How the consumer groups use the protocol of KIP-848, if they do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_protocol: Option<super::ConsumerProtocolSpec>,
+    /// The share group, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share_group: Option<super::ShareGroupSpec>,
     /// Whether the brokers have a SASL listener and enforce ACLs and quotas.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub security: bool,

@@ -1,5 +1,5 @@
 //! A member of a consumer group. Every record that a poll returns counts as consumed. Offsets are committed explicitly
-//! or by auto-commit. To change its subscription, the member unsubscribes first.
+//! or by auto-commit. To change its subscription or its protocol, the member unsubscribes first.
 //!
 //! After the faults have ended and all other members have left, a final member resumes from the committed offsets and
 //! reads every partition to its end. A record that no member has consumed by then was skipped.
@@ -7,13 +7,14 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{
-    CallId, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
+    CallId, Config, Consumed, ConsumerGroupConfig, Failure, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec,
+    Operation, Outcome, Progress,
 };
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use crate::scenario::GroupSpec;
+use crate::scenario::{ConsumerProtocolSpec, GroupSpec, Scenario};
 use crate::workload::incarnations::number;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 use crate::workload::subscriptions::Subscriptions;
@@ -45,8 +46,10 @@ pub(super) struct GroupMember {
     slot: MemberSlot,
     spec: GroupSpec,
     subscriptions: Subscriptions,
-    /// The topics of the latest subscription.
+    consumer_protocol: Option<ConsumerProtocolSpec>,
+    /// The topics and the protocol of the latest subscription.
     topics: Vec<String>,
+    protocol: GroupProtocol,
     config: Config,
     rng: Rng,
     pending: PendingCalls<Call>,
@@ -58,18 +61,14 @@ pub(super) struct GroupMember {
 }
 
 impl GroupMember {
-    pub(super) fn new(
-        slot: MemberSlot,
-        spec: GroupSpec,
-        subscriptions: Subscriptions,
-        config: Config,
-        rng: Rng,
-    ) -> Self {
+    pub(super) fn new(scenario: &Scenario, slot: MemberSlot, config: Config, rng: Rng) -> Self {
         Self {
+            spec: scenario.groups[slot.group as usize].clone(),
+            subscriptions: Subscriptions::new(scenario, slot.group),
             slot,
-            spec,
-            subscriptions,
+            consumer_protocol: scenario.variations.consumer_protocol,
             topics: Vec::new(),
+            protocol: GroupProtocol::Classic,
             config,
             rng,
             pending: PendingCalls::default(),
@@ -80,13 +79,36 @@ impl GroupMember {
         }
     }
 
-    /// Whether the member must subscribe to other topics.
+    fn protocol_at(&self, now: u64) -> GroupProtocol {
+        match (self.consumer_protocol, self.slot.nth) {
+            (None, _) => GroupProtocol::Classic,
+            (Some(spec), Some(nth)) => spec.protocol_at(now, nth),
+            (Some(_), None) => GroupProtocol::Consumer,
+        }
+    }
+
+    /// Whether the member must subscribe to other topics, or with the other protocol.
     fn is_outdated(&self, now: u64) -> bool {
-        self.subscriptions.change() && self.topics != self.subscriptions.at(now, self.slot.nth)
+        (self.subscriptions.change() && self.topics != self.subscriptions.at(now, self.slot.nth))
+            || self.protocol != self.protocol_at(now)
+    }
+
+    /// Whether the member must stay in its KIP-848 group after the faults, because a partition has no owner yet.
+    fn awaits_convergence(&self, cx: &mut WorkloadContext<'_>) -> bool {
+        let (true, GroupProtocol::Consumer, Some(nth)) = (self.draining, self.protocol, self.slot.nth) else {
+            return false;
+        };
+        let is_wanted = |(topic, _): &&(String, i32)| self.topics.contains(topic) && cx.shared.topic(topic).is_some();
+        let wanted: Vec<&(String, i32)> = self.subscriptions.lasting.iter().filter(is_wanted).collect();
+        let group = cx.shared.convergence.entry(self.slot.group).or_default();
+        group.assigned.insert(nth, self.progress.iter().map(|it| (it.topic.clone(), it.partition)).collect());
+        group.is_reached |= wanted.iter().all(|partition| group.assigned.values().flatten().any(|it| it == *partition));
+        !group.is_reached
     }
 
     fn subscription(&mut self, now: u64) -> Operation {
         self.topics = self.subscriptions.at(now, self.slot.nth);
+        self.protocol = self.protocol_at(now);
         let instance = self.slot.nth.filter(|_| self.spec.named).map(|nth| format!("member-{nth}"));
         let session = Duration::from_micros(self.spec.session);
         let group = GroupConfig {
@@ -98,7 +120,15 @@ impl GroupMember {
             reset: OffsetSpec::Earliest,
             ..GroupConfig::new(format!("group-{}", self.slot.group))
         };
-        Operation::Subscribe { topics: self.topics.clone(), group }
+        let (Some(spec), GroupProtocol::Consumer) = (self.consumer_protocol, self.protocol) else {
+            return Operation::Subscribe { topics: self.topics.clone(), group };
+        };
+        let mut config = ConsumerGroupConfig::new(self.topics.clone(), group);
+        config.assignor = (self.spec.assignor == 0).then(|| "range".to_owned());
+        if self.rng.per_mille(spec.patterns) {
+            config.pattern = Some(std::mem::take(&mut config.topics).join("|"));
+        }
+        config.into()
     }
 
     fn reader_name(&self) -> String {
@@ -108,6 +138,9 @@ impl GroupMember {
     fn consume(&self, records: &[Consumed], cx: &mut WorkloadContext<'_>) {
         cx.recorder.reads(records.len());
         cx.shared.count_work("group_records_consumed", records.len() as u64);
+        if self.protocol == GroupProtocol::Consumer {
+            cx.shared.count_work("consumer_protocol_records", records.len() as u64);
+        }
         let (shared, plain): (Vec<_>, Vec<_>) =
             records.iter().partition(|it| self.subscriptions.shared.contains(&it.topic));
         cx.shared.add_consumed(self.slot.group, plain.iter().filter_map(|record| number(record.value.as_deref())));
@@ -168,6 +201,8 @@ impl Program for GroupMember {
                 self.pending.begin(Call::Isolate, Operation::SetIsolationLevel { level }, cx);
             }
             (Call::Subscribe, self.subscription(cx.now))
+        } else if self.awaits_convergence(cx) {
+            (Call::Poll, Operation::Poll { max_records, max_wait })
         } else if self.draining
             || self.is_outdated(cx.now)
             || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves))
@@ -199,7 +234,7 @@ impl Program for GroupMember {
                     self.draining =
                         self.unread().is_none() && reception.await_audit(&self.subscriptions.shared, cx.now);
                     pause = 1;
-                } else if self.rng.per_mille(self.spec.sleeps) {
+                } else if self.rng.per_mille(self.spec.sleeps) && !self.awaits_convergence(cx) {
                     pause = self.spec.rebalance + self.spec.session;
                 }
             }

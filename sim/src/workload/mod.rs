@@ -39,6 +39,7 @@ pub(crate) mod scaling;
 pub(crate) mod security;
 pub(crate) mod sequence_gaps;
 mod servers;
+mod share_group;
 pub(crate) mod shared_state;
 mod shared_topics;
 mod stalled_rebalance;
@@ -141,6 +142,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(registry::programs(scenario, mutants));
     programs.extend(proxy::programs(scenario, mutants));
     programs.extend(scaling::programs(scenario));
+    programs.extend(share_group::programs(scenario));
     programs
 }
 
@@ -202,9 +204,7 @@ fn group_member(scenario: &Scenario, slot: group_member::MemberSlot) -> Box<dyn 
         // Like the final reader, the final member may have to read the whole log.
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
     }
-    let subscriptions = subscriptions::Subscriptions::new(scenario, slot.group);
-    let spec = scenario.groups[slot.group as usize].clone();
-    Box::new(group_member::GroupMember::new(slot, spec, subscriptions, config, rng))
+    Box::new(group_member::GroupMember::new(scenario, slot, config, rng))
 }
 
 /// Creates the final member of each group, which resumes from the committed offsets after all others have left.

@@ -1,6 +1,7 @@
 //! State that the workloads share with each other and with the simulator, such as the list of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use tidelog_core::client::coverage::Reached;
 use tidelog_properties::model::Cluster;
@@ -108,6 +109,31 @@ pub(crate) struct SharedServers {
     pub(crate) lines: Vec<(Option<&'static str>, String)>,
 }
 
+/// The committed records of a partition.
+#[derive(Debug)]
+pub(crate) struct CommittedOffsets {
+    /// From the log start offset to the last stable offset.
+    pub(crate) range: Range<i64>,
+    pub(crate) offsets: Vec<i64>,
+}
+
+/// The state that the clients of the share group share with each other and with its oracle.
+#[derive(Debug, Default)]
+pub(crate) struct SharedShareGroup {
+    /// The time before which the group must have no members. `None` until it has its configs.
+    pub(super) admits_from: Option<u64>,
+    /// The logs after the faults, once the group's start offsets have reached their ends.
+    pub(crate) passed: Option<BTreeMap<Partition, CommittedOffsets>>,
+}
+
+/// The members of a KIP-848 consumer group stay in it after the faults, until they have all partitions.
+#[derive(Debug, Default)]
+pub(super) struct Convergence {
+    /// The partitions in the latest poll of each member that waits.
+    pub(super) assigned: BTreeMap<u32, Vec<Partition>>,
+    pub(super) is_reached: bool,
+}
+
 /// Which of its two passwords each user has.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Passwords(BTreeMap<&'static str, usize>);
@@ -176,6 +202,9 @@ pub(crate) struct SharedState {
     pub(crate) reached: Reached,
     pub(super) mirror: SharedMirror,
     pub(crate) servers: SharedServers,
+    pub(crate) share_group: SharedShareGroup,
+    /// By the index of the consumer group.
+    pub(super) convergence: BTreeMap<u32, Convergence>,
     /// The passwords with which the clients log in.
     pub(crate) passwords: Passwords,
     pub(super) resources: Resources,

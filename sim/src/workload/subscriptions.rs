@@ -19,13 +19,18 @@ pub(super) struct Subscriptions {
     pub(super) shared: Vec<String>,
     /// The time between two changes, in microseconds. 0 if the subscriptions never change.
     period: u64,
+    /// The partitions that the topics which are never deleted have from their creation on.
+    pub(super) lasting: Vec<(String, i32)>,
 }
 
 impl Subscriptions {
     pub(super) fn new(scenario: &Scenario, group: u32) -> Self {
         let shared = workload_topics(scenario);
         let topics = scenario.topics.iter().map(|topic| topic.name.clone()).chain(shared.clone()).collect();
-        Self { seed: scenario.seed, group, topics, shared, period: scenario.variations.resubscribe_after }
+        let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0);
+        let lasting = lasting.flat_map(|topic| (0..topic.partitions as i32).map(|index| (topic.name.clone(), index)));
+        let period = scenario.variations.resubscribe_after;
+        Self { seed: scenario.seed, group, topics, shared, period, lasting: lasting.collect() }
     }
 
     /// Whether subscriptions ever change.

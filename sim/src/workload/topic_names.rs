@@ -14,6 +14,6 @@ pub(super) const ROWS_TOPIC: &str = "txn-connect-rows";
 /// The topic that the mirror copies in every run.
 pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
 
-pub(super) fn is_compacted(topic: &str) -> bool {
+pub(crate) fn is_compacted(topic: &str) -> bool {
     [TableSpec::TOPIC, ACCOUNTS].contains(&topic)
 }

@@ -86,7 +86,8 @@ pub(super) fn programs(scenario: &Scenario, spec: TransactionSpec) -> Vec<Box<dy
                 programs.push(Box::new(instance::Instance::new(application, (ids.0, nth), scenario, client)));
             }
             if spec.copies {
-                let (application, client) = (copy::CopyLoop::new(&spec), client(scenario, "copy", stream + 1));
+                let application = copy::CopyLoop::new(scenario, 2 * nth + owner as u32);
+                let client = client(scenario, "copy", stream + 1);
                 programs.push(Box::new(instance::Instance::new(application, (ids.1, nth), scenario, client)));
             }
         }

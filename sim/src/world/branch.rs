@@ -35,5 +35,6 @@ impl World {
         for rng in own.into_iter().chain(connections).chain(&mut self.net.links) {
             *rng = Rng::stream(seeds.next_u64(), &[]);
         }
+        self.acquisition_faults.rng = Rng::stream(seeds.next_u64(), &[]);
     }
 }

@@ -7,12 +7,15 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, JobId, NodeId, OpId, RaftGroupId, ReplicaId, Term};
+use tidelog_core::id::{
+    ClusterId, DirectoryId, FileId, FileKind, Index, JobId, NodeId, OpId, RaftGroupId, ReplicaId, Term,
+};
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Now, Timestamp};
 
+use super::acquisition_faults::AcquisitionFaults;
 use super::attribution::{Actor, Cause};
 use super::delayed_messages::Kind;
 use super::scaling::ScalingRun;
@@ -275,7 +278,7 @@ impl World {
             Event::DeliveryLimitReached { .. } => {}
             Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
             Event::MembershipChanged(it) => self.scaling.iter_mut().for_each(|run| run.on_membership_change(it)),
-            Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
+            Event::Appended { group, index, .. } => self.on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
             // The replica may be campaigning: deliver a vote from an earlier election.
@@ -312,6 +315,11 @@ impl World {
                 self.maybe_crash_after_checkpoint(broker_index, *group);
             }
         }
+    }
+
+    fn on_appended(&mut self, broker_index: u32, group: RaftGroupId, index: Index) {
+        self.liveness_on_appended(broker_index, group, index);
+        AcquisitionFaults::on_appended(self, broker_index, group, index);
     }
 
     fn on_elected(&mut self, broker_index: u32, group: RaftGroupId, term: Term) {

@@ -6,6 +6,7 @@
 //! A `broker_index` counts from 0; the broker's `node.id` is one more. Times are in virtual microseconds unless a name
 //! says otherwise.
 
+mod acquisition_faults;
 mod attribution;
 mod audit;
 mod branch;
@@ -246,6 +247,7 @@ pub struct World {
     liveness: liveness::Liveness,
     transaction_check: transaction_check::TransactionCheck,
     transaction_faults: transaction_faults::TransactionFaults,
+    acquisition_faults: acquisition_faults::AcquisitionFaults,
     lab: Option<Box<lab::LabRun>>,
     scaling: Option<Box<ScalingRun>>,
     /// The highest feature level that any broker has reported as active.
@@ -329,6 +331,7 @@ impl World {
             liveness: liveness::Liveness::default(),
             transaction_check: transaction_check::TransactionCheck::default(),
             transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
+            acquisition_faults: acquisition_faults::AcquisitionFaults::new(&scenario),
             lab: None,
             scaling: ScalingRun::new(&scenario),
             level: FeatureLevel::FIRST,

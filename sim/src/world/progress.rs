@@ -98,7 +98,8 @@ impl World {
 
     /// Calls a hook about the whole run on every oracle.
     pub(super) fn notify_run(&mut self, hook: impl Fn(&mut dyn Oracle, &Run<'_>, &mut Findings)) {
-        let run = Run { now: self.now, scenario: &self.scenario, hosts: &self.hosts, history: self.record.history() };
+        let history = self.record.history();
+        let run = Run { now: self.now, scenario: &self.scenario, hosts: &self.hosts, history, shared: &self.shared };
         self.oracles.notify_run(&run, hook);
     }
 

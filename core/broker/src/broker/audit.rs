@@ -14,10 +14,11 @@ use crate::controller::image::{Image, Tombstone};
 use crate::controller::responses;
 use crate::disk::FileRange;
 use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
-use crate::journal::Journal;
+use crate::journal::{Entry, Journal};
 use crate::kafka::messages::{MetadataRequest, MetadataResponse};
 use crate::limits::LEASE_ELECTIONS;
 use crate::partition::entry::{EntryHead, EntryKind};
+use crate::partition::share::{Operation, OperationKind};
 use crate::replica::Replica;
 use crate::requests::view::{View, ViewRoutes};
 use crate::rng::mix;
@@ -206,10 +207,22 @@ impl<'a> Inspection<'a> {
         self.entry_kind(group, index) == Some(EntryKind::ExpireProducers)
     }
 
+    /// Returns whether the entry at `index` is in memory and acquires records for a share group.
+    pub fn acquires_records_at(self, group: RaftGroupId, index: Index) -> bool {
+        if self.entry_kind(group, index) != Some(EntryKind::Share) {
+            return false;
+        }
+        let operations = self.entry(group, index).and_then(|entry| Operation::decode(entry.data.clone()).ok());
+        operations.iter().flatten().any(|operation| matches!(operation.kind, OperationKind::Acquire { .. }))
+    }
+
     fn entry_kind(self, group: RaftGroupId, index: Index) -> Option<EntryKind> {
+        Some(EntryHead::decode(&self.entry(group, index)?.context)?.kind)
+    }
+
+    fn entry(self, group: RaftGroupId, index: Index) -> Option<Entry> {
         let entries = self.broker.replicas.get(group)?.raft.entries_after(Index(index.0.checked_sub(1)?));
-        let entry = entries.first().filter(|entry| entry.index == index)?;
-        Some(EntryHead::decode(&entry.context)?.kind)
+        entries.into_iter().next().filter(|entry| entry.index == index)
     }
 
     /// Returns whether any local log has yet to reach its Raft group's committed compaction target.

@@ -1,7 +1,8 @@
-//! Describes the requests and responses of consumer groups.
+//! Describes the requests and responses that are about the members and the committed offsets of groups.
 
 use tidelog_core::client::{Subscription, decode_assignment};
 use tidelog_core::id::TopicId;
+use tidelog_core::kafka::messages::{GroupHeartbeatAssignment, GroupHeartbeatTopic};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_properties::Subject;
 
@@ -24,6 +25,18 @@ impl Describer<'_> {
             RequestBody::SyncGroup(sync) => (&sync.group_id, in_generation(&sync.member_id, sync.generation_id)),
             RequestBody::Heartbeat(beat) => {
                 (&beat.group_id, in_generation(&beat.member_id, beat.generation_id).weight(Weight::Routine))
+            }
+            RequestBody::ConsumerGroupHeartbeat(it) => {
+                let topics =
+                    [it.subscribed_topic_names.as_deref().unwrap_or_default(), it.subscribed_topic_regex.as_slice()];
+                (
+                    &it.group_id,
+                    self.heartbeat((&it.member_id, it.member_epoch), &topics.concat(), it.topic_partitions.as_deref()),
+                )
+            }
+            RequestBody::ShareGroupHeartbeat(it) => {
+                let topics = it.subscribed_topic_names.as_deref().unwrap_or_default();
+                (&it.group_id, self.heartbeat((&it.member_id, it.member_epoch), topics, None))
             }
             RequestBody::LeaveGroup(leave) => {
                 let id = leave.members.first().map_or(&leave.member_id, |it| &it.member_id);
@@ -60,6 +73,8 @@ impl Describer<'_> {
                 )
                 .map(|partitions| format!("assignment [{partitions}]"))
             }
+            ResponseBody::ConsumerGroupHeartbeat(it) => self.assignment(it.member_epoch, it.assignment.as_ref()),
+            ResponseBody::ShareGroupHeartbeat(it) => self.assignment(it.member_epoch, it.assignment.as_ref()),
             ResponseBody::OffsetFetch(fetch) => {
                 let old = fetch.topics.iter().flat_map(|topic| {
                     let name = (topic.name.as_str(), TopicId::ZERO);
@@ -75,6 +90,35 @@ impl Describer<'_> {
         })
     }
 
+    /// Describes a heartbeat of a consumer group (KIP-848) or a share group.
+    fn heartbeat(
+        &self,
+        (id, epoch): (&str, i32),
+        topics: &[String],
+        owned: Option<&[GroupHeartbeatTopic]>,
+    ) -> Description {
+        let mut text = format!("epoch {epoch}");
+        if epoch == 0 {
+            text += &format!(", subscribed to {}", topics.join(" and "));
+        }
+        let weight = if owned.is_some() { Weight::Normal } else { Weight::Routine };
+        let owned = owned.map(|owned| self.partitions(owned).map(|it| format!(", owns [{it}]"))).unwrap_or_default();
+        let weight = if epoch <= 0 { Weight::Major } else { weight };
+        member(id).map(|member| format!("{member}, {text}{}", owned.text)).tagged(owned.tags).weight(weight)
+    }
+
+    fn assignment(&self, epoch: i32, assignment: Option<&GroupHeartbeatAssignment>) -> Description {
+        match assignment {
+            Some(it) => self.partitions(&it.topic_partitions).map(|it| format!("epoch {epoch}, assignment [{it}]")),
+            None => Description::new(format!("epoch {epoch}")).weight(Weight::Routine),
+        }
+    }
+
+    fn partitions(&self, topics: &[GroupHeartbeatTopic]) -> Description {
+        let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+        self.list(all.map(|(topic, index)| self.in_partition(("", topic), index, str::to_owned)))
+    }
+
     /// Describes a committed offset.
     pub(super) fn committed(&self, topic: (&str, TopicId), index: i32, offset: i64) -> Description {
         let (name, group) = self.partition(topic, index);
@@ -83,7 +127,7 @@ impl Describer<'_> {
     }
 }
 
-fn member(id: &str) -> Description {
+pub(super) fn member(id: &str) -> Description {
     if id.is_empty() {
         return Description::new("no member id");
     }

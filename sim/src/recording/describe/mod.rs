@@ -5,6 +5,7 @@ mod group_requests;
 mod messages;
 mod records;
 mod requests;
+mod share_requests;
 mod transaction_requests;
 
 use std::fmt::Display;

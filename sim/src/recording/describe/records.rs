@@ -19,6 +19,14 @@ const TRANSACTION_STATES: [&str; 6] =
 
 /// The version of a key in `__consumer_offsets` that belongs to a group, not to an offset.
 const GROUP_KEY: i16 = 2;
+/// The key versions of the records that consumer groups (KIP-848) and share groups have, with their content.
+const GROUP_RECORDS: [([i16; 2], &str); 5] = [
+    ([3, 11], "the epoch"),
+    ([5, 10], "a member"),
+    ([6, 12], "the target assignment's epoch"),
+    ([7, 13], "a member's target assignment"),
+    ([8, 14], "a member's current assignment"),
+];
 
 impl Describer<'_> {
     /// Describes what a broker does when it applies a committed batch with these records.
@@ -65,6 +73,12 @@ impl Describer<'_> {
                 let (_, members): (i64, i32) = (value.get()?, value.get()?);
                 let text = format!("stores generation {generation} of {group} with {}", count(members, "member"));
                 Description::new(text).weight(Weight::Major)
+            }
+            (3.., value) => {
+                let action = if value.is_some() { "stores" } else { "removes" };
+                let what = GROUP_RECORDS.iter().find(|(versions, _)| versions.contains(&version));
+                let what = what.map_or("a record", |(_, what)| what);
+                Description::new(format!("{action} {what} of {group}"))
             }
             (_, value) => {
                 let (topic, index): (String, i32) = (key.get()?, key.get()?);

@@ -19,6 +19,7 @@ impl Describer<'_> {
             .record_request(request)
             .or_else(|| self.topic_request(&request.body))
             .or_else(|| self.group_request(&request.body))
+            .or_else(|| self.share_request(&request.body))
             .or_else(|| self.transaction_request(&request.body));
         let api = request.header.api_key;
         match (fields, &request.body) {
@@ -38,6 +39,7 @@ impl Describer<'_> {
         let fields = match &response.body {
             ResponseBody::Produce(produce) => Some(self.produce_response(produce)),
             ResponseBody::Fetch(fetch) if fetch.error_code == 0 => Some(self.fetch_response(fetch)),
+            ResponseBody::ShareFetch(fetch) if fetch.error_code == 0 => Some(self.share_fetch_response(fetch)),
             ResponseBody::ListOffsets(list) => Some(self.list(list.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|it| {
                     let text =

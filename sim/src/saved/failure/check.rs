@@ -58,6 +58,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     if let Some(spec) = &scenario.variations.connect_cluster {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
+    check_group_protocols(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_registry(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_proxy(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_scaling(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
@@ -234,6 +235,37 @@ fn check_pairs(scenario: &Scenario) -> Result<(), String> {
     within("flush_ms", spec.flush_ms, 1..=10_000)?;
     within("offset_lag", spec.offset_lag, 0..=1_000_000)?;
     within("pause (microseconds)", spec.pause, 1_000..=2 * SECOND)
+}
+
+fn check_group_protocols(scenario: &Scenario) -> Result<(), String> {
+    let Variations { consumer_protocol, share_group, .. } = scenario.variations;
+    if scenario.older && (consumer_protocol.is_some() || share_group.is_some()) {
+        return Err("older cannot be combined with consumer_protocol or share_group; remove one".to_owned());
+    }
+    if let Some(spec) = consumer_protocol {
+        within("session (microseconds)", spec.session, SECOND..=6 * SECOND)?;
+        within("assignment_interval (microseconds)", spec.assignment_interval, 0..=SECOND)?;
+        within("migration_period (microseconds)", spec.migration_period, 0..=DURATION_MAX)?;
+        within("patterns", spec.patterns, PER_MILLE)?;
+    }
+    let Some(spec) = share_group else { return Ok(()) };
+    let all = [
+        ("members", spec.members.into(), 1..=8),
+        ("session (microseconds)", spec.session, SECOND..=6 * SECOND),
+        ("lock (microseconds)", spec.lock, SECOND..=10 * SECOND),
+        ("delivery_limit", spec.delivery_limit.into(), 2..=25),
+        ("record_locks", spec.record_locks.into(), 100..=10_000),
+        ("pause (microseconds)", spec.pause, 1_000..=2 * SECOND),
+        ("releases", spec.releases, PER_MILLE),
+        ("rejects", spec.rejects, PER_MILLE),
+        ("renewals", spec.renewals, PER_MILLE),
+        ("abandons", spec.abandons, PER_MILLE),
+        ("crashes", spec.crashes, PER_MILLE),
+        ("leaves", spec.leaves, PER_MILLE),
+        ("resets (microseconds)", spec.resets, 0..=DURATION_MAX),
+        ("acquisition_faults", spec.acquisition_faults, 0..=100),
+    ];
+    all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }
 
 fn check_registry(scenario: &Scenario) -> Result<(), String> {

@@ -8,8 +8,8 @@ use crate::report::digest::Digest;
 use crate::saved::failure;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
 use crate::scenario::{
-    ClientTimeouts, ConnectClusterSpec, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec,
-    TransactionSpec, Variations,
+    ClientTimeouts, ConnectClusterSpec, LivenessCheck, Rates, SECOND, Scenario, ShareGroupSpec, Sizes, Target,
+    TopicSpec, TransactionSpec, Variations,
 };
 
 /// The time by which a cluster has normally formed and created its topics.
@@ -34,6 +34,8 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.table = None,
     |it| it.changes = None,
     |it| it.variations.transactions = None,
+    |it| it.variations.share_group = None,
+    |it| it.variations.consumer_protocol = None,
     |it| it.variations.connect_cluster = None,
     |it| it.variations.mirror = None,
     |it| it.variations.proxy = None,
@@ -61,7 +63,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.disk_faults.iter_mut().for_each(|spec| spec.damaged_reads = 0),
     |it| cluster(it, |spec| spec.lasting_fault = None),
     |it| {
-        let Variations { disk_faults, lasting_fault, scaling, .. } = it.variations;
+        let Variations { disk_faults, lasting_fault, scaling, consumer_protocol, share_group, .. } = it.variations;
         let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
         let Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
@@ -69,6 +71,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
         it.variations.scaling = scaling;
+        (it.variations.consumer_protocol, it.variations.share_group) = (consumer_protocol, share_group);
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
@@ -106,6 +109,14 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.lost_responses = 0),
     |it| it.variations.logins.iter_mut().for_each(|spec| spec.changes = 0),
+    |it| it.variations.consumer_protocol.iter_mut().for_each(|spec| spec.migration_period = 0),
+    |it| it.variations.consumer_protocol.iter_mut().for_each(|spec| (spec.patterns, spec.assignment_interval) = (0, 0)),
+    |it| share_group(it, |spec| spec.members = 1),
+    |it| share_group(it, |spec| spec.resets = 0),
+    |it| share_group(it, |spec| spec.acquisition_faults = 0),
+    |it| share_group(it, |spec| (spec.crashes, spec.leaves) = (0, 0)),
+    |it| share_group(it, |spec| (spec.renewals, spec.abandons) = (0, 0)),
+    |it| share_group(it, |spec| (spec.releases, spec.rejects) = (0, 0)),
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),
@@ -131,6 +142,10 @@ fn topics(scenario: &mut Scenario, change: fn(&mut TopicSpec)) {
 
 fn transactions(scenario: &mut Scenario, change: fn(&mut TransactionSpec)) {
     scenario.variations.transactions.iter_mut().for_each(change);
+}
+
+fn share_group(scenario: &mut Scenario, change: fn(&mut ShareGroupSpec)) {
+    scenario.variations.share_group.iter_mut().for_each(change);
 }
 
 fn scaling(scenario: &mut Scenario, change: fn(&mut crate::scenario::ScalingSpec)) {

@@ -5,6 +5,24 @@ use tidelog_core::rng::Rng;
 use super::Feature;
 use crate::scenario::{PACE, SECOND, Scenario};
 
+pub(super) fn share_groups(scenario: &mut Scenario, rng: &mut Rng) {
+    // Retention then overtakes records that are locked or released.
+    for topic in scenario.topics.iter_mut().filter(|topic| topic.deletions == 0) {
+        if rng.per_mille(250) {
+            topic.kept_bytes = rng.between(4, 32) * 1024;
+        }
+    }
+}
+
+pub(super) fn consumer_protocol(scenario: &mut Scenario, rng: &mut Rng) {
+    if !scenario.variations.focus.contains(Feature::Groups) {
+        groups(scenario, rng);
+        scenario.groups.iter_mut().for_each(|group| group.strays = 0);
+    }
+    scenario.groups.iter_mut().for_each(|group| group.members = group.members.max(2));
+    scenario.variations.transactions.iter_mut().for_each(|spec| spec.copies = true);
+}
+
 pub(super) fn transactions(scenario: &mut Scenario, rng: &mut Rng) {
     let Some(spec) = &mut scenario.variations.transactions else { return };
     spec.timeout = (spec.timeout / 2).max(SECOND);

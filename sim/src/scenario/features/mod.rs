@@ -75,6 +75,31 @@ macro_rules! register {
 }
 
 register! {
+    ShareGroups, "share-groups", "A share group whose members accept, release, reject and renew records.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("share_records_acquired", 10)],
+        weight: 3,
+        profile: Profile {
+            records_per_second: 18,
+            faults: Rates { client_kill: 8, leap: 5, full: 4, ..CRASHES },
+            intensify: intensify::share_groups,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    ConsumerProtocol, "consumer-protocol", "Consumer groups of KIP-848, also during a migration of their members.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("consumer_protocol_records", 5)],
+        weight: 2,
+        profile: Profile {
+            seconds: 14,
+            records_per_second: 10,
+            faults: Rates { client_kill: 16, clock: 5, leap: 5, full: 4, ..CRASHES },
+            intensify: intensify::consumer_protocol,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
     Moves, "moves", "Replicas that move, with throttles, cancellations, the balancer and forced recoveries.", Entry {
         brokers_min: 3,
         work: &[("move_finished", 1)],

@@ -1,6 +1,8 @@
 //! The tables `[producer.NAME]` and `[consumer.NAME]`. Their configs start from the defaults of tidelog's client.
 
-use tidelog_core::client::{Assignor, Config, GroupConfig, IsolationLevel, OffsetSpec, TransactionConfig};
+use tidelog_core::client::{
+    Assignor, Config, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec, TransactionConfig,
+};
 use tidelog_core::time::Duration;
 
 use super::cluster::{Topic, find_topic};
@@ -35,7 +37,7 @@ pub(crate) struct Transactions {
     pub(crate) commit_every: u64,
 }
 
-/// A consumer, or several that share the partitions in a group.
+/// A consumer, or several that share the partitions in a group, or the records in a share group.
 #[derive(Clone, Debug)]
 pub(crate) struct Consumer {
     pub(crate) name: String,
@@ -46,12 +48,16 @@ pub(crate) struct Consumer {
     pub(crate) isolation: IsolationLevel,
     pub(crate) poll_records: usize,
     pub(crate) group: Option<Group>,
+    pub(crate) share_group: Option<String>,
 }
 
 /// A consumer's membership in a group.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) config: GroupConfig,
+    pub(crate) protocol: GroupProtocol,
+    /// The coordinator's assignor, with [`GroupProtocol::Consumer`].
+    pub(crate) remote_assignor: Option<&'static str>,
     pub(crate) commit_every: Duration,
 }
 
@@ -129,9 +135,13 @@ impl Consumer {
     pub(super) fn read(name: &str, section: &mut Section<'_>, topics: &[Topic]) -> Result<Self, LabError> {
         let topic = read_topic(section, topics)?;
         let group = section.optional("group", values::name)?;
+        let share_group = section.optional("share_group", values::name)?;
+        if group.is_some() && share_group.is_some() {
+            return Err(section.error("share_group", "cannot be combined with `group`; remove one"));
+        }
         let instances = section.or("instances", 1, |text| values::integer(text, 1, CLIENTS_MAX.into()))?;
-        if instances > 1 && group.is_none() {
-            return Err(section.missing(&["group"], section.error("instances", "needs a `group`")));
+        if instances > 1 && group.is_none() && share_group.is_none() {
+            return Err(section.missing(&["group"], section.error("instances", "needs a `group` or a `share_group`")));
         }
         section.table("config", |it| {
             let mut config = read_common(name, it)?;
@@ -150,14 +160,20 @@ impl Consumer {
                 (None, Some(key)) => return Err(it.error(key, "needs the consumer's `group`")),
                 (None, None) => None,
             };
-            Ok(Self { name: name.to_owned(), topic, instances, config, isolation, poll_records, group })
+            Ok(Self { name: name.to_owned(), topic, instances, config, isolation, poll_records, group, share_group })
         })
+    }
+
+    /// Returns the id of the consumer's group or share group.
+    pub(crate) fn group_id(&self) -> Option<&str> {
+        self.group.as_ref().map(|group| &*group.config.group).or(self.share_group.as_deref())
     }
 }
 
 /// The configs that [`Group::read`] reads.
-const GROUP_KEYS: [&str; 8] = [
+const GROUP_KEYS: [&str; 9] = [
     "group.protocol",
+    "group.remote.assignor",
     "group.instance.id",
     "session.timeout.ms",
     "heartbeat.interval.ms",
@@ -170,22 +186,46 @@ const GROUP_KEYS: [&str; 8] = [
 impl Group {
     fn read(group: String, it: &mut Section<'_>) -> Result<Self, LabError> {
         let mut config = GroupConfig::new(group);
-        it.or("group.protocol", "classic", |text| values::choice(text, &[("classic", ())]))?;
+        let protocols = GroupProtocol::ALL.map(|it| (it.name(), it));
+        let protocol = it.or("group.protocol", "classic", |text| values::choice(text, &protocols))?;
         config.instance = it.optional("group.instance.id", values::name)?;
-        it.millis("session.timeout.ms", &mut config.session, 1)?;
-        it.millis("heartbeat.interval.ms", &mut config.heartbeat, 1)?;
-        if config.heartbeat >= config.session {
-            return Err(it.error("session.timeout.ms", "must be above `heartbeat.interval.ms`"));
+        let mut remote_assignor = None;
+        if protocol == GroupProtocol::Classic {
+            read_classic(it, &mut config)?;
+        } else {
+            if let Some(key) = CLASSIC_KEYS.iter().find(|key| it.peek(key).is_some()) {
+                return Err(
+                    it.error(key, "needs group.protocol = \"classic\"; the brokers decide it for other members")
+                );
+            }
+            let assignors = ["uniform", "range"].map(|name| (name, name));
+            remote_assignor = it.optional("group.remote.assignor", |text| values::choice(text, &assignors))?;
+            it.millis("max.poll.interval.ms", &mut config.rebalance, 1)?;
         }
-        it.millis("max.poll.interval.ms", &mut config.rebalance, 1)?;
-        let default: Vec<&str> = config.assignors.iter().map(|assignor| assignor.name()).collect();
-        config.assignors = it.or("partition.assignment.strategy", default.join(","), assignors)?;
         let resets = [("earliest", OffsetSpec::Earliest), ("latest", OffsetSpec::Latest)];
         config.reset = it.or("auto.offset.reset", "earliest", |text| values::choice(text, &resets))?;
         let mut commit_every = Duration::from_secs(5);
         it.millis("auto.commit.interval.ms", &mut commit_every, 0)?;
-        Ok(Self { config, commit_every })
+        Ok(Self { config, protocol, remote_assignor, commit_every })
     }
+}
+
+/// The configs that only the classic protocol has.
+const CLASSIC_KEYS: [&str; 3] = ["session.timeout.ms", "heartbeat.interval.ms", "partition.assignment.strategy"];
+
+fn read_classic(it: &mut Section<'_>, config: &mut GroupConfig) -> Result<(), LabError> {
+    if it.peek("group.remote.assignor").is_some() {
+        return Err(it.error("group.remote.assignor", "needs group.protocol = \"consumer\""));
+    }
+    it.millis("session.timeout.ms", &mut config.session, 1)?;
+    it.millis("heartbeat.interval.ms", &mut config.heartbeat, 1)?;
+    if config.heartbeat >= config.session {
+        return Err(it.error("session.timeout.ms", "must be above `heartbeat.interval.ms`"));
+    }
+    it.millis("max.poll.interval.ms", &mut config.rebalance, 1)?;
+    let default: Vec<&str> = config.assignors.iter().map(|assignor| assignor.name()).collect();
+    config.assignors = it.or("partition.assignment.strategy", default.join(","), assignors)?;
+    Ok(())
 }
 
 fn assignors(text: &str) -> Result<Vec<Assignor>, Invalid> {

@@ -1,6 +1,9 @@
 //! The tables `[cluster]` and `[topic.NAME]`.
 
-use tidelog_core::broker::{GroupSettings, Options, Settings, TransactionSettings};
+use tidelog_core::broker::{
+    Bounded, GroupProtocolSettings, GroupSettings, MemberSettings, MigrationPolicy, Options, Settings,
+    TransactionSettings,
+};
 use tidelog_core::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
@@ -89,6 +92,7 @@ impl Cluster {
         config.number("default.replication.factor", &mut settings.defaults.replication_factor, 1, i16::MAX.into())?;
         config.millis("log.retention.check.interval.ms", &mut settings.retention_look_every, 1)?;
         read_groups(config, &mut settings.groups, *brokers)?;
+        read_group_protocols(config, &mut options.groups)?;
         config.number("offsets.topic.segment.bytes", &mut options.offsets_segment_bytes, 1, INT_MAX)?;
         read_transactions(config, &mut options.transactions, *brokers)?;
         for definition in DEFINITIONS {
@@ -117,6 +121,38 @@ fn read_groups(config: &mut Section<'_>, groups: &mut GroupSettings, brokers: u3
     groups.offsets_retention = Duration::from_secs(minutes * 60);
     config.millis("offsets.retention.check.interval.ms", &mut groups.offsets_look_every, 1)?;
     config.number("offset.metadata.max.bytes", &mut groups.metadata_bytes_max, 0, INT_MAX)
+}
+
+/// Reads the settings of consumer groups (KIP-848) and share groups. Their bounds follow the values.
+fn read_group_protocols(config: &mut Section<'_>, groups: &mut GroupProtocolSettings) -> Result<(), LabError> {
+    let GroupProtocolSettings { consumer, share, .. } = groups;
+    read_members(config, "group.consumer", &mut consumer.members)?;
+    consumer.migration_policy =
+        config.or("group.consumer.migration.policy", consumer.migration_policy.name(), |text| {
+            MigrationPolicy::from_name(text)
+                .ok_or(Invalid("expected bidirectional, upgrade, downgrade or disabled".into()))
+        })?;
+    read_members(config, "group.share", &mut share.members)?;
+    read_bounded(config, "group.share.record.lock.duration.ms", &mut share.record_lock_duration_ms, (1_000, 60_000))?;
+    read_bounded(config, "group.share.delivery.count.limit", &mut share.delivery_count_limit, (2, 10))?;
+    read_bounded(config, "group.share.partition.max.record.locks", &mut share.record_locks_max, (100, 10_000))
+}
+
+fn read_members(config: &mut Section<'_>, prefix: &str, members: &mut MemberSettings) -> Result<(), LabError> {
+    let [session, heartbeat, assignment] =
+        ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"].map(|key| format!("{prefix}.{key}"));
+    read_bounded(config, &session, &mut members.session_timeout_ms, (1, INT_MAX))?;
+    read_bounded(config, &heartbeat, &mut members.heartbeat_interval_ms, (1, INT_MAX))?;
+    if members.heartbeat_interval_ms.default >= members.session_timeout_ms.default {
+        return Err(config.error(&session, format_args!("must be above `{heartbeat}`")));
+    }
+    read_bounded(config, &assignment, &mut members.assignment_interval_ms, (0, INT_MAX))
+}
+
+fn read_bounded(config: &mut Section<'_>, key: &str, it: &mut Bounded, (min, max): (i64, i64)) -> Result<(), LabError> {
+    config.number(key, &mut it.default, min, max)?;
+    *it = Bounded::new(it.default, it.min.min(it.default), it.max.max(it.default));
+    Ok(())
 }
 
 fn read_transactions(config: &mut Section<'_>, it: &mut TransactionSettings, brokers: u32) -> Result<(), LabError> {

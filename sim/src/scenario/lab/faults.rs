@@ -20,7 +20,7 @@ use crate::scenario::shape::BROKERS_MAX;
 const FAULTS_MAX: usize = 1_000;
 
 /// The requests that the fault `error` can reject.
-pub(crate) const REJECTABLE: [ApiKey; 17] = [
+pub(crate) const REJECTABLE: [ApiKey; 21] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::ListOffsets,
@@ -38,6 +38,10 @@ pub(crate) const REJECTABLE: [ApiKey; 17] = [
     ApiKey::AddOffsetsToTxn,
     ApiKey::EndTxn,
     ApiKey::TxnOffsetCommit,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
 ];
 
 /// A fault of a lab file. Durations are in microseconds.

@@ -143,7 +143,7 @@ impl LabSpec {
         }
         let producers = self.producers.iter().map(|it| it.name.as_str());
         let clients: Vec<&str> = producers.chain(self.consumers.iter().map(|it| it.name.as_str())).collect();
-        let groups: Vec<&str> = self.consumers.iter().flat_map(|it| &it.group).map(|it| &*it.config.group).collect();
+        let groups: Vec<&str> = self.consumers.iter().filter_map(|it| it.group_id()).collect();
         let transactional = self.producers.iter().flat_map(|it| &it.transactions);
         let ids: Vec<&str> = transactional.map(|it| it.config.transactional_id.as_str()).collect();
         for fault in &self.faults {

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Progress};
+use tidelog_core::client::{
+    Assignment, CallId, Config, ConsumerGroupConfig, Failure, GroupProtocol, OffsetSpec, Operation, Outcome, Progress,
+};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
@@ -61,7 +63,12 @@ impl SteadyConsumer {
     fn subscription(&self) -> Operation {
         let topic = &self.topic.name;
         if let Some(group) = &self.spec.group {
-            return Operation::Subscribe { topics: vec![topic.clone()], group: group.config.clone() };
+            if group.protocol == GroupProtocol::Classic {
+                return Operation::Subscribe { topics: vec![topic.clone()], group: group.config.clone() };
+            }
+            let mut config = ConsumerGroupConfig::new(vec![topic.clone()], group.config.clone());
+            config.assignor = group.remote_assignor.map(str::to_owned);
+            return config.into();
         }
         let assignment = |partition| {
             let from = self.positions.get(&partition).map_or(OffsetSpec::Earliest, |at| OffsetSpec::Offset(*at));

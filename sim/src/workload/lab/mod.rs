@@ -4,10 +4,11 @@ mod admin;
 mod consumer;
 mod producer;
 mod reader;
+mod share_consumer;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Config, Failure};
+use tidelog_core::client::{Config, Failure, ShareConfig};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
@@ -64,7 +65,7 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
     }
     let mut subscribers = BTreeMap::new();
     for consumer in &spec.consumers {
-        let owner = consumer.group.as_ref().map_or((false, &consumer.name), |group| (true, &group.config.group));
+        let owner = consumer.group_id().map_or((false, &*consumer.name), |group| (true, group));
         let subscriber = *subscribers.entry((owner, consumer.topic)).or_insert_with(|| {
             ledger.subscribers.push(Subscriber { topic: consumer.topic, ..Subscriber::default() });
             ledger.subscribers.len() - 1
@@ -75,7 +76,14 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
             if let Some(id) = own.group.as_mut().and_then(|group| group.config.instance.as_mut()) {
                 *id += &format!("-{instance}");
             }
-            let program = Box::new(consumer::SteadyConsumer::new(subscriber, own, spec.topics[consumer.topic].clone()));
+            let topic = spec.topics[consumer.topic].clone();
+            let program: Box<dyn Program> = match &consumer.share_group {
+                Some(group) => {
+                    let config = ShareConfig::new(group, vec![topic.name]);
+                    Box::new(share_consumer::SteadyShareConsumer::new(subscriber, own, config))
+                }
+                None => Box::new(consumer::SteadyConsumer::new(subscriber, own, topic)),
+            };
             programs.push(NamedProgram { name: consumer.name.clone(), program, subscriber: Some(subscriber) });
         }
     }

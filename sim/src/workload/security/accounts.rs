@@ -17,18 +17,19 @@ use tidelog_registry::DEFAULT_TOPIC;
 
 use super::changes::Pattern;
 use crate::scenario::security::{ITERATIONS, MIRROR_USER, password};
-use crate::scenario::{LoginSpec, Scenario, TableSpec};
+use crate::scenario::{LoginSpec, Scenario, ShareGroupSpec, TableSpec};
 use crate::workload::connect::cluster::{self, GROUP, WORKER_TOPICS};
 use crate::workload::connect::{LETTERS_TOPIC, mirror};
 use crate::workload::shared_state::Passwords;
 use crate::workload::topic_names::{LINES_TOPIC, ROWS_TOPIC, TOPIC_PREFIX};
 use crate::workload::transactions::COPY_GROUP;
-use crate::workload::{offset_reset, proxy, registry};
+use crate::workload::{offset_reset, proxy, registry, share_group};
 
 /// Each user with the client ids of its clients.
-const ACCOUNTS: [(&str, &[&str]); 11] = [
+const ACCOUNTS: [(&str, &[&str]); 12] = [
     ("writer", &["producer"]),
     ("reader", &["consumer", "member"]),
+    ("queue", &[share_group::CLIENT_ID]),
     ("lagging", &[offset_reset::CLIENT_ID]),
     ("curator", &["curator"]),
     ("table", &["table-writer", "table-reader", "pager"]),
@@ -143,6 +144,10 @@ pub(super) fn grants(scenario: &Scenario) -> Vec<Grant> {
         all.add(MIRROR_USER, &[Describe, Alter], (Cluster, Literal, CLUSTER_RESOURCE));
     }
     add_server_grants(scenario, &mut all);
+    if scenario.variations.share_group.is_some() {
+        all.add("queue", &[Read], any_topic);
+        all.add("queue", &[Read], (Group, Literal, ShareGroupSpec::GROUP));
+    }
     all.0
 }
 

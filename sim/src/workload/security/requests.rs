@@ -190,8 +190,16 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
             let member = MemberIdentity { group_instance_id: Some("member-0".to_owned()), ..Default::default() };
             LeaveGroupRequest { group_id, member_id, members: vec![member] }.into()
         }
-        ApiKey::ConsumerGroupHeartbeat => build::<ConsumerGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
-        ApiKey::ShareGroupHeartbeat => build::<ShareGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::ConsumerGroupHeartbeat => build::<ConsumerGroupHeartbeatRequest>(|it| {
+            (it.group_id, it.member_id, it.member_epoch) = (group_id, UNKNOWN.to_owned(), 1);
+            it.subscribed_topic_names = Some(on.topics(|name, _| name));
+        })
+        .into(),
+        ApiKey::ShareGroupHeartbeat => build::<ShareGroupHeartbeatRequest>(|it| {
+            (it.group_id, it.member_id, it.member_epoch) = (group_id, UNKNOWN.to_owned(), 1);
+            it.subscribed_topic_names = Some(on.topics(|name, _| name));
+        })
+        .into(),
         ApiKey::ConsumerGroupDescribe => {
             build::<ConsumerGroupDescribeRequest>(|it| it.group_ids = on.groups.clone()).into()
         }

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{
-    Assignment, Assignor, Consumed, GroupConfig, GroupMetadata, OffsetSpec, OffsetToCommit, Operation, Outcome,
+    Assignment, Assignor, Consumed, GroupConfig, GroupMetadata, GroupProtocol, OffsetSpec, OffsetToCommit, Operation,
+    Outcome,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::rng::Rng;
@@ -13,7 +14,7 @@ use tidelog_properties::transactions::Content;
 
 use super::instance::{Application, Next, Step};
 use super::{COPY_GROUP, INPUT, OUTPUT, record};
-use crate::scenario::{SECOND, TransactionSpec};
+use crate::scenario::{ConsumerProtocolSpec, SECOND, Scenario};
 use crate::workload::program::WorkloadContext;
 
 /// The session timeout and the rebalance timeout, in microseconds. A stalled member is often removed before its
@@ -22,8 +23,10 @@ const SESSION: u64 = 2 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct CopyLoop {
-    /// See [`TransactionSpec::rebalances`].
+    /// See [`TransactionSpec::rebalances`](crate::TransactionSpec::rebalances).
     rebalances: u64,
+    /// The use of KIP-848, with the member's position in the order of a migration.
+    consumer_protocol: Option<(ConsumerProtocolSpec, u32)>,
     subscribed: bool,
     /// Whether the last poll returned no records.
     lacks_input: bool,
@@ -36,8 +39,9 @@ pub(super) struct CopyLoop {
 }
 
 impl CopyLoop {
-    pub(super) fn new(spec: &TransactionSpec) -> Self {
-        Self { rebalances: spec.rebalances, ..Self::default() }
+    pub(super) fn new(scenario: &Scenario, nth: u32) -> Self {
+        let consumer_protocol = scenario.variations.consumer_protocol.map(|spec| (spec, nth));
+        Self { rebalances: scenario.transaction_spec().rebalances, consumer_protocol, ..Self::default() }
     }
 
     fn transaction(&mut self, group: GroupMetadata, rng: &mut Rng, cx: &mut WorkloadContext<'_>) -> Vec<Step> {
@@ -60,7 +64,7 @@ impl CopyLoop {
     }
 }
 
-fn subscription() -> Operation {
+fn subscription(protocol: GroupProtocol) -> Operation {
     let group = GroupConfig {
         session: Duration::from_micros(SESSION),
         heartbeat: Duration::from_micros(SESSION / 8),
@@ -70,14 +74,15 @@ fn subscription() -> Operation {
         commits: false,
         ..GroupConfig::new(COPY_GROUP)
     };
-    Operation::Subscribe { topics: vec![INPUT.to_owned()], group }
+    protocol.subscribe(vec![INPUT.to_owned()], group)
 }
 
 impl Application for CopyLoop {
     fn next(&mut self, rng: &mut Rng, cx: &mut WorkloadContext<'_>) -> Next {
         if !self.subscribed {
             self.uncommitted.clear();
-            return Next::Call(subscription());
+            let protocol = self.consumer_protocol.map(|(spec, nth)| spec.protocol_at(cx.now, nth));
+            return Next::Call(subscription(protocol.unwrap_or_default()));
         }
         if let Some((partition, offset)) = self.uncommitted.pop_first() {
             let to = Assignment { topic: INPUT.to_owned(), partition, from: OffsetSpec::Offset(offset) };
@@ -120,6 +125,6 @@ impl Application for CopyLoop {
     }
 
     fn reset(&mut self) {
-        *self = Self { rebalances: self.rebalances, ..Self::default() };
+        *self = Self { rebalances: self.rebalances, consumer_protocol: self.consumer_protocol, ..Self::default() };
     }
 }

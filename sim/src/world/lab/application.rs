@@ -141,22 +141,29 @@ impl World {
         if !self.is_application_client(client) {
             return;
         }
-        if let (RequestBody::JoinGroup(join), Some(application)) = (request, self.application_mut()) {
-            application.groups.insert(join.group_id.clone());
+        let joined = match request {
+            RequestBody::JoinGroup(join) => Some(&join.group_id),
+            RequestBody::ConsumerGroupHeartbeat(heartbeat) => Some(&heartbeat.group_id),
+            RequestBody::ShareGroupHeartbeat(heartbeat) => Some(&heartbeat.group_id),
+            _ => None,
+        };
+        if let (Some(group), Some(application)) = (joined, self.application_mut()) {
+            application.groups.insert(group.clone());
         }
         let spec = &self.lab().spec;
         let has_producer = |topic: &str| spec.producers.iter().any(|it| spec.topics[it.topic].name == topic);
-        let has_group = |group: &str| spec.consumers.iter().flat_map(|it| &it.group).any(|it| it.config.group == group);
+        let has_group = |group: &String| spec.consumers.iter().any(|it| it.group_id() == Some(group));
         let has_id =
             |id: &str| spec.producers.iter().flat_map(|it| &it.transactions).any(|it| it.config.transactional_id == id);
         let interferes = match request {
             RequestBody::Produce(produce) => produce.topic_data.iter().any(|topic| has_producer(&topic.name)),
-            RequestBody::JoinGroup(join) => has_group(&join.group_id),
+            RequestBody::AlterShareGroupOffsets(alter) => has_group(&alter.group_id),
+            RequestBody::DeleteShareGroupOffsets(delete) => has_group(&delete.group_id),
             RequestBody::InitProducerId(init) => init.transactional_id.as_deref().is_some_and(has_id),
-            other => INTERFERING.contains(&other.api_key()),
+            other => joined.is_some_and(has_group) || INTERFERING.contains(&other.api_key()),
         };
         if interferes && self.application_mut().is_some_and(|it| !std::mem::replace(&mut it.has_interfered, true)) {
-            self.oracles.disable(&["history", "progress", "too-few-copies"]);
+            self.oracles.disable(&["history", "progress", "too-few-copies", "owners", "shares"]);
         }
     }
 

@@ -64,6 +64,10 @@ pub(super) fn rejection(
             let results = request.topics.iter().map(topic).collect();
             ResponseBody::TxnOffsetCommit(message!(TxnOffsetCommitResponse { topics: results }))
         }
+        RequestBody::ConsumerGroupHeartbeat(_) => message!(ConsumerGroupHeartbeatResponse { error_code: code }).into(),
+        RequestBody::ShareGroupHeartbeat(_) => message!(ShareGroupHeartbeatResponse { error_code: code }).into(),
+        RequestBody::ShareFetch(_) => message!(ShareFetchResponse { error_code: code }).into(),
+        RequestBody::ShareAcknowledge(_) => message!(ShareAcknowledgeResponse { error_code: code }).into(),
         other => unreachable!("a lab file cannot reject {:?}", other.api_key()),
     };
     let header = &request.header;

@@ -36,7 +36,9 @@ impl World {
     /// only when their sessions expire.
     fn idle_delay(&self) -> u64 {
         let missed = self.scenario.groups.iter().map(|group| group.session + group.rebalance).max();
-        IDLE_DELAY + missed.unwrap_or(0)
+        let variations = &self.scenario.variations;
+        let sessions = [variations.consumer_protocol.map(|it| it.session), variations.share_group.map(|it| it.session)];
+        IDLE_DELAY + missed.into_iter().chain(sessions.into_iter().flatten()).max().unwrap_or(0)
     }
 
     /// Waits out a period without clients, then checks that the brokers finished their background work and stayed idle.
