@@ -137,6 +137,7 @@ impl Scenario {
         if rng.per_mille(200) {
             self.sizes.producers = 4;
         }
+        spec.copies |= shape.features.contains(Feature::ConsumerProtocol);
         spec.clock_shift &= self.expires_producers();
         // The transactions take the place of half of the other records, so that the run costs about the same.
         self.producers.iter_mut().for_each(|producer| producer.pause *= 2);

@@ -20,7 +20,6 @@ pub(super) fn consumer_protocol(scenario: &mut Scenario, rng: &mut Rng) {
         scenario.groups.iter_mut().for_each(|group| group.strays = 0);
     }
     scenario.groups.iter_mut().for_each(|group| group.members = group.members.max(2));
-    scenario.variations.transactions.iter_mut().for_each(|spec| spec.copies = true);
 }
 
 pub(super) fn transactions(scenario: &mut Scenario, rng: &mut Rng) {
