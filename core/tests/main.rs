@@ -20,6 +20,8 @@ mod released;
 mod replicas;
 mod responses;
 mod security;
+mod share_coordinator;
+mod share_partitions;
 mod storage_faults;
 mod support;
 mod topics;

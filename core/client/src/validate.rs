@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::api::{Failure, GroupOffset, Operation, Resource};
-use super::{limits, partition_admin, security_admin};
+use super::api::{Failure, GroupOffset, GroupOperation, Operation, Resource, ShareConsumerOperation};
+use super::{group_admin, limits, partition_admin, security_admin};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -29,6 +29,16 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
             })
         }
         Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
+        Operation::JoinConsumerGroup { config } => {
+            let texts =
+                [("pattern", &config.pattern), ("assignor", &config.assignor), ("instance id", &config.group.instance)];
+            check_subscription(&config.group.group, &config.topics)
+                .or_else(|| texts.iter().find_map(|(label, text)| check_length(label, text.as_ref()?)))
+        }
+        Operation::ShareConsumer(operation) => match &**operation {
+            ShareConsumerOperation::Subscribe(config) => check_subscription(&config.group, &config.topics),
+            _ => None,
+        },
         Operation::Seek { to } => check_name(&to.topic),
         Operation::Describe { topics } | Operation::DescribeTopics { topics } => {
             topics.iter().flatten().find_map(|topic| check_name(topic))
@@ -51,6 +61,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::Security(it) => security_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::Partitions(it) => partition_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
+        Operation::Groups(it) => group_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::ListGroupOffsets { group } => check_length("group id", group),
         Operation::AlterGroupOffsets { group, offsets } => check_group_offsets(group, offsets),
         Operation::SendHeartbeat
@@ -91,6 +102,10 @@ fn check_name(name: &str) -> Option<Failure> {
     })
 }
 
+fn check_subscription(group: &str, topics: &[String]) -> Option<Failure> {
+    check_length("group id", group).or_else(|| topics.iter().find_map(|topic| check_name(topic)))
+}
+
 fn check_configs(configs: &[(String, String)]) -> Option<Failure> {
     let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
     let message = format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
@@ -107,6 +122,7 @@ fn check_validate_only(operation: &Operation) -> Option<Failure> {
         Operation::CreateTopic { .. } | Operation::AlterTopic { .. } | Operation::CreatePartitions { .. } => {
             validate(operation)
         }
+        Operation::Groups(it) if matches!(**it, GroupOperation::AlterConfigs(..)) => validate(operation),
         _ => Some(Failure::definite(ErrorCode::InvalidRequest, "only creating or altering a topic can be validated")),
     }
 }

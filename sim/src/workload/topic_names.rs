@@ -16,6 +16,6 @@ pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
 /// The prefixes of the topics of SQL queries, and of the servers' own topics, groups and transactional ids.
 pub(crate) const SQL_PREFIXES: [&str; 2] = ["sql_", "_tidelog-sql-sim"];
 
-pub(super) fn is_compacted(topic: &str) -> bool {
+pub(crate) fn is_compacted(topic: &str) -> bool {
     [TableSpec::TOPIC, ACCOUNTS].contains(&topic)
 }

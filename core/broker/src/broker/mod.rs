@@ -88,7 +88,12 @@ use tidelog_protocol::security::ScramCredentials;
 
 pub use crate::config::{Boot, Config, GroupSettings, Options, Settings, TransactionSettings};
 pub use crate::controller::command::Defaults;
+pub use crate::controller::group_configs::{
+    Bounded, ConsumerGroupSettings, GroupProtocolSettings, MemberSettings, MigrationPolicy, ServerAssignor,
+    ShareGroupSettings,
+};
 pub use crate::coordinator::{ConsumerGroups, TransactionMetrics};
+pub use crate::requests::share_partitions::SharePartitionMetrics;
 pub use crate::requests::traffic::Traffic;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
@@ -254,6 +259,7 @@ impl Broker {
                 self.connections.closed(conn);
                 self.buckets.closed(conn);
                 self.requests.closed(conn);
+                self.with_requests(out, |requests, cx| requests.end_share_sessions(cx, conn));
             }
             Input::Request { conn, id, request } => self.request(conn, id, request, out),
             Input::Flushed { conn } => self.with_requests(out, |requests, cx| requests.flushed(cx, conn)),

@@ -267,6 +267,21 @@ pub enum Outcome {
     },
     /// The unsent records for a topic have failed.
     RecordsDiscarded,
+    /// The groups that a broker coordinates.
+    GroupListings {
+        /// The groups, sorted by id.
+        groups: Vec<super::GroupListing>,
+    },
+    /// A group of any type.
+    GroupDescription {
+        /// Its state and members.
+        description: super::GroupDescription,
+    },
+    /// The progress of a share group.
+    ShareOffsets {
+        /// The partitions, sorted by topic and index.
+        offsets: Vec<super::ShareOffset>,
+    },
     /// The members of the cluster.
     Nodes {
         /// The members, sorted by id.
@@ -276,4 +291,18 @@ pub enum Outcome {
     },
     /// A change of a member was made, or has started.
     NodeChanged,
+    /// The result of a share consumer's poll.
+    Acquired {
+        /// The records, which stay locked until they are acknowledged or their locks expire.
+        records: Vec<super::AcquiredRecord>,
+        /// The partitions that are assigned to the consumer, as topic name and index.
+        partitions: Vec<(String, i32)>,
+        /// Whether the consumer has partitions, and their leaders have reported that no record is available.
+        is_drained: bool,
+    },
+    /// The results of a share consumer's acknowledgements. Each partition succeeds or fails as a whole.
+    Acknowledged {
+        /// Topic, partition and failure. The records of these partitions may be delivered again.
+        failures: Vec<(String, i32, super::Failure)>,
+    },
 }

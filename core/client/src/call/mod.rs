@@ -25,13 +25,14 @@ use std::marker::PhantomData;
 use std::ops::Range;
 
 pub use output::{
-    Cluster, Consumer, Features, Group, ListedOffset, Nodes, Output, Polled, Produced, Quorum, TopicConfigs, Topics,
-    TransactionsInitialized,
+    Acquired, Cluster, Consumer, Features, Group, ListedOffset, Nodes, Output, Polled, Produced, Quorum, TopicConfigs,
+    Topics, TransactionsInitialized,
 };
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::Duration;
 
+use crate::api::{Acknowledgement, Failure, ShareConsumerOperation};
 use crate::api::{
     Acl, AclFilter, ActiveProducer, Assignment, Broker, ConfigEntry, DamagedReplica, GroupOffset, IsolationLevel,
     NodeOperation, OffsetSpec, OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress,
@@ -39,6 +40,7 @@ use crate::api::{
     TransactionDescription, TransactionFilter, TransactionListing,
 };
 use crate::api::{Election, Moves, PartitionOperation, PartitionResult, Reassignment};
+use crate::api::{GroupDescription, GroupListing, GroupOperation, ShareOffset};
 
 /// An operation whose result is a `T`.
 #[derive(Clone, Debug)]
@@ -71,6 +73,12 @@ macro_rules! calls {
         #[doc = concat!("See [`PartitionOperation::", stringify!($variant), "`].")]
         pub fn $name($($($field: $type),+)?) -> Call<$output> {
             Call(Operation::Partitions(Box::new(PartitionOperation::$variant $(($($field),+))?)), PhantomData)
+        }
+    )*};
+    (GroupOperation: $($name:ident = $variant:ident($field:ident: $type:ty) -> $output:ty;)*) => {$(
+        #[doc = concat!("See [`GroupOperation::", stringify!($variant), "`].")]
+        pub fn $name($field: $type) -> Call<$output> {
+            Call(Operation::Groups(Box::new(GroupOperation::$variant($field.into()))), PhantomData)
         }
     )*};
     (SecurityOperation: $($name:ident = $variant:ident $(($field:ident: $type:ty))? -> $output:ty;)*) => {$(
@@ -127,6 +135,16 @@ calls! {
     describe_producers = DescribeProducers(topic: &str, partition: i32) -> Vec<ActiveProducer>;
 }
 
+/// See [`ShareConsumerOperation::Poll`].
+pub fn acquire(max_records: usize, max_wait: Duration) -> Call<Acquired> {
+    Call(ShareConsumerOperation::Poll { max_records, max_wait }.into(), PhantomData)
+}
+
+/// Sends acknowledgements at once. See [`ShareConsumerOperation::Acknowledge`].
+pub fn acknowledge(acknowledgements: Vec<Acknowledgement>) -> Call<Vec<(String, i32, Failure)>> {
+    Call(ShareConsumerOperation::Acknowledge { acknowledgements, linger: Duration::ZERO }.into(), PhantomData)
+}
+
 /// See [`NodeOperation::Describe`].
 pub fn describe_nodes() -> Call<Nodes> {
     Call(Operation::Nodes(NodeOperation::Describe), PhantomData)
@@ -148,4 +166,12 @@ calls! {
     list_moves = ListMoves -> Moves;
     elect = Elect(election: Election, partitions: Option<Vec<(String, i32)>>) -> Vec<PartitionResult>;
     describe_cluster_configs = DescribeClusterConfigs -> BTreeMap<String, String>;
+}
+
+calls! {
+    GroupOperation:
+    list_all_groups = List(broker: i32) -> Vec<GroupListing>;
+    describe_any_group = Describe(group: &str) -> GroupDescription;
+    list_share_offsets = ListShareOffsets(group: &str) -> Vec<ShareOffset>;
+    describe_group_configs = DescribeConfigs(group: &str) -> TopicConfigs;
 }

@@ -8,12 +8,13 @@ use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::{Duration, Timestamp};
 
+use crate::api::AcquiredRecord;
 use crate::api::{
     Acl, ActiveProducer, Broker, ConfigEntry, Consumed, DamagedReplica, Failure, GroupMember, GroupMetadata,
     GroupOffset, NodeDescription, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched,
     Topic, TransactionDescription, TransactionListing, TransactionProtocol,
 };
-use crate::api::{Moves, PartitionResult};
+use crate::api::{GroupDescription, GroupListing, Moves, PartitionResult, ShareOffset};
 
 /// The result of a successful [`Call`](super::Call).
 pub trait Output: Sized {
@@ -55,6 +56,7 @@ macro_rules! structs {
 }
 
 structs! {
+    Acquired = Acquired { records: Vec<AcquiredRecord>, partitions: Vec<(String, i32)>, is_drained: bool }
     Produced = Produced { partition: i32, offset: Option<Offset>, timestamp: Timestamp }
     TransactionsInitialized = TransactionsInitialized {
         producer_id: ProducerId, producer_epoch: i16, protocol: TransactionProtocol,
@@ -87,6 +89,7 @@ outputs! {
         Outcome::Polled { records, progress } => Self { records, progress, is_rebalancing: false },
         Outcome::Rebalances => Self { records: Vec::new(), progress: Vec::new(), is_rebalancing: true };
     Vec<Progress>: Outcome::Assigned { progress } => progress, Outcome::Committed { positions } => positions;
+    Vec<(String, i32, Failure)>: Outcome::Acknowledged { failures } => failures;
     ScanFetched: Outcome::ScanFetched { response } => response;
     Vec<PartitionOffset>: Outcome::PartitionOffsets { offsets } => offsets;
     Vec<(String, i32, Range<Offset>)>: Outcome::Watermarks { partitions } => partitions;
@@ -107,6 +110,9 @@ outputs! {
     Vec<Quotas>: Outcome::Quotas { quotas } => quotas;
     BTreeSet<AclOperation>: Outcome::Rights { operations } => operations;
     Vec<PartitionResult>: Outcome::PartitionResults { results } => results;
+    Vec<GroupListing>: Outcome::GroupListings { groups } => groups;
+    GroupDescription: Outcome::GroupDescription { description } => description;
+    Vec<ShareOffset>: Outcome::ShareOffsets { offsets } => offsets;
     Moves: Outcome::Moves { moves } => moves;
     BTreeMap<String, String>: Outcome::ClusterConfigs { values } => values;
 }

@@ -9,6 +9,7 @@
 
 mod check;
 mod cluster;
+mod group_protocols;
 mod groups;
 mod response;
 mod topics;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use tidelog_protocol::security::AclOperation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
 
+use super::audit::Resource;
 use super::connections::Reply;
 use super::reassignments::log_dir_results;
 use super::{Caller, Cx};
@@ -75,6 +77,17 @@ pub(super) fn authorize(
     Some(Authorized { body, batches })
 }
 
+/// Checks that the client may read a resource now. The topics of ShareFetch and ShareAcknowledge are checked this way,
+/// because a share session remembers partitions that later requests do not name.
+pub(super) fn check_read(cx: &mut Cx<'_>, caller: &Caller, resource: Resource<'_>) -> Result<(), ErrorCode> {
+    let settings = &cx.options.security;
+    let image = cx.view.image().ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let Some(authorizer) = Authorizer::new(settings, &image.security().acls, &caller.session, cx.config.mutants) else {
+        return Ok(());
+    };
+    Check::new(authorizer, image, cx.config, caller, settings.audit.then_some(&mut *cx.out)).resource(Read, resource)
+}
+
 /// Completes a response: hides what the client may not see by the current ACLs, and adds the denied items.
 pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
     if cx.options.security.authorizer
@@ -91,6 +104,7 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
 
 /// The table of which API needs which operation on which resource.
 #[deny(clippy::wildcard_enum_match_arm)]
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) -> Decision {
     use RequestBody as Api;
     match body {
@@ -108,6 +122,11 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
 
         Api::Produce(it) => topics::produce(check, it, batches),
         Api::Fetch(it) => topics::fetch(check, it),
+        // The handler checks the topics with `check_read`.
+        Api::ShareFetch(it) => denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareFetchResponse),
+        Api::ShareAcknowledge(it) => {
+            denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareAcknowledgeResponse)
+        }
         Api::Metadata(it) => topics::metadata(check, it),
         Api::ListOffsets(it) => topics::list_offsets(check, it),
         Api::OffsetForLeaderEpoch(it) => topics::epoch_offsets(check, it),
@@ -124,8 +143,13 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::SyncGroup(it) => denied!(check.group(Read, &it.group_id), SyncGroupResponse),
         Api::Heartbeat(it) => denied!(check.group(Read, &it.group_id), HeartbeatResponse),
         Api::LeaveGroup(it) => denied!(check.group(Read, &it.group_id), LeaveGroupResponse),
-        Api::ConsumerGroupHeartbeat(it) => denied!(check.group(Read, &it.group_id), ConsumerGroupHeartbeatResponse),
-        Api::ShareGroupHeartbeat(it) => denied!(check.group(Read, &it.group_id), ShareGroupHeartbeatResponse),
+        Api::ConsumerGroupHeartbeat(it) => group_protocols::consumer_heartbeat(check, it),
+        Api::ConsumerGroupDescribe(it) => group_protocols::describe_consumer_groups(check, it),
+        Api::ShareGroupHeartbeat(it) => group_protocols::share_heartbeat(check, it),
+        Api::ShareGroupDescribe(it) => group_protocols::describe_share_groups(check, it),
+        Api::DescribeShareGroupOffsets(it) => group_protocols::describe_offsets(check, it),
+        Api::AlterShareGroupOffsets(it) => group_protocols::alter_offsets(check, it),
+        Api::DeleteShareGroupOffsets(it) => group_protocols::delete_offsets(check, it),
         Api::FindCoordinator(it) => groups::find_coordinator(check, it),
         Api::OffsetCommit(it) => groups::commit_offsets(check, it),
         Api::OffsetFetch(it) => groups::fetch_offsets(check, it),
@@ -150,6 +174,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::ListPartitionReassignments(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeMoves(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeClientQuotas(_) => denied!(check.cluster(DescribeConfigs), DescribeClientQuotasResponse),
+        Api::ListConfigResources(_) => denied!(check.cluster(DescribeConfigs), ListConfigResourcesResponse),
         Api::UpdateFeatures(_) => denied!(check.cluster(Alter), UpdateFeaturesResponse),
         Api::AddRaftVoter(_) => denied!(check.cluster(Alter), AddRaftVoterResponse),
         Api::RemoveRaftVoter(_) => denied!(check.cluster(Alter), RemoveRaftVoterResponse),

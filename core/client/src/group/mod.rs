@@ -1,34 +1,38 @@
 //! The consumer side of group membership: rebalances, assignments and offset commits.
 //!
-//! The consumer reads its assigned partitions from the group's committed offsets. It rejoins only while a poll is
-//! pending, because the caller has then processed all earlier records. With automatic commits it commits their offsets
-//! before it releases a partition, provided that the coordinator is reachable in time. The membership protocol itself
-//! is in [`super::member`].
+//! The consumer reads its assigned partitions from the group's committed offsets. It rejoins or gives up partitions only
+//! while a poll is pending, because the caller has then processed all earlier records. With automatic commits it commits
+//! their offsets before it releases a partition, provided that the coordinator is reachable in time. The membership
+//! protocols themselves are in [`super::member`] and [`super::heartbeat`].
+
+mod leader;
+mod offsets;
+mod protocol;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::api::{
-    Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec,
-    OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
+    Assignment, Assignor, CallId, Config, ConsumerGroupConfig, Effect, Failure, GroupConfig, GroupMetadata,
+    IsolationLevel, OffsetSpec, OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
 };
-use super::assignors::{Subscription, TopicLayouts, assign, decode_assignment, decode_layouts, encode_assignment};
-use super::connections::{Channel, Connections, GroupApi, Lost, Outgoing};
+use super::assignors::{Subscription, decode_assignment};
+use super::connections::{Connections, GroupApi, Lost};
 use super::consumer::{Consumer, UNKNOWN};
-use super::groups::{VERSION_WITH_NAMES, offset_fetch_error};
-use super::member::{Event, Member, error_of, is_coordinator_error};
+use super::coordinator_link::{error_of, is_coordinator_error};
+use super::groups::offset_fetch_error;
+use super::heartbeat::{self, HeartbeatMember};
+use super::member::{Event, Member};
 use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
+use leader::LeaderState;
+use protocol::AnyMember;
 use tidelog_protocol::id::{Offset, TopicId};
-use tidelog_protocol::kafka::messages::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    OffsetFetchResponse,
-};
+use tidelog_protocol::kafka::messages::OffsetFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::mutants::{Mutant, Mutants};
-use tidelog_protocol::time::{Duration, Instant};
+use tidelog_protocol::time::{Duration, Instant, Now};
 
 /// How long `Subscribe` waits for start offsets. The wait is bounded because a partition may have no leader.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -38,21 +42,11 @@ const PROTOCOL_TYPE: &str = "consumer";
 enum Stage {
     /// Consuming the current assignment, which may be empty.
     Consuming,
-    /// Committing the current positions before rejoining.
+    /// Committing the current positions before rejoining or giving up partitions.
     Revoking,
     /// Fetching the committed offsets of newly assigned partitions.
     FetchingOffsets(BTreeSet<TopicPartition>),
     Leaving,
-}
-
-/// The group leader's state: the subscriptions that await assignment, and the topic layouts behind the last assignment.
-#[derive(Debug, Default)]
-struct LeaderState {
-    unassigned: Option<(Assignor, BTreeMap<String, Subscription>)>,
-    topics: TopicLayouts,
-    /// Whether this static member resumed leadership without a rebalance. It then reads the layouts from its own
-    /// assignment.
-    resumed: bool,
 }
 
 /// A pending `Commit` call.
@@ -70,10 +64,10 @@ pub(super) struct GroupConsumer {
     mutants: Mutants,
     topics: Vec<String>,
     timeout: Duration,
-    member: Member,
+    member: AnyMember,
     stage: Stage,
-    /// Whether to rejoin at the next opportunity. A caller that commits manually first gets [`Outcome::Rebalances`],
-    /// which `rebalance_reported` records.
+    /// Whether to rejoin, or to give up the revoked partitions, at the next opportunity. A caller that commits manually
+    /// first gets [`Outcome::Rebalances`], which `rebalance_reported` records.
     needs_rejoin: bool,
     rebalance_reported: bool,
     /// The assigned partitions, each with its topic id.
@@ -101,9 +95,33 @@ pub(super) struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    pub(super) fn new(now: Instant, call: CallId, config: GroupConfig, topics: Vec<String>, client: &Config) -> Self {
+    pub(super) fn classic(
+        now: Instant,
+        call: CallId,
+        config: GroupConfig,
+        topics: Vec<String>,
+        client: &Config,
+    ) -> Self {
+        let member = Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client);
+        Self::new((now, call), AnyMember::Classic(Box::new(member)), config, topics, client)
+    }
+
+    /// Creates a consumer that uses the protocol of KIP-848.
+    pub(super) fn with_heartbeats(now: Now, call: CallId, config: Box<ConsumerGroupConfig>, client: &Config) -> Self {
+        let ConsumerGroupConfig { group, topics, .. } = (*config).clone();
+        let member = HeartbeatMember::new(now, group.group.clone(), heartbeat::Subscription::Consumer(config), client);
+        Self::new((now.mono, call), AnyMember::Consumer(Box::new(member)), group, topics, client)
+    }
+
+    fn new(
+        (now, call): (Instant, CallId),
+        member: AnyMember,
+        config: GroupConfig,
+        topics: Vec<String>,
+        client: &Config,
+    ) -> Self {
         Self {
-            member: Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client),
+            member,
             out_of_range_reset: config.reset,
             abandoned_positions: BTreeMap::new(),
             config,
@@ -131,10 +149,17 @@ impl GroupConsumer {
         self.stage == Stage::Consuming && !self.needs_rejoin
     }
 
+    fn group_metadata(&self) -> GroupMetadata {
+        GroupMetadata {
+            group: self.config.group.clone(),
+            generation: self.member.generation(),
+            member_id: self.member.id().to_owned(),
+            instance: self.config.instance.clone(),
+        }
+    }
+
     pub(super) fn on_records_polled(&mut self) {
-        let (member_id, generation) = self.member.identity();
-        let (group, instance) = (self.config.group.clone(), self.config.instance.clone());
-        self.polled_as = Some(GroupMetadata { group, generation, member_id, instance });
+        self.polled_as = Some(self.group_metadata());
     }
 
     pub(super) fn polled_as(&self) -> Option<GroupMetadata> {
@@ -224,14 +249,56 @@ impl GroupConsumer {
             consumer.fail(now, failure, done);
             return;
         }
-        if self.subscribe_deadline.take_if(|at| *at <= now || !consumer.has_lookups()).is_some() {
-            let call = self.call.take().map(|(call, _)| call);
-            done.extend(call.map(|call| (call, Ok(Outcome::Subscribed))));
-        }
+        self.complete_subscribe(now, consumer, done);
         self.topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if self.stage == Stage::Consuming {
+        let is_revoking = self.reconcile(now, consumer, metadata, done);
+        if self.stage == Stage::Consuming && !is_revoking {
             self.follow_topics(now, consumer, metadata);
         }
+        self.begin_revocation(consumer, done);
+        match &self.stage {
+            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, metadata, done),
+            Stage::Revoking => self.send_commit(now, (metadata, net), out),
+            Stage::FetchingOffsets(new) => {
+                if let Some(node) = self.member.link_mut().reach(now, GroupApi::OffsetFetch, (metadata, net), out) {
+                    let request = offsets::fetch_request(&self.config.group, new, consumer.isolation_level());
+                    self.member.link_mut().send(now, node, GroupApi::OffsetFetch, request, net, out);
+                }
+            }
+            Stage::Consuming if self.commit.is_some() => {
+                if self.committing.is_empty() {
+                    let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
+                    self.committing = match at {
+                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
+                        None => self.positions(consumer),
+                    };
+                }
+                if self.committing.is_empty() {
+                    let commit = self.commit.take();
+                    done.extend(commit.map(|it| (it.call, Ok(Outcome::Committed { positions: Vec::new() }))));
+                } else {
+                    self.send_commit(now, (metadata, net), out);
+                }
+            }
+            Stage::Consuming | Stage::Leaving => {}
+        }
+        match &mut self.member {
+            AnyMember::Classic(member) => {
+                if let Some(assignments) = self.leader_state.assign(now, member.id(), metadata, self.mutants) {
+                    member.assign(assignments);
+                }
+            }
+            AnyMember::Consumer(member) => member.set_owned(self.owned.iter().map(|(tp, id)| (*id, tp.1))),
+        }
+        self.member.drive(now, metadata, net, out);
+        if self.member.is_gone() && self.stage == Stage::Leaving {
+            let call = self.call.take().map(|(call, _)| call);
+            done.extend(call.map(|call| (call, Ok(Outcome::Unsubscribed))));
+        }
+    }
+
+    /// Starts to rejoin or to give up partitions, if that is due and the caller has processed its records.
+    fn begin_revocation(&mut self, consumer: &mut Consumer, done: &mut Vec<Completion>) {
         // After an abort, a transactional application seeks back to the records that it polled. If it has lost their
         // partitions, that seek must not move the positions of a newer assignment.
         let may_seek_back = self.polled_as.is_some() && consumer.isolation_level() == IsolationLevel::ReadCommitted;
@@ -252,35 +319,51 @@ impl GroupConsumer {
                 Vec::new()
             };
         }
-        match &self.stage {
-            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, done),
-            Stage::Revoking => self.send_commit(now, (metadata, net), out),
-            Stage::FetchingOffsets(new) => {
-                let new = new.clone();
-                self.fetch_offsets(now, &new, consumer.isolation_level(), (metadata, net), out);
-            }
-            Stage::Consuming if self.commit.is_some() => {
-                if self.committing.is_empty() {
-                    let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
-                    self.committing = match at {
-                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
-                        None => self.positions(consumer),
-                    };
-                }
-                if self.committing.is_empty() {
-                    let commit = self.commit.take();
-                    done.extend(commit.map(|it| (it.call, Ok(Outcome::Committed { positions: Vec::new() }))));
-                } else {
-                    self.send_commit(now, (metadata, net), out);
-                }
-            }
-            Stage::Consuming | Stage::Leaving => {}
+    }
+
+    /// Compares the partitions of a KIP-848 member with its assignment, and starts to take the new ones. Returns whether
+    /// it must give up some first.
+    fn reconcile(
+        &mut self,
+        now: Instant,
+        consumer: &mut Consumer,
+        metadata: &mut Metadata,
+        done: &mut Vec<Completion>,
+    ) -> bool {
+        let AnyMember::Consumer(member) = &self.member else { return false };
+        let (assigned, is_complete) = member.named_assignment(metadata);
+        self.out_of_range.retain(|tp| self.owned.contains_key(tp));
+        let is_revoking = self.owned.iter().any(|(tp, id)| assigned.get(tp) != Some(id));
+        self.needs_rejoin |= is_revoking;
+        if matches!(&self.stage, Stage::FetchingOffsets(new) if is_revoking || new.iter().any(|tp| !assigned.contains_key(tp)))
+        {
+            self.stop_fetching_offsets();
         }
-        self.assign_partitions(now, metadata);
-        self.member.drive(now, metadata, net, out);
-        if self.member.is_gone() && self.stage == Stage::Leaving {
+        if self.is_consuming() {
+            let new: BTreeSet<TopicPartition> =
+                assigned.into_keys().filter(|tp| !self.owned.contains_key(tp)).collect();
+            if !new.is_empty() {
+                self.stage = Stage::FetchingOffsets(new);
+                self.member.link_mut().ignore(GroupApi::OffsetFetch);
+            } else if is_complete && self.call.is_some() && self.subscribe_deadline.is_none() {
+                self.read(now, Vec::new(), consumer, done);
+                self.complete_subscribe(now, consumer, done);
+            }
+        }
+        is_revoking
+    }
+
+    fn complete_subscribe(&mut self, now: Instant, consumer: &Consumer, done: &mut Vec<Completion>) {
+        if self.subscribe_deadline.take_if(|at| *at <= now || !consumer.has_lookups()).is_some() {
             let call = self.call.take().map(|(call, _)| call);
-            done.extend(call.map(|call| (call, Ok(Outcome::Unsubscribed))));
+            done.extend(call.map(|call| (call, Ok(Outcome::Subscribed))));
+        }
+    }
+
+    fn stop_fetching_offsets(&mut self) {
+        if matches!(self.stage, Stage::FetchingOffsets(_)) {
+            self.stage = Stage::Consuming;
+            self.member.link_mut().ignore(GroupApi::OffsetFetch);
         }
     }
 
@@ -289,13 +372,7 @@ impl GroupConsumer {
             // Give up on LeaveGroup. The session will time out instead.
             self.member.end();
         }
-        let why = self.member.last_error().unwrap_or(ErrorCode::RequestTimedOut);
-        let message =
-            format!("group {}: timed out waiting for the coordinator; last error: {}", self.config.group, why.name());
-        let message = match &self.member.find_error {
-            Some(detail) => format!("{message}: {detail}"),
-            None => message,
-        };
+        let (why, message) = self.member.link().timeout_error();
         if self.stage != Stage::Leaving
             && let Some((call, _)) = self.call.take_if(|(_, until)| *until <= now)
         {
@@ -307,59 +384,42 @@ impl GroupConsumer {
         if late.is_some() && self.stage == Stage::Consuming {
             // A late response must not be mistaken for the response to the next commit.
             self.committing.clear();
-            self.member.ignore(GroupApi::Commit);
+            self.member.link_mut().ignore(GroupApi::Commit);
         }
         done.extend(late.map(|commit| (commit.call, Err(Failure::unknown(message)))));
     }
 
-    /// Whether all configured assignors let members keep their partitions during a rebalance.
-    fn is_cooperative(&self) -> bool {
-        self.config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
-    }
-
-    /// Rejoins the group. With an eager assignor, revokes all partitions first.
-    fn join(&mut self, now: Instant, consumer: &mut Consumer, done: &mut Vec<Completion>) {
+    /// Gives up the revoked partitions, which are all of them with an eager assignor, and rejoins the group if needed.
+    fn join(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata, done: &mut Vec<Completion>) {
         self.leader_state = LeaderState::default();
-        if !self.is_cooperative() && !self.owned.is_empty() {
-            self.owned.clear();
-            consumer.assign_for_group(now, Vec::new(), done);
-        }
-        let owned = self.owned.keys().cloned().collect();
-        let subscription =
-            Subscription { topics: self.topics.clone(), owned, generation: self.member.generation() }.encode();
-        let protocols = self.config.assignors.iter().map(|assignor| (assignor.name().to_owned(), subscription.clone()));
-        self.member.join(protocols.collect());
         self.stage = Stage::Consuming;
-    }
-
-    /// As the group leader, computes the assignment once the topic metadata is current.
-    fn assign_partitions(&mut self, now: Instant, metadata: &mut Metadata) {
-        let Some((assignor, members)) = &self.leader_state.unassigned else { return };
-        let topics: BTreeSet<&String> = members.values().flat_map(|member| &member.topics).collect();
-        topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if metadata.is_refresh_pending() {
-            return;
+        match &mut self.member {
+            AnyMember::Classic(member) => {
+                if !is_cooperative(&self.config) && !self.owned.is_empty() {
+                    self.owned.clear();
+                    consumer.assign_for_group(now, Vec::new(), done);
+                }
+                let owned = self.owned.keys().cloned().collect();
+                let subscription =
+                    Subscription { topics: self.topics.clone(), owned, generation: member.generation() }.encode();
+                let assignors = self.config.assignors.iter();
+                member.join(assignors.map(|assignor| (assignor.name().to_owned(), subscription.clone())).collect());
+            }
+            AnyMember::Consumer(member) => {
+                let (assigned, _) = member.named_assignment(metadata);
+                self.owned.retain(|tp, id| assigned.get(tp) == Some(&*id));
+                self.needs_rejoin = false;
+                member.join();
+                let mut kept = consumer.assignments();
+                kept.retain(|it| self.owned.contains_key(&(it.topic.clone(), it.partition)));
+                consumer.assign_for_group(now, kept, done);
+            }
         }
-        let known = topics.into_iter().map(|topic| (topic.clone(), metadata.layout(topic)));
-        self.leader_state.topics = known.collect();
-        let counts = self.leader_state.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect();
-        let assignments = assign(*assignor, members, &counts, self.mutants);
-        self.leader_state.unassigned = None;
-        let layouts = &self.leader_state.topics;
-        let assignments = assignments.into_iter().map(|(id, assignment)| {
-            let bytes = encode_assignment(&assignment, Some(layouts).filter(|_| id == self.member.id()));
-            (id, bytes)
-        });
-        let assignments = assignments.collect();
-        self.member.assign(assignments);
     }
 
     /// Reacts to topics that were created, expanded or recreated, and to positions that are out of range.
     fn follow_topics(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata) {
-        for (topic, layout) in &self.leader_state.topics {
-            metadata.watch(now, topic);
-            self.needs_rejoin |= metadata.layout(topic) != *layout && !metadata.is_refresh_pending();
-        }
+        self.needs_rejoin |= self.leader_state.have_topics_changed(now, metadata);
         let again = self.owned.iter().filter(|(tp, id)| metadata.topic_id(&tp.0).is_some_and(|now| now != **id));
         let mut again: BTreeSet<TopicPartition> = again.map(|(tp, _)| tp.clone()).collect();
         let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.owned.contains_key(tp));
@@ -372,70 +432,10 @@ impl GroupConsumer {
         }
     }
 
-    fn fetch_offsets(
-        &mut self,
-        now: Instant,
-        new: &BTreeSet<TopicPartition>,
-        level: IsolationLevel,
-        (metadata, net): (&mut Metadata, &mut Connections),
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(node) = self.member.reach(now, GroupApi::OffsetFetch, (metadata, net), out) else { return };
-        let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
-        new.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
-        let named = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
-            name: (*name).clone(),
-            topic_id: TopicId::ZERO,
-            partition_indexes: partitions.clone(),
-        });
-        let topics = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopic {
-            name: (*name).clone(),
-            partition_indexes: partitions.clone(),
-        });
-        let group_id = self.config.group.clone();
-        let group = OffsetFetchRequestGroup {
-            group_id: group_id.clone(),
-            topics: Some(named.collect()),
-            ..OffsetFetchRequestGroup::default()
-        };
-        let require_stable = level == IsolationLevel::ReadCommitted;
-        let body = OffsetFetchRequest { group_id, topics: Some(topics.collect()), groups: vec![group], require_stable };
-        let request = Outgoing { version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
-        self.member.send(now, (node, Channel::Group), GroupApi::OffsetFetch, request, net, out);
-    }
-
     fn send_commit(&mut self, now: Instant, (metadata, net): (&mut Metadata, &mut Connections), out: &mut Vec<Effect>) {
-        let Some(node) = self.member.reach(now, GroupApi::Commit, (metadata, net), out) else { return };
-        let mut topics: BTreeMap<&String, OffsetCommitRequestTopic> = BTreeMap::new();
-        let mut version_max = i16::MAX;
-        for at in &self.committing {
-            let id = self.owned.get(&(at.topic.clone(), at.partition)).copied().unwrap_or_default();
-            if id == TopicId::ZERO {
-                version_max = VERSION_WITH_NAMES;
-            }
-            let topic = topics.entry(&at.topic).or_insert_with(|| OffsetCommitRequestTopic {
-                name: at.topic.clone(),
-                topic_id: id,
-                partitions: Vec::new(),
-            });
-            topic.partitions.push(OffsetCommitRequestPartition {
-                partition_index: at.partition,
-                committed_offset: at.position.0,
-                committed_leader_epoch: -1,
-                committed_metadata: None,
-            });
-        }
-        let (member_id, generation_id) = self.member.identity();
-        let body = OffsetCommitRequest {
-            group_id: self.config.group.clone(),
-            generation_id,
-            member_id,
-            group_instance_id: self.config.instance.clone(),
-            topics: topics.into_values().collect(),
-            ..OffsetCommitRequest::default()
-        };
-        let request = Outgoing { version_max, ..Outgoing::new(body) };
-        self.member.send(now, (node, Channel::Group), GroupApi::Commit, request, net, out);
+        let Some(node) = self.member.link_mut().reach(now, GroupApi::Commit, (metadata, net), out) else { return };
+        let request = offsets::commit_request(self.group_metadata(), &self.committing, &self.owned);
+        self.member.link_mut().send(now, node, GroupApi::Commit, request, net, out);
     }
 
     /// Handles the result of a group request.
@@ -447,7 +447,7 @@ impl GroupConsumer {
         (consumer, metadata): (&mut Consumer, &mut Metadata),
         done: &mut Vec<Completion>,
     ) {
-        if !self.member.expects(api, number) {
+        if !self.member.link_mut().expects(api, number) {
             return;
         }
         let is_rejected = matches!(result, Err(Lost::Rejected(_)));
@@ -464,14 +464,12 @@ impl GroupConsumer {
         };
         match event {
             Some(Event::ElectedLeader { protocol, members }) => {
-                let members =
-                    members.into_iter().map(|(id, subscription)| (id, Subscription::decode(&subscription))).collect();
-                let assignor = Assignor::ALL.into_iter().find(|assignor| assignor.name() == protocol);
-                self.leader_state.unassigned = Some((assignor.unwrap_or(Assignor::Range), members));
+                self.leader_state.on_elected(&protocol, members);
                 metadata.refresh(now);
             }
-            Some(Event::ResumedAsLeader) => self.leader_state = LeaderState { resumed: true, ..LeaderState::default() },
+            Some(Event::ResumedAsLeader) => self.leader_state = LeaderState::resumed(),
             Some(Event::Assigned(bytes)) => self.on_assignment(now, &bytes, consumer, done),
+            Some(Event::Rebalance) if matches!(self.member, AnyMember::Consumer(_)) => self.stop_fetching_offsets(),
             Some(Event::Rebalance) => self.needs_rejoin = true,
             Some(Event::Lost) => {
                 (self.needs_rejoin, self.committing) = (true, Vec::new());
@@ -533,26 +531,20 @@ impl GroupConsumer {
 
     /// Applies an assignment received in SyncGroup.
     fn on_assignment(&mut self, now: Instant, bytes: &Bytes, consumer: &mut Consumer, done: &mut Vec<Completion>) {
-        if std::mem::take(&mut self.leader_state.resumed) {
-            // Without stored layouts, use values that match no topic, which forces a rebalance.
-            let unknown = || self.topics.iter().map(|topic| (topic.clone(), (TopicId::ZERO, -1))).collect();
-            self.leader_state.topics = decode_layouts(bytes).unwrap_or_else(unknown);
-            // A subscription that gained topics across the restart also needs a rebalance.
-            self.needs_rejoin |= self.topics.iter().any(|topic| !self.leader_state.topics.contains_key(topic));
-        }
+        self.needs_rejoin |= self.leader_state.on_assignment(bytes, &self.topics);
         // A returning static member gets its old assignment, which may include topics that it no longer subscribes to.
         let mut assignment = decode_assignment(bytes);
         assignment.retain(|(topic, _)| self.topics.contains(topic));
         let before = self.owned.len();
         self.owned.retain(|tp, _| assignment.contains(tp));
         // Revoked partitions reach their new owner only in another rebalance (KIP-429).
-        self.needs_rejoin |= self.is_cooperative() && self.owned.len() < before;
+        self.needs_rejoin |= is_cooperative(&self.config) && self.owned.len() < before;
         let new: BTreeSet<TopicPartition> = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect();
         if new.is_empty() {
             self.read(now, Vec::new(), consumer, done);
         } else {
             self.stage = Stage::FetchingOffsets(new);
-            self.member.ignore(GroupApi::OffsetFetch);
+            self.member.link_mut().ignore(GroupApi::OffsetFetch);
         }
     }
 
@@ -566,7 +558,6 @@ impl GroupConsumer {
         done: &mut Vec<Completion>,
     ) {
         let Stage::FetchingOffsets(new) = &self.stage else { return };
-        let of_group = response.groups.first();
         let error = offset_fetch_error(response);
         if is_unauthorized(error_of(error)) {
             let (group, topics) = (&self.config.group, self.topics.join(", "));
@@ -574,16 +565,10 @@ impl GroupConsumer {
             return self.deny(now, Failure::definite(error_of(error), message), consumer, done);
         }
         if error != 0 {
-            self.member.retry_later(now, error_of(error));
+            self.member.link_mut().retry_later(now, error_of(error));
             return;
         }
-        let several = of_group.into_iter().flat_map(|group| &group.topics).flat_map(|topic| {
-            topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-        });
-        let one = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-        });
-        let known: BTreeMap<TopicPartition, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
+        let known = offsets::fetched(response);
         let out_of_range = std::mem::take(&mut self.out_of_range);
         let from = |tp: &TopicPartition| match known.get(tp) {
             _ if out_of_range.contains(tp) && self.mutants.planted(Mutant::OutOfRangeSkipsLog) => OffsetSpec::Latest,
@@ -625,15 +610,21 @@ impl GroupConsumer {
         let sent = std::mem::take(&mut self.committing);
         let again = if self.stage == Stage::Revoking { sent.clone() } else { Vec::new() };
         let result = match result {
-            Ok(ResponseBody::OffsetCommit(response)) => accepted(&response, sent, &self.owned),
+            Ok(ResponseBody::OffsetCommit(response)) => offsets::accepted(&response, sent, &self.owned),
             Ok(_) => Err(ErrorCode::UnknownServerError),
             Err(_) => Err(ErrorCode::NetworkException),
         };
+        if matches!(result, Err(ErrorCode::StaleMemberEpoch)) {
+            // The commit is repeated once a heartbeat has returned the current epoch.
+            self.committing = again;
+            self.member.expedite_heartbeat();
+            return self.member.link_mut().back_off(now, ErrorCode::StaleMemberEpoch);
+        }
         // Membership errors are handled when the next heartbeat reports them.
         if let Err(error) = &result
             && error.is_retriable()
         {
-            self.member.retry_later(now, *error);
+            self.member.link_mut().retry_later(now, *error);
             // Retry the commit before a rebalance, or the next owner would read these records again.
             if is_coordinator_error(*error) || *error == ErrorCode::NetworkException {
                 self.committing = again;
@@ -656,7 +647,7 @@ impl GroupConsumer {
     }
 
     pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
-        let error = self.member.last_error().filter(|_| self.call.is_some() || self.commit.is_some());
+        let error = self.member.link().last_error.filter(|_| self.call.is_some() || self.commit.is_some());
         error.map(|error| RetriableError { place: None, broker: None, error }).into_iter()
     }
 
@@ -668,49 +659,7 @@ impl GroupConsumer {
     }
 }
 
-/// Returns the offsets that the broker committed, or the first error. Errors for deleted topics are ignored.
-fn accepted(
-    response: &OffsetCommitResponse,
-    sent: Vec<Progress>,
-    ids: &BTreeMap<TopicPartition, TopicId>,
-) -> Result<Vec<Progress>, ErrorCode> {
-    let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
-    let gone = |error: ErrorCode| matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-    let errors = partitions().map(|one| error_of(one.error_code)).filter(|error| *error != ErrorCode::None);
-    if let Some(error) = errors.clone().find(|error| !gone(*error)) {
-        return Err(error);
-    }
-    if errors.count() == 0 {
-        return Ok(sent);
-    }
-    let taken = |at: &Progress| {
-        let id = ids.get(&(at.topic.clone(), at.partition)).filter(|id| **id != TopicId::ZERO);
-        let mut topics = response.topics.iter().filter(|topic| topic.name == at.topic || Some(&topic.topic_id) == id);
-        topics
-            .any(|topic| topic.partitions.iter().any(|one| one.partition_index == at.partition && one.error_code == 0))
-    };
-    Ok(sent.into_iter().filter(taken).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tidelog_protocol::kafka::messages::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-
-    #[test]
-    fn deleted_topic_does_not_fail_the_whole_commit() {
-        let id = |name: &str| TopicId([name.as_bytes()[0]; 16]);
-        let at =
-            |name: &str| Progress { topic: name.to_owned(), partition: 0, position: Offset(7), high_watermark: None };
-        // From version 10, responses identify topics by id only.
-        let topic_response = |name, error: ErrorCode| OffsetCommitResponseTopic {
-            topic_id: id(name),
-            partitions: vec![OffsetCommitResponsePartition { partition_index: 0, error_code: error.code() }],
-            ..OffsetCommitResponseTopic::default()
-        };
-        let topics = vec![topic_response("gone", ErrorCode::UnknownTopicId), topic_response("there", ErrorCode::None)];
-        let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
-        let ids = ["gone", "there"].map(|name| ((name.to_owned(), 0), id(name))).into();
-        assert_eq!(accepted(&response, vec![at("gone"), at("there")], &ids), Ok(vec![at("there")]));
-    }
+/// Whether all configured assignors let members keep their partitions during a rebalance.
+fn is_cooperative(config: &GroupConfig) -> bool {
+    config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
 }
