@@ -26,7 +26,7 @@ use crate::workload::transactions::COPY_GROUP;
 use crate::workload::{offset_reset, proxy, registry, share_group, sql};
 
 /// Each user with the client ids of its clients.
-const ACCOUNTS: [(&str, &[&str]); 12] = [
+const ACCOUNTS: [(&str, &[&str]); 13] = [
     ("writer", &["producer"]),
     ("reader", &["consumer", "member"]),
     ("queue", &[share_group::CLIENT_ID]),
