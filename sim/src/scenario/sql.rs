@@ -72,6 +72,10 @@ impl Scenario {
             task_faults: self.paced(rng.between(8 * SECOND, 32 * SECOND)),
             pause: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
         });
+        // An id that expires within the ten seconds until a partition is idle restarts a query each time that it closes
+        // its last windows, and the wait with it. Kafka's default is a week, and the manual states the limit.
+        self.variations.transactions.iter_mut().for_each(|spec| spec.id_expiration = 0);
+        self.variations.connect_cluster.iter_mut().for_each(|spec| spec.id_expiration = 0);
         self.settle = self.settle.max(SETTLE);
         // Compaction and the timeout of a killed task's transaction are writes that follow the last client by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));
