@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -44,9 +45,8 @@ public final class Members {
             var changes = List.of(new AlterConfigOp(earliest, AlterConfigOp.OpType.SET));
             var group = new ConfigResource(ConfigResource.Type.GROUP, NAME);
             admin.incrementalAlterConfigs(Map.of(group, changes)).all().get();
-            for (int member = 0; member < members; member++) {
-                new Thread(() -> consume(servers)).start();
-            }
+            var consumers = Stream.generate(() -> newConsumer(servers)).limit(members).toList();
+            consumers.forEach(consumer -> new Thread(() -> consume(consumer)).start());
             await("the assignments", 500, () -> assignedMembers(admin) == members);
         }
         for (int round = 0; round < Integer.parseInt(args[5]); round++) {
@@ -99,9 +99,12 @@ public final class Members {
         }
     }
 
-    private static void consume(String servers) {
+    private static KafkaShareConsumer<byte[], byte[]> newConsumer(String servers) {
         Map<String, Object> settings = Map.of("bootstrap.servers", servers, "group.id", NAME);
-        var consumer = new KafkaShareConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        return new KafkaShareConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    }
+
+    private static void consume(KafkaShareConsumer<byte[], byte[]> consumer) {
         consumer.setAcknowledgementCommitCallback((offsets, error) -> {
             if (error == null) {
                 offsets.values().forEach(acknowledged -> ACKNOWLEDGED.addAndGet(acknowledged.size()));
