@@ -25,6 +25,8 @@ fn create_refuses_what_has_no_translation() {
     let cases = [
         ("STREAM o AS SELECT k, TRANSFORM(ARRAY[v], x => x + 1) FROM a", "lambdas, as in TRANSFORM"),
         ("STREAM o AS SELECT k, MASK(k) FROM a", "MASK(STRING)"),
+        (r#"STREAM o AS SELECT k, TO_JSON_STRING(STRUCT(`a"b` := v)) FROM a"#, "each field's name"),
+        (r"STREAM o AS SELECT k, TO_JSON_STRING(ARRAY[STRUCT(`a\b` := v)]) FROM a", "each field's name"),
         ("STREAM o AS SELECT k, k LIKE k FROM a", "pattern of LIKE that is not a literal"),
         ("STREAM o AS SELECT k, CAST(v AS DECIMAL(39, 0)) FROM a", "at most 38 digits"),
         ("STREAM o AS SELECT k, TIMESTAMPTOSTRING(v, 'MMM') FROM a", "time pattern 'MMM'"),

@@ -19,6 +19,9 @@ pub(super) fn call(function: &str, call: &Expr, args: &[String]) -> Result<Strin
         ("COALESCE" | "IFNULL" | "AS_VALUE", _) => return Ok(coalesce(args)),
         ("ARRAY_LENGTH", _) => "CARDINALITY({0})",
         ("MAP_KEYS", _) => "ARRAY_SORT(MAP_KEYS({0}))",
+        ("TO_JSON_STRING", _) if first_type.contains(&has_special_field_name) => {
+            return Err(unsupported("TO_JSON_STRING unless each field's name has only letters, digits and _"));
+        }
         ("TO_JSON_STRING", _) if !first_type.contains(&has_other_json) => "COALESCE(JSON_STRING({0}), 'null')",
         _ if !is_simple => return Err(refusal()),
         _ if SAME.split(' ').any(|name| name == function) => return Ok(format!("{function}({})", list(args))),
@@ -66,6 +69,11 @@ pub(super) fn call(function: &str, call: &Expr, args: &[String]) -> Result<Strin
 /// Returns whether Flink's `JSON_STRING` writes a type in another way.
 fn has_other_json(ty: &SqlType) -> bool {
     ty.is_temporal() || matches!(ty, SqlType::Double | SqlType::Decimal(..))
+}
+
+/// Flink's `JSON_STRING` copies the names of fields into generated Java code, without escaping them.
+fn has_special_field_name(ty: &SqlType) -> bool {
+    ty.fields().iter().any(|field| !field.name.chars().all(|it| it.is_alphanumeric() || it == '_'))
 }
 
 fn substring(call: &Expr, args: &[String]) -> Result<String> {
