@@ -23,8 +23,8 @@ pub use self::connection::Connection;
 use self::connection::{Phase, Socket, TRANSFER_MAX};
 pub use self::guard::{Guard, Refusal};
 pub use self::message::{BodyError, Handler, Request, Response};
-use crate::host::TcpStream;
-use crate::limits::HEALTH_REQUEST_BYTES_MAX;
+use crate::host::{TcpStream, sockopt};
+use crate::limits::{HEALTH_REQUEST_BYTES_MAX, KEEPALIVE_AFTER};
 use crate::net::{Acceptor, PortSlot, PortSlots};
 use crate::tls::HttpHandshaker;
 
@@ -85,6 +85,9 @@ impl HttpServer {
         has_http2: bool,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        // A response may be silent for long, so nothing else notices a client that has vanished.
+        sockopt::set_socket_keepalive(&stream, true)?;
+        sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER)?;
         let Some(stream) = self.handshaker.accept(stream, connection.peer).await else { return Ok(()) };
         connection.enter(Phase::Head);
         let (reader, writer) = tokio::io::split(stream);
