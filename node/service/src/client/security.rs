@@ -106,7 +106,6 @@ impl Security {
         self.sasl.as_ref().map(CredentialSource::mechanism)
     }
 
-    /// The key store and the trust store, for metrics.
     /// Returns `USER:PASSWORD` if the login has a password, for a service that accepts Kafka logins over HTTP.
     pub fn user_info(&self) -> Option<String> {
         let CredentialSource::Fixed(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) =
@@ -117,6 +116,7 @@ impl Security {
         Some(format!("{user}:{}", String::from_utf8_lossy(password.expose())))
     }
 
+    /// The key store and the trust store, for metrics.
     pub fn stores(&self) -> Option<&WatchedStores> {
         self.tls.as_ref()?.stores()
     }
