@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import select
 import signal
 import subprocess
@@ -162,3 +163,21 @@ def test_apply_orders_validates_and_replaces_statements(node: Node) -> None:
     assert "stream LARGE: changed" in apply() and "v > 5" in node.sql("DESCRIBE large EXTENDED;")
     rewrite(directory / "a.sql", "FROM more", "FROM more WHERE v > 0")
     assert "also inserts into LARGE: TERMINATE it" in apply(status=1)
+
+
+def test_apply_reports_a_query_that_it_replaces_or_creates_again(node: Node) -> None:
+    file = scratch_directory() / "copy.sql"
+    script = STREAM.format("originals") + "CREATE STREAM copies AS SELECT * FROM originals;"
+
+    def apply(text: str, *flags: str) -> str:
+        file.write_text(text)
+        return node.tidelog("apply", "-f", file, f"--sql-url={node.url}", *flags)[0]
+
+    apply(script)
+    assert "COPIES: unchanged" in apply("SET 'auto.offset.reset'='earliest'; SET 'tidelog.engine'='native';" + script)
+    assert "tidelog.engine: native -> flink" in apply("SET 'tidelog.engine'='flink';" + script, "--dry-run")
+    strict = "SET 'errors.tolerance'='none';" + script
+    assert "COPIES: changed" in apply(strict) and "COPIES: unchanged" in apply(strict)
+    [query] = set(re.findall(r"CSAS_COPIES_\d+", node.sql("SHOW QUERIES;")))
+    node.sql(f"TERMINATE {query};")
+    assert "query: terminated -> created again" in apply(strict, "--dry-run")

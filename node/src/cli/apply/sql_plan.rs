@@ -1,6 +1,6 @@
 //! Compares declared statements with those that a SQL server has, and runs them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 use tidelog_schemas::client::Query;
@@ -16,6 +16,12 @@ use super::sql_file::{DeclaredStatement, Subject};
 use crate::cli::change::{Change, Effect};
 use crate::cli::sql::connection::with_login_hint;
 
+/// The prefixes of the settings that can differ between a query and its replacement.
+const REPLACEABLE_SETTINGS: [&str; 3] = ["errors.", "ksql.functions.", "tidelog."];
+/// The values that mean the same as no value.
+const DEFAULTS: [(&str, &str); 3] =
+    [("errors.tolerance", "all"), ("tidelog.engine", "native"), ("tidelog.flink.parallelism", "1")];
+
 pub(super) struct SqlPlan {
     pub(super) declared: DeclaredStatement,
     pub(super) effect: Effect,
@@ -30,6 +36,8 @@ struct Existing {
     defaults: Session,
     types: Vec<String>,
     sources: BTreeMap<String, String>,
+    /// The settings of the query of each derived stream or table that still has one.
+    query_settings: BTreeMap<String, BTreeMap<String, String>>,
     /// The id, the target and the statement of each `INSERT INTO` query.
     inserts: Vec<(String, String, String)>,
 }
@@ -55,7 +63,7 @@ fn normal_form(text: &str) -> String {
 
 impl Existing {
     fn read(client: &Client) -> Result<Self, String> {
-        let script = "SHOW PROPERTIES; SHOW TYPES; DESCRIBE STREAMS; DESCRIBE TABLES; SHOW QUERIES;";
+        let script = "SHOW PROPERTIES; SHOW TYPES; DESCRIBE STREAMS; DESCRIBE TABLES; SHOW QUERIES EXTENDED;";
         let entities = client.execute(&Request::statement(script, &Session::default()));
         let entities =
             entities.map_err(|why| format!("could not list the streams and tables: {}", with_login_hint(why)))?;
@@ -71,16 +79,39 @@ impl Existing {
             for source in items(&entity["sourceDescriptions"]) {
                 existing.sources.insert(text(&source["name"]), normal_form(&text(&source["statement"])));
             }
-            for query in items(&entity["queries"]) {
+            for query in items(&entity["queryDescriptions"]) {
                 let statement = parse(&text(&query["queryString"]));
                 if let Some((target, statement)) =
                     statement.as_ref().and_then(|it| Some((it.inserts_into()?, it.text())))
                 {
                     existing.inserts.push((text(&query["id"]), target.to_owned(), statement.to_owned()));
+                } else if let Some(sink) = items(&query["sinks"]).next() {
+                    let settings = query["overriddenProperties"].as_object().into_iter().flatten();
+                    let settings = settings.map(|(name, value)| (name.clone(), text(value)));
+                    existing.query_settings.insert(text(sink), settings.collect());
                 }
             }
         }
         Ok(existing)
+    }
+
+    /// Returns what replacing a derived stream or table does to its query, apart from the statement.
+    fn query_changes(&self, declared: &DeclaredStatement) -> Vec<Change> {
+        let Some(old) = self.query_settings.get(declared.name()) else {
+            return vec![Change::new("query", Some("terminated"), Some("created again"))];
+        };
+        let mut new = self.defaults.settings().clone();
+        new.extend(declared.session.settings().clone());
+        let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        let mut changes = Vec::new();
+        for name in names.into_iter().filter(|name| REPLACEABLE_SETTINGS.iter().any(|it| name.starts_with(it))) {
+            let default = DEFAULTS.iter().find(|(known, _)| known == name).map(|(_, value)| *value);
+            let [from, to] = [old, &new].map(|settings| settings.get(name).map(String::as_str).or(default));
+            if from != to {
+                changes.push(Change::new(name, from, to));
+            }
+        }
+        changes
     }
 
     fn plan(&self, mut declared: DeclaredStatement) -> SqlPlan {
@@ -97,6 +128,9 @@ impl Existing {
         } else if old != Some(new) {
             let name = declared.name();
             warn!("{}: {name} differs, but it is read-only or has IF NOT EXISTS: DROP it to change it", declared.file);
+        }
+        if old.is_some() && replaces && !declared.statement.reads().is_empty() {
+            changes.extend(self.query_changes(&declared));
         }
         SqlPlan { effect: Effect::of(old.is_some(), &changes), is_sent: old.is_none() || replaces, changes, declared }
     }
