@@ -19,6 +19,7 @@ use tidelog_sql::catalog::Catalog;
 use tidelog_sql::plan::Plan;
 use tidelog_sql_connect::{Cluster, Round};
 
+use crate::buffers::Buffers;
 use crate::catalog_view::CatalogView;
 use crate::clients::{Batch, Clients, Results};
 use crate::copies::Copies;
@@ -68,6 +69,7 @@ pub(crate) struct Shared {
     pub(crate) clients: Clients,
     pub(crate) view: CatalogView,
     pub(crate) copies: Copies,
+    pub(crate) buffers: Buffers,
     /// By query id. A query ends when its entry is removed.
     pub(crate) transients: BTreeMap<String, Transient>,
     /// The newest is last.
@@ -89,6 +91,7 @@ impl Shared {
             clients: Clients::default(),
             view: CatalogView::new(Cluster::new(settings.names.clone())),
             copies: Copies::default(),
+            buffers: Buffers::new(settings.buffer_bytes_max),
             transients: BTreeMap::new(),
             history: VecDeque::new(),
             command_count: 0,
@@ -278,7 +281,17 @@ impl Context<'_> {
     }
 
     pub(crate) fn respond(&mut self, result: Result<Response>) {
-        self.emit(|id| Effect::Respond(id, result.unwrap_or_else(Response::from)));
+        let Some(id) = self.job.request else { return };
+        let response = result.unwrap_or_else(Response::from);
+        self.shared.buffers.set(id, response.body.len());
+        self.out.push(Effect::Respond(id, response));
+    }
+
+    /// Records how much the request buffers now, and fails if it must not buffer more.
+    pub(crate) fn count_buffer(&mut self, bytes: usize) -> Result<()> {
+        let Some(id) = self.job.request else { return Ok(()) };
+        self.shared.buffers.set(id, bytes);
+        self.shared.buffers.check(id)
     }
 
     pub(crate) fn read_body(&mut self) {

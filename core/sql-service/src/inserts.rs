@@ -9,12 +9,13 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tidelog_client::{Input, Operation, Record};
-use tidelog_protocol::time::Timestamp;
+use tidelog_protocol::time::{Duration, Instant, Timestamp};
 use tidelog_sql::analyze::{NewRecord, RowWriter};
 use tidelog_sql::source::{Role, Source};
 use tidelog_sql::{Field, SqlType, Value, json};
 
 use crate::access::{self, Right};
+use crate::buffers::SMALL_BUFFER_BYTES;
 use crate::call::{Format, parse_json};
 use crate::clients::Batch;
 use crate::context::Context;
@@ -25,6 +26,8 @@ use crate::settings::BODY_BYTES_MAX;
 /// How much is read while rows wait for the brokers, and about how much is produced at once.
 const BATCH_BYTES: usize = 256 * 1024;
 const BATCH_ROWS_MAX: usize = 2_000;
+/// How long an unfinished line may count against the limit that all requests share.
+const LONG_LINE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The ways to write the name of a column or of the target. In quotes, it keeps its case.
 const QUOTES: [&str; 3] = ["", "`", "\""];
 
@@ -44,6 +47,8 @@ struct Lines {
     buffer: BytesMut,
     /// The start of the buffer has no line end up to here.
     searched: usize,
+    /// When the unfinished line must end, if it is long.
+    deadline: Option<Instant>,
     is_reading: bool,
     has_ended: bool,
 }
@@ -55,6 +60,19 @@ impl Lines {
             self.has_ended = chunk.is_none();
             self.buffer.extend_from_slice(&chunk.unwrap_or(Bytes::from_static(b"\n")));
         }
+    }
+
+    /// Fails if the unfinished line is long, and either the server has no memory for it or it takes too much time.
+    fn check_unfinished(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        cx.count_buffer(self.searched)?;
+        if self.searched > SMALL_BUFFER_BYTES {
+            let deadline = *self.deadline.get_or_insert(cx.now.mono + LONG_LINE_TIMEOUT);
+            if cx.has_reached(deadline) {
+                let reason = format!("A line of more than {SMALL_BUFFER_BYTES} bytes must end within a minute");
+                return Err(Error::bad_request(reason));
+            }
+        }
+        Ok(())
     }
 
     fn read_ahead(&mut self, cx: &mut Context<'_>) {
@@ -77,6 +95,11 @@ impl Lines {
                 return Ok(None);
             }
             let line = self.buffer.split_to(std::mem::take(&mut self.searched));
+            if line.len() > SMALL_BUFFER_BYTES {
+                self.deadline = None;
+                // The rest would keep the memory of the line allocated.
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
             if !line.trim_ascii().is_empty() {
                 return Ok(Some(line));
             }
@@ -224,9 +247,20 @@ impl Job for Inserts {
         self.lines.receive(cx);
         let outcome =
             if cx.job.is_closed { Poll::Ready(Err(Error::bad_request("Disconnected"))) } else { self.run(cx) };
-        let Poll::Ready(result) = outcome else {
-            self.lines.read_ahead(cx);
-            return Poll::Pending;
+        let result = match outcome {
+            Poll::Ready(result) => result,
+            Poll::Pending => match self.lines.check_unfinished(cx) {
+                Ok(()) => {
+                    self.lines.read_ahead(cx);
+                    return Poll::Pending;
+                }
+                // The rows before the line get their acknowledgements first.
+                Err(error) if self.batch.is_some() => {
+                    self.invalid_row.get_or_insert(error);
+                    return Poll::Pending;
+                }
+                Err(error) => Err(error),
+            },
         };
         let mut frames = Vec::new();
         if let Err(error) = result {

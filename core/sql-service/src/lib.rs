@@ -20,6 +20,7 @@
 //! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 
 mod access;
+mod buffers;
 mod call;
 mod catalog_view;
 mod clients;
@@ -38,6 +39,7 @@ mod service;
 mod settings;
 mod statements;
 
+pub use buffers::SMALL_BUFFER_BYTES;
 pub use call::{Call, Request};
 pub use effect::{Audit, Caller, Effect, HttpRequest, HttpTarget, SERVER_LOGIN, Status};
 pub use response::Response;

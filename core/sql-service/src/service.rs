@@ -42,7 +42,8 @@ pub enum Input {
     Body(u64, Option<Bytes>),
     /// The connection has taken an [`Effect::Chunk`].
     Sent(u64),
-    /// The caller has disconnected. The service still ends the response.
+    /// The caller has disconnected, or the connection has taken the whole response. The service still ends a response
+    /// in progress. Until this input, a large response counts against [`Settings::buffer_bytes_max`].
     Closed(u64),
 }
 
@@ -143,7 +144,10 @@ impl Service {
                     job.unsent_chunks = job.unsent_chunks.saturating_sub(1)
                 });
             }
-            Input::Closed(id) => self.update(self.requests.get(&id).copied(), |job| job.is_closed = true),
+            Input::Closed(id) => match self.requests.get(&id).copied() {
+                None => self.shared.buffers.release(id),
+                number => self.update(number, |job| job.is_closed = true),
+            },
         }
     }
 
@@ -182,7 +186,12 @@ impl Service {
         if job.advance(cx, event).is_ready() {
             cx.unlock_catalog();
             self.shared.clients.forget_job(number);
-            state.request.iter().for_each(|id| _ = self.requests.remove(id));
+            if let Some(id) = state.request {
+                self.requests.remove(&id);
+                if state.is_closed {
+                    self.shared.buffers.release(id);
+                }
+            }
             self.jobs.remove(&number);
         }
         while let Some(number) = self.shared.copies.unstarted.pop() {

@@ -33,6 +33,8 @@ pub struct Settings {
     pub queries_max: usize,
     /// The size of the cache of each.
     pub cache_bytes: usize,
+    /// The most that all requests together buffer in large results and unfinished rows.
+    pub buffer_bytes_max: usize,
 }
 
 impl Settings {
@@ -49,6 +51,7 @@ impl Settings {
             has_flink: false,
             queries_max: 100,
             cache_bytes: 4 * 1024 * 1024,
+            buffer_bytes_max: 128 * 1024 * 1024,
         }
     }
 }

@@ -16,6 +16,8 @@ use crate::support::wire::Wire;
 pub(crate) const EVENTS: &str = "application/vnd.tidelog.sql.v1";
 pub(crate) const STREAM: &str =
     "CREATE STREAM s (k STRING KEY, v INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);";
+/// A part of a body at which the caller stops sending.
+pub(crate) const SILENCE: &str = "<silence>";
 const TICK: Duration = Duration::from_millis(20);
 const TICKS_MAX: usize = 5_000;
 
@@ -145,6 +147,7 @@ impl Fixture {
                 return (self.stalled != Some(id)).then_some(Input::Sent(id));
             }
             Effect::End(id) => self.received[id as usize].has_ended = true,
+            Effect::Read(id) if self.received[id as usize].body.front() == Some(&SILENCE) => {}
             Effect::Read(id) => {
                 return Some(Input::Body(id, self.received[id as usize].body.pop_front().map(Bytes::from)));
             }

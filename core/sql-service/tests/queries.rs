@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use tidelog_client::{Operation, TransactionConfig};
 use tidelog_sql_service::Input;
 
-use crate::fixture::{EVENTS, Fixture};
+use crate::fixture::{EVENTS, Fixture, SILENCE};
 
 const TABLE: &str =
     "CREATE TABLE t (k STRING PRIMARY KEY, v INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', PARTITIONS=2);";
@@ -173,4 +173,16 @@ fn inserted_rows_are_acknowledged_in_order_up_to_the_first_invalid_one() {
     );
     assert_eq!([insert("", &["{\"target\":\"`s`\"}\n"]).0, insert("", &[]).0], [400, 400]);
     assert_eq!(it.rows("SELECT * FROM s;"), json!([["a", 1], [null, 2], [null, 3]]));
+}
+
+#[test]
+fn long_unfinished_lines_share_a_limit_and_time_out() {
+    let mut it = Fixture::new(|settings| settings.buffer_bytes_max = 150_000);
+    let long = &*" ".repeat(100_000).leak();
+    let first = it.send("POST /inserts-stream", "", &Json::Null, &[long, SILENCE]);
+    let second = it.send("POST /inserts-stream", "", &Json::Null, &["{\"target\":\"s\"}\n{\"v\":1}\n", long, SILENCE]);
+    let lines = it.response(second).lines();
+    assert_eq!([&lines[0]["status"], &lines[1]["error_code"]], [&json!("ok"), &json!(42900)]);
+    it.step(Some(Input::Closed(second)));
+    assert!(it.response(first).text.contains("must end within a minute"));
 }

@@ -53,6 +53,19 @@ fn variables_cannot_multiply_the_size_of_a_request() {
 }
 
 #[test]
+fn large_results_share_a_limit_until_they_are_sent() {
+    let mut it = Fixture::new(|settings| settings.buffer_bytes_max = 400_000);
+    let large = format!("DEFINE a = '{}';{}", "x".repeat(100_000), "SHOW VARIABLES;".repeat(3));
+    let unsent = it.submit(&large);
+    assert_eq!(it.response(unsent).status, 200);
+    assert_eq!(it.fails(&large, 42900)["entities"].as_array().unwrap().len(), 1);
+    it.step(Some(Input::Closed(unsent + 1)));
+    it.ok("SHOW STREAMS; SHOW TABLES;");
+    it.step(Some(Input::Closed(unsent)));
+    it.ok(&large);
+}
+
+#[test]
 fn listings_and_descriptions_follow_the_catalog() {
     let mut it = Fixture::new(|_| {});
     it.ok(COUNTS);

@@ -2,14 +2,18 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_service::http::{BodyError, Request};
 use tidelog_service::rest::Reservation;
-use tidelog_sql_service::{Call, Input, Response};
+use tidelog_sql_service::{Call, Input, Response, SMALL_BUFFER_BYTES};
 use tokio::sync::mpsc;
 
 use crate::logins::Login;
+
+/// How long a client may take to read a large response that is complete.
+const LARGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// The effects of the service that concern one request.
 pub(crate) enum Reply {
@@ -84,6 +88,23 @@ impl Exchange {
                     Err(_) => return None,
                 },
             }
+        }
+    }
+
+    /// Passes a large, complete response on to its connection. The service counts its memory until this returns.
+    pub(crate) async fn send_large(self, bytes: Vec<u8>, body: mpsc::Sender<io::Result<Bytes>>) {
+        let sending = async {
+            // A frame that shared the memory of the response would keep all of it.
+            for frame in bytes.chunks(SMALL_BUFFER_BYTES) {
+                if body.send(Ok(Bytes::copy_from_slice(frame))).await.is_err() {
+                    break;
+                }
+            }
+        };
+        let is_late = tokio::time::timeout(LARGE_RESPONSE_TIMEOUT, sending).await.is_err();
+        drop((self, bytes));
+        if is_late {
+            let _ = body.send(Err(io::ErrorKind::TimedOut.into())).await;
         }
     }
 

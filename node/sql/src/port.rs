@@ -6,7 +6,7 @@ use tidelog_service::caller::LoginError;
 use tidelog_service::debug;
 use tidelog_service::http::{BodyError, Handler, Request, Response, StatusCode};
 use tidelog_service::rest::{self, Gate, Listener, Reservation};
-use tidelog_sql_service::{BODY_BYTES_MAX, Call, Response as Whole};
+use tidelog_sql_service::{BODY_BYTES_MAX, Call, Response as Whole, SMALL_BUFFER_BYTES};
 
 use crate::exchange::{Exchange, Handle, Reply};
 use crate::logins::{Login, Logins};
@@ -39,6 +39,14 @@ impl Port {
         }
         let whole = match self.submit(request).await {
             Ok(mut exchange) => match exchange.next().await {
+                Some(Reply::Whole(whole)) if whole.body.len() > SMALL_BUFFER_BYTES => {
+                    self.metrics.count_response(whole.status);
+                    let status = StatusCode::from_u16(whole.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+                    let response = Response::new(status).header("content-length", &whole.body.len().to_string());
+                    let (sender, frames) = tokio::sync::mpsc::channel(QUEUED_FRAMES_MAX);
+                    tokio::spawn(exchange.send_large(whole.body, sender));
+                    return response.stream(whole.content_type, frames);
+                }
                 Some(Reply::Whole(whole)) => whole,
                 Some(Reply::Begin(content_type)) => {
                     self.metrics.count_response(200);

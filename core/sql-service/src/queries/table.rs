@@ -2,7 +2,7 @@
 
 use tidelog_client::Input;
 use tidelog_protocol::id::TopicId;
-use tidelog_sql::engine::{self, Engine, Status, Store, TableScan};
+use tidelog_sql::engine::{self, Engine, Record, Status, Store, TableScan};
 use tidelog_sql::plan::Plan;
 use tidelog_sql_connect::Schemas;
 
@@ -12,8 +12,11 @@ use crate::context::Context;
 use crate::copies::LocalCopy;
 use crate::response::Result;
 
-/// The rows that are read from the copy at once.
+/// A batch for the engine ends at either size.
 const BATCH_ROWS: usize = 256;
+const BATCH_BYTES: usize = 1024 * 1024;
+/// The rows that are read from the copy at once. They are few, because their sizes are unknown before.
+const SCAN_ROWS: usize = 8;
 
 pub(super) struct TableQuery {
     engine: Engine,
@@ -47,10 +50,25 @@ impl TableQuery {
         Ok(Self { engine, store, scan, schemas, request, status: Status::Drained, copy, ticket, records: 0 })
     }
 
+    /// Returns no records at the end of the scan.
+    fn read_batch(&mut self, cx: &mut Context<'_>) -> Result<Vec<Record>> {
+        let copy = cx.shared.copies.all.get_mut(&self.copy).expect("a copy outlives its users");
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            let records = self.scan.next(&mut *copy.store, SCAN_ROWS).map_err(reading::query_failed)?;
+            if records.is_empty() {
+                break;
+            }
+            bytes += records.iter().map(record_bytes).sum::<usize>();
+            batch.extend(records);
+        }
+        Ok(batch)
+    }
+
     fn run(&mut self, cx: &mut Context<'_>, writer: &mut Writer) -> Result<()> {
         if self.status == Status::Drained {
-            let copy = cx.shared.copies.all.get_mut(&self.copy).expect("a copy outlives its users");
-            let records = self.scan.next(&mut *copy.store, BATCH_ROWS).map_err(reading::query_failed)?;
+            let records = self.read_batch(cx)?;
             if records.is_empty() {
                 self.engine.end_input();
             }
@@ -66,6 +84,11 @@ impl TableQuery {
         }
         if self.status == Status::StateLimit { Err(reading::state_too_large()) } else { Ok(()) }
     }
+}
+
+fn record_bytes(record: &Record) -> usize {
+    let headers = record.headers.iter().map(|(name, value)| name.len() + value.as_ref().map_or(0, |it| it.len()));
+    record.key.iter().chain(&record.value).map(|it| it.len()).chain(headers).sum()
 }
 
 impl Rows for TableQuery {

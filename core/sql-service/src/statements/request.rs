@@ -149,11 +149,14 @@ impl Statements {
             self.entities.extend((!self.entities.is_empty()).then_some(','));
             self.entities.push_str(&entity.to_string());
         }
-        if self.entities.len() > RESPONSE_BYTES_MAX && !self.statements.is_empty() {
+        if self.statements.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        if self.entities.len() > RESPONSE_BYTES_MAX {
             let error = Error::bad_request(format!("The results exceed {RESPONSE_BYTES_MAX} bytes"));
             return Poll::Ready(Err(error.hint("Send the remaining statements in another request.")));
         }
-        Poll::Ready(Ok(()))
+        Poll::Ready(cx.count_buffer(self.entities.len()))
     }
 }
 
@@ -168,8 +171,12 @@ impl Job for Statements {
             }
             Err(error) => {
                 let mut json = error.to_json();
-                json["entities"] = serde_json::from_str(&format!("[{}]", self.entities)).unwrap_or(json!([]));
-                Response::new(error.status(), json.to_string())
+                if let Some(fields) = json.as_object_mut() {
+                    fields.remove("entities");
+                }
+                // The results stay text, because their tree would be many times larger.
+                let fields = json.to_string();
+                Response::new(error.status(), format!(r#"{{"entities":[{}],{}"#, self.entities, &fields[1..]))
             }
         };
         cx.respond(Ok(response));
