@@ -23,6 +23,9 @@ pub struct Binding {
     pub restarts: u32,
     /// How often that failure was a gap in an input.
     pub accepted_gaps: u32,
+    /// For a query on Flink, the id of the Kafka cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster_id: String,
 }
 
 /// The topic of an input, and where the query starts in it.

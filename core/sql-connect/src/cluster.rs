@@ -125,9 +125,10 @@ impl Cluster {
         Preparation::new(self.service.clone(), change, &known)
     }
 
-    /// Begins to stop the Flink jobs of the queries that have been dropped.
-    pub fn sweep(&self) -> Sweep {
-        Sweep::new(self.service.clone(), self.catalog.queries().values().map(connector_name).collect(), self.next_query)
+    /// Begins to stop the Flink jobs of the queries that have been dropped. It ignores those of other Kafka clusters.
+    pub fn sweep(&self, cluster_id: String) -> Sweep {
+        let owned = self.catalog.queries().values().map(connector_name).collect();
+        Sweep::new(self.service.clone(), cluster_id, owned, self.next_query)
     }
 
     /// Begins to delete the topics and groups of the queries that have been dropped and have stopped.

@@ -54,15 +54,24 @@ pub(crate) fn version(query: &Query) -> String {
     format!("{:016x}", XxHash64::oneshot(0, json!(query.plan.flink).to_string().as_bytes()))
 }
 
-/// A job is named after its query's consumer group, so that a sweep finds it. A task learns from the name which
-/// [`version`] an earlier task has submitted.
-pub(crate) fn job_name(group: &str, version: &str) -> String {
-    format!("{group} {version}")
+/// The name of a job. A sweep finds a job by its query's consumer group and its Kafka cluster, because several clusters
+/// may share Flink. A task learns from the name which [`version`] an earlier task has submitted.
+pub(crate) struct JobName<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) version: &'a str,
+    pub(crate) cluster_id: &'a str,
 }
 
-/// The inverse of [`job_name`].
-pub(crate) fn split_job_name(name: &str) -> (&str, &str) {
-    name.split_once(' ').unwrap_or_default()
+impl<'a> JobName<'a> {
+    pub(crate) fn parse(name: &'a str) -> Self {
+        let (group, rest) = name.split_once(' ').unwrap_or_default();
+        let (version, cluster_id) = rest.split_once(' ').unwrap_or((rest, ""));
+        Self { group, version, cluster_id }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        format!("{} {} {}", self.group, self.version, self.cluster_id)
+    }
 }
 
 /// Returns whether the job of a query has stopped if the query is paused, and otherwise whether Flink has accepted it.

@@ -91,6 +91,7 @@ pub struct Preparation {
     service: Service,
     write: SharedWrite,
     items: Vec<Item>,
+    cluster_id: String,
     /// The topics that have been described. `None` is a missing one.
     topics: BTreeMap<String, Option<Found>>,
     /// The topics that have just been created, so that some brokers may not know them yet.
@@ -164,7 +165,7 @@ impl Preparation {
     pub(crate) fn new(service: Service, change: &Change, known: &Known<'_>) -> Self {
         let mut write = SharedWrite { version: known.version, ..SharedWrite::default() };
         let mut items = Vec::new();
-        let mut replaces_source = false;
+        let mut users = BTreeSet::new();
         for edit in &change.edits {
             write.records.extend([edit.encode()]);
             match edit {
@@ -181,24 +182,26 @@ impl Preparation {
                     write.records.insert(format!("{BINDING_KEY}{id}"), None);
                     write.connectors.extend(known.catalog.queries().get(id).map(|query| (connector_name(query), None)));
                 }
-                Edit::Source(name, Some(_)) => replaces_source |= known.catalog.sources().contains_key(name),
+                Edit::Source(name, Some(_)) => {
+                    users.extend(known.catalog.readers(name).chain(known.catalog.writers(name)).map(|query| &query.id));
+                }
                 Edit::Source(_, None) | Edit::Type(..) | Edit::NextQuery(_) => {}
             }
         }
         // A statement that replaces a stream or table, even without a difference, accepts its topic as it is now.
-        let replaced = change.topic.as_ref().filter(|_| replaces_source).map(|topic| &topic.name);
+        // That does not apply to the queries of other streams and tables on the same topic.
         for query in known.catalog.queries().values() {
-            let scope = match replaced {
+            let scope = match &change.topic {
                 _ if items.iter().any(|item| item.query.id == query.id) => continue,
                 _ if change.query_id.as_ref() == Some(&query.id) => Scope::All,
-                Some(topic) => Scope::Topic(topic.clone()),
-                None => continue,
+                Some(topic) if users.contains(&query.id) => Scope::Topic(topic.name.clone()),
+                _ => continue,
             };
             items.push(Item::new(query, scope, known));
         }
         let created = change.topic.iter().map(|topic| topic.name.clone()).collect();
         let (topics, ends, pending) = Default::default();
-        Self { service, write, items, topics, created, tries: 0, ends, pending }
+        Self { service, write, items, cluster_id: String::new(), topics, created, tries: 0, ends, pending }
     }
 
     /// Takes the results of the last round, of which there are none at first. Ends with `None` if nothing changes.
@@ -218,10 +221,18 @@ impl Preparation {
         Ok(Round::Call(operations))
     }
 
+    /// Returns the queries that the write binds to other topics, although the change has no edit of them. Call it after
+    /// the last round.
+    pub fn rebound_queries(&self) -> impl Iterator<Item = &Query> {
+        let rebound = self.items.iter().filter(|item| !item.is_edited && item.old != Some(self.bind(item)));
+        rebound.map(|item| &item.query)
+    }
+
     fn on_result(&mut self, purpose: Purpose, result: CallResult) -> Result<(), PrepareError> {
         let failed = |action: String, failure| Err(PrepareError::Failed { action, failure });
         match (purpose, result) {
-            (Purpose::Describe, Ok(Outcome::Cluster { topics, .. })) => {
+            (Purpose::Describe, Ok(Outcome::Cluster { cluster_id, topics, .. })) => {
+                self.cluster_id = cluster_id.unwrap_or_default();
                 for topic in topics {
                     if topic.error == ErrorCode::TopicAuthorizationFailed {
                         let failure = Failure::Definite { error: topic.error, message: "it has no access".to_owned() };
@@ -334,6 +345,9 @@ impl Preparation {
             }
         });
         binding.inputs = inputs.collect();
+        if !is_native(&item.query) && binding.cluster_id.is_empty() {
+            binding.cluster_id.clone_from(&self.cluster_id);
+        }
         if let Some(found) = current(item.output()).filter(|it| item.old.is_none() || differ(it.id, item.new.output)) {
             binding.output = found.id;
             binding.output_partitions = found.partitions;

@@ -3,7 +3,7 @@
 use tidelog_client::{Offset, Operation, Outcome, Record};
 use tidelog_connect::shared::{SharedRequest, SharedResponse};
 use tidelog_protocol::time::Timestamp;
-use tidelog_sql_connect::{QueryState, connector_name};
+use tidelog_sql_connect::{QuerySpec, QueryState, connector_name};
 
 use crate::world::{STREAM, World};
 
@@ -111,6 +111,39 @@ fn recreated_input_fails_the_query_until_its_stream_is_replaced() {
     world.sql(&format!("CREATE OR REPLACE {STREAM}"));
     world.wait_for(|status| status.counters.read == 3);
     assert_eq!(world.output().last(), Some(&31));
+}
+
+#[test]
+fn replacing_a_stream_leaves_the_queries_of_other_streams_on_its_topic_alone() {
+    let mut world = running(FILTER);
+    let other = format!("CREATE OR REPLACE {}", STREAM.replace("STREAM s", "STREAM other"));
+    world.sql(&other);
+    world.recreate("in");
+    assert!(world.prepare(&other).unwrap().connectors.is_empty());
+    assert_eq!(world.prepare(&format!("CREATE OR REPLACE {STREAM}")).unwrap().connectors.len(), 1);
+}
+
+#[test]
+fn query_on_flink_is_bound_to_its_kafka_cluster() {
+    let mut world = World::new();
+    world.session.set("tidelog.engine", Some("flink")).unwrap();
+    let (settings, _) = world.prepare(FILTER).unwrap().connectors.into_values().flatten().next().unwrap();
+    let Outcome::Cluster { cluster_id, .. } = world.run(Operation::Describe { topics: None }) else { panic!() };
+    assert_eq!(Some(QuerySpec::read(&settings).unwrap().binding.cluster_id), cluster_id);
+}
+
+#[test]
+fn failure_at_a_bad_record_does_not_quote_it() {
+    let mut world = World::new();
+    world.session.set("errors.tolerance", Some("none")).unwrap();
+    world.sql(FILTER);
+    let record = Record { value: Some(r#"{"v":"secret"}"#.into()), ..Record::default() };
+    world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
+    let problem = failure(&mut world);
+    assert!(
+        problem.contains("in-0 at offset 0 has the problem undecodable") && !problem.contains("secret"),
+        "{problem}"
+    );
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub(crate) struct World {
     pub(crate) net: Network,
     pub(crate) process: Process,
     pub(crate) cluster: Cluster,
+    pub(crate) session: Session,
     client: Client,
     port: Port<Input>,
 }
@@ -51,6 +52,7 @@ impl World {
             port: Port::new(&mut net, |input| input),
             client: Client::new(Config::new(vec![("host1".to_owned(), 9092)])),
             cluster: Cluster::new(service),
+            session: Session::default(),
             net,
         };
         world.run(Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted });
@@ -148,7 +150,7 @@ impl World {
 
     pub(crate) fn prepare(&mut self, text: &str) -> Option<SharedWrite> {
         self.update(SharedRequest::Read);
-        let session = Session::default();
+        let session = self.session.clone();
         let statement = syntax::parse(&syntax::split(text).next().unwrap(), &session.variables).unwrap();
         let registry = &mut Schemas::new(false);
         let mut environment =

@@ -55,7 +55,7 @@ fn respond(lookup: &Lookup, cx: &mut Context<'_>) -> Poll<Result<Response>> {
     Poll::Ready(Ok(Response::json(&body)))
 }
 
-fn cluster_id(cx: &mut Context<'_>) -> Poll<Result<String>> {
+pub(crate) fn cluster_id(cx: &mut Context<'_>) -> Poll<Result<String>> {
     let result = ready!(cx.run_all(SERVER_LOGIN, vec![call::describe(Some(Vec::new())).into_operation()])).remove(0);
     let cluster = Cluster::from_result(result).map_err(|failure| Error::kafka("describe the cluster", &failure))?;
     Poll::Ready(Ok(cluster.cluster_id.unwrap_or_default()))

@@ -9,6 +9,7 @@ use tidelog_sql_connect::flink::{Request, Sweep, SweepStep, URL};
 
 use crate::context::Context;
 use crate::effect::{HttpRequest, HttpTarget};
+use crate::endpoints::cluster_id;
 use crate::response::{Error, Result};
 
 /// Returns whether a change drops a query on Flink.
@@ -29,14 +30,15 @@ pub(crate) fn require(cx: &Context<'_>, change: &Change) -> Result<()> {
 
 /// Stops the jobs of dropped queries. It forgets the other calls of its job.
 pub(crate) struct Sweeper {
-    sweep: Sweep,
+    /// `None` until the brokers have reported their cluster's id.
+    sweep: Option<Sweep>,
     request: Option<Request>,
     next_at: Instant,
 }
 
 impl Sweeper {
     pub(crate) fn new(cx: &Context<'_>) -> Self {
-        Self { sweep: cx.cluster().sweep(), request: None, next_at: cx.now.mono }
+        Self { sweep: None, request: None, next_at: cx.now.mono }
     }
 
     /// Returns why a job may still run.
@@ -44,6 +46,17 @@ impl Sweeper {
         if !cx.shared.settings.has_flink {
             return Poll::Ready(Some(format!("this server has no {URL}")));
         }
+        let sweep = match &mut self.sweep {
+            Some(sweep) => sweep,
+            None => {
+                let id = ready!(cluster_id(cx));
+                cx.forget();
+                let Ok(id) = id else {
+                    return Poll::Ready(Some("the brokers have not reported their cluster's id".to_owned()));
+                };
+                self.sweep.insert(cx.cluster().sweep(id))
+            }
+        };
         while cx.has_reached(self.next_at) {
             let mut result = None;
             if let Some(Request { method, path, body, .. }) = self.request.clone() {
@@ -52,7 +65,7 @@ impl Sweeper {
                 self.request = None;
                 cx.forget();
             }
-            match self.sweep.next(result) {
+            match sweep.next(result) {
                 SweepStep::Send(request) => self.request = Some(request),
                 SweepStep::Wait(delay) => self.next_at = cx.now.mono + delay,
                 SweepStep::Done => return Poll::Ready(None),

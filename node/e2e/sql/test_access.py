@@ -116,6 +116,27 @@ def test_callers_have_their_own_rights(setup: Setup) -> None:
     wait_until(lambda: {("User:alice", "table/`A_SUMS`/create"), ("User:bob", "A_SUMS")} <= audited())
 
 
+def test_rights_on_one_topic_of_a_query_neither_show_nor_restart_it(setup: Setup) -> None:
+    alice, bob = client(setup.address, "alice"), client(setup.address, "bob")
+    stream = "CREATE OR REPLACE STREAM a_in (n INT) WITH (KAFKA_TOPIC='A_IN', VALUE_FORMAT='JSON', PARTITIONS=1);"
+    alice.run(stream + "CREATE STREAM a_out AS SELECT n FROM a_in WHERE n > 7;")
+    alice.run("CREATE STREAM a_public AS SELECT n FROM a_out WHERE n > 8;")
+
+    def statements() -> list[bool]:
+        described = [it.run("DESCRIBE a_public;")["sourceDescription"] for it in (alice, bob)]
+        return ["n > 8" in it["statement"] for it in described]
+
+    setup.acl("add", "bob", "Read", "--topic=A_IN", "--topic=A_PUBLIC")
+    assert statements() == [True, False]
+    alice.run(f"TERMINATE {alice.run('DESCRIBE a_public;')['sourceDescription']['writeQueries'][0]['id']};")
+    assert statements() == [True, False]
+
+    assert not is_denied(bob, stream)
+    for command in ("delete", "create"):
+        setup.broker.cli("topic", command, "A_IN", f"--command-config={setup.directory}/admin")
+    assert is_denied(bob, stream) and not is_denied(alice, stream)
+
+
 def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
     own = "_tidelog-sql-own"
     setup.acl("add", "server", "All", f"--topic={own}", f"--group={own}", f"--transactional-id={own}",

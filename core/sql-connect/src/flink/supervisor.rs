@@ -27,7 +27,7 @@ use super::gateway::Submission;
 use super::settings::Settings;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
-use crate::flink_record::{Failure, Record, job_name, split_job_name, version};
+use crate::flink_record::{Failure, JobName, Record, version};
 use crate::status::Report;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -148,8 +148,14 @@ impl Supervisor {
         self.record = Record::find(offsets)?;
         // The query has run on the native engine, whose task is fenced by now.
         if let Some(native) = Committed::find(offsets)? {
-            let positions = native.progress.inputs.iter().map(|input| Some(input.iter().map(|at| at.offset).collect()));
-            self.offsets = positions.collect();
+            let committed = native.topic_ids.iter().zip(&native.progress.inputs);
+            let inputs = self.offsets.iter_mut().zip(&self.spec.binding.inputs);
+            for ((offsets, bound), (topic_id, positions)) in inputs.zip(committed) {
+                // The positions in a deleted topic mean nothing in the one that has replaced it.
+                if *topic_id == bound.id.to_string() {
+                    *offsets = Some(positions.iter().map(|at| at.offset).collect());
+                }
+            }
         }
         Ok(())
     }
@@ -189,7 +195,7 @@ impl Supervisor {
                 let name = Request::of_job(job, "config").text(&*self.transport, "/name")?;
                 self.problem = None;
                 self.lookups = 0;
-                Ok(Step::Commit(Record { accepted: Some(split_job_name(&name).1.to_owned()), ..record }))
+                Ok(Step::Commit(Record { accepted: Some(JobName::parse(&name).version.to_owned()), ..record }))
             }
             (Some(state), Some(accepted)) if state == "RUNNING" && (is_paused || *accepted != self.version) => {
                 self.stop(job)
@@ -217,7 +223,7 @@ impl Supervisor {
     }
 
     fn submit(&mut self, record: &Record) -> Result<Step, Error> {
-        let QuerySpec { service, query, .. } = &self.spec;
+        let QuerySpec { service, query, binding } = &self.spec;
         let job = query.plan.flink.as_ref().expect("the class has checked the plan");
         let mut deployment = Deployment::default();
         deployment.kafka.clone_from(&self.settings.kafka);
@@ -232,7 +238,8 @@ impl Supervisor {
         for (name, value) in &self.settings.config {
             set(name, value);
         }
-        set("pipeline.name", &job_name(&deployment.group, &self.version));
+        let name = JobName { group: &deployment.group, version: &self.version, cluster_id: &binding.cluster_id };
+        set("pipeline.name", &name.text());
         set("$internal.pipeline.job-id", &record.job);
         set("table.dml-sync", "false");
         if let Some(path) = &record.restore {

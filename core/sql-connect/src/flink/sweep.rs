@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tidelog_protocol::time::Duration;
 
 use super::api::{self, Endpoint, Request, Response, has_ended};
-use crate::flink_record::split_job_name;
+use crate::flink_record::JobName;
 use crate::service::Service;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -35,6 +35,7 @@ pub enum SweepStep {
 #[derive(Debug)]
 pub struct Sweep {
     service: Service,
+    cluster_id: String,
     /// The connectors of the queries in the catalog.
     owned: BTreeSet<String>,
     next_query: u64,
@@ -44,8 +45,8 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    pub(crate) fn new(service: Service, owned: BTreeSet<String>, next_query: u64) -> Self {
-        Self { service, owned, next_query, listings: 0, pending: None }
+    pub(crate) fn new(service: Service, cluster_id: String, owned: BTreeSet<String>, next_query: u64) -> Self {
+        Self { service, cluster_id, owned, next_query, listings: 0, pending: None }
     }
 
     /// Takes the result of the last request, or `None` at first and after a delay.
@@ -80,8 +81,10 @@ impl Sweep {
     }
 
     fn is_terminated(&self, job_name: &str) -> bool {
-        let connector = self.service.connector_of(split_job_name(job_name).0);
-        connector.is_some_and(|(name, number)| number < self.next_query && !self.owned.contains(name))
+        let JobName { group, cluster_id, .. } = JobName::parse(job_name);
+        let connector = self.service.connector_of(group);
+        cluster_id == self.cluster_id
+            && connector.is_some_and(|(name, number)| number < self.next_query && !self.owned.contains(name))
     }
 
     fn request(&self, job: &str) -> Option<Request> {

@@ -1,7 +1,7 @@
 //! The ends of an attempt, with what a user can do about each.
 
 use tidelog_spi::Class;
-use tidelog_sql::engine::{QueryError, StoreError};
+use tidelog_sql::engine::{ErrorRecord, QueryError, StoreError};
 
 use crate::class::QuerySpec;
 use crate::feed::FeedError;
@@ -33,6 +33,7 @@ impl Failure {
                 Self::Query(Class::Config, format!("topic {changelog} does not match ({error}): {RECOMPUTE_HINT}"))
             }
             RunError::Query(error @ QueryError::Schema(_)) => Self::Query(Class::Config, error.to_string()),
+            RunError::Query(QueryError::Skipped(error)) => Self::Query(Class::Data, without_values(&error)),
             RunError::Query(error) => Self::Query(Class::Data, error.to_string()),
             RunError::Feed(error) => Self::of_feed(&error, spec),
         }
@@ -57,4 +58,14 @@ impl Failure {
         let class = if matches!(error, FeedError::Gap(_)) { Class::Data } else { Class::Config };
         Self::Query(class, format!("{error}: {hint}"))
     }
+}
+
+/// The message of an error record may quote the input, but the right to describe a topic suffices to see a failure.
+fn without_values(error: &ErrorRecord) -> String {
+    let subject = match &error.origin {
+        Some((topic, partition, offset)) => format!("the record of {topic}-{partition} at offset {offset}"),
+        None => "a result".to_owned(),
+    };
+    let problem = error.problem.name();
+    format!("{subject} has the problem {problem}. To skip and explain such records, set errors.tolerance to all")
 }

@@ -10,6 +10,7 @@ use tidelog_config::Reader;
 use tidelog_connect::builtin::{Connector, ConnectorClass as _, ConnectorIo, File, HttpClient};
 use tidelog_connect::shared::SharedState;
 use tidelog_connect::{Settings, SourceOffsets};
+use tidelog_protocol::id::TopicId;
 use tidelog_spi::contract::{FromConnector, ToConnector};
 use tidelog_sql::catalog::{Edit, Query};
 use tidelog_sql::testing;
@@ -53,6 +54,8 @@ struct Worker {
     flink: Arc<Flink>,
     settings: flink::Settings,
     query: Query,
+    /// The Kafka cluster of the query. Sweeps are those of `own`.
+    cluster_id: &'static str,
     restarts: u32,
     offsets: SourceOffsets,
     task: Option<Connector>,
@@ -71,6 +74,7 @@ impl Worker {
             flink: Arc::default(),
             settings: read_settings(&[]).unwrap(),
             query: query(1),
+            cluster_id: "own",
             restarts: 0,
             offsets: Vec::new(),
             task: None,
@@ -87,6 +91,7 @@ impl Worker {
         let mut binding = json!(Binding::default());
         binding["inputs"] = json!([{ "id": "1", "offsets": [5, 6] }]);
         binding["output_partitions"] = json!(2);
+        binding["cluster_id"] = json!(self.cluster_id);
         binding["restarts"] = json!(self.restarts);
         let mut settings = Settings::default();
         settings.set("sql.service.id", "s");
@@ -158,7 +163,7 @@ impl Worker {
         let records = encoded.map(|(key, value)| (key, json!(value).to_string().into())).collect();
         let mut cluster = Cluster::new(Service::new(service).unwrap());
         cluster.update(SharedState { version: 1, records, ..SharedState::default() }).unwrap();
-        let mut sweep = cluster.sweep();
+        let mut sweep = cluster.sweep("own".to_owned());
         let mut result = None;
         loop {
             match sweep.next(result.take()) {
@@ -263,10 +268,15 @@ fn a_job_starts_where_the_query_was_created_or_the_native_engine_has_stopped() {
     assert!(Worker::new().first_statement().contains("'partition:0,offset:5;partition:1,offset:6'"));
     let mut native = json!(Committed::default());
     native["progress"]["inputs"] = json!([[{"offset": 70, "stream_time": 0}, {"offset": 80, "stream_time": 0}]]);
-    let offset = [("state".to_owned(), json!(native.to_string()))].into();
-    let mut worker =
-        Worker { offsets: vec![([("engine".to_owned(), json!("native"))].into(), offset)], ..Worker::new() };
-    assert!(worker.first_statement().contains("'partition:0,offset:70;partition:1,offset:80'"));
+    // The query is bound to topic 1, so topic 2 is a deleted one with the same name.
+    for (topic_id, first, second) in [(1_u128, 70, 80), (2, 5, 6)] {
+        native["topic_ids"] = json!([TopicId(topic_id.to_be_bytes()).to_string()]);
+        let offset = [("state".to_owned(), json!(native.to_string()))].into();
+        let mut worker =
+            Worker { offsets: vec![([("engine".to_owned(), json!("native"))].into(), offset)], ..Worker::new() };
+        let expected = format!("'partition:0,offset:{first};partition:1,offset:{second}'");
+        assert!(worker.first_statement().contains(&expected), "topic {topic_id}");
+    }
 }
 
 #[test]
@@ -277,6 +287,13 @@ fn a_sweep_stops_only_the_jobs_of_terminated_queries() {
         assert_eq!((worker.sweep(service, next_query, queries), worker.states()), (SweepStep::Done, vec!["RUNNING"]));
     }
     assert_eq!((worker.sweep("s", 1, &[]), worker.states()), (SweepStep::Done, vec!["FINISHED"]));
+}
+
+#[test]
+fn a_sweep_ignores_the_jobs_of_other_kafka_clusters() {
+    let mut worker = Worker { cluster_id: "other", ..Worker::new() };
+    worker.run(STEPS);
+    assert_eq!((worker.sweep("s", 1, &[]), worker.states()), (SweepStep::Done, vec!["RUNNING"]));
 }
 
 #[test]

@@ -6,13 +6,14 @@
 use std::task::{Poll, ready};
 
 use tidelog_client::{ErrorCode, Failure, Operation, call};
-use tidelog_connect::shared::SharedResponse;
+use tidelog_connect::shared::{SharedResponse, SharedWrite};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::{Query as SchemaQuery, encoded};
 use tidelog_sql::analyze::{Change, Partitions, TopicSpec};
 use tidelog_sql::catalog::Edit;
 use tidelog_sql::format::Lookup;
+use tidelog_sql::plan::Plan;
 use tidelog_sql_connect::{Cluster, Preparation, PrepareError, QueryState};
 
 use crate::access::{self, Right, Topics};
@@ -48,6 +49,8 @@ enum Stage {
     /// Checks the caller's rights, and creates the topic and the schemas.
     Creating,
     Preparing(Box<Preparation>, Option<Batch>),
+    /// Checks the caller's rights for the other queries that the write restarts on a new topic.
+    Authorizing(SharedWrite, Vec<Plan>),
     Writing(u64),
     Settling {
         deadline: Instant,
@@ -84,9 +87,15 @@ impl Changing {
                 }
                 Stage::Preparing(preparation, batch) => {
                     match ready!(cx.run_rounds(batch, |results| preparation.next(results))).map_err(unprepared)? {
-                        Some(write) => Stage::Writing(cx.shared.view.start_write(cx.job.number, write, cx.out)),
+                        Some(write) => {
+                            Stage::Authorizing(write, preparation.rebound_queries().map(|it| it.plan.clone()).collect())
+                        }
                         None => break,
                     }
+                }
+                Stage::Authorizing(write, plans) => {
+                    ready!(access::require(cx, plans.iter().flat_map(access::rights_for)))?;
+                    Stage::Writing(cx.shared.view.start_write(cx.job.number, std::mem::take(write), cx.out))
                 }
                 Stage::Writing(id) => {
                     let Some(response) = cx.shared.view.take_write(*id) else { return Poll::Pending };

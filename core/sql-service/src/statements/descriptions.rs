@@ -11,7 +11,7 @@ use tidelog_sql::catalog::{Catalog, Definition, Query};
 use tidelog_sql::format::KeyWindow;
 use tidelog_sql::plan::Plan;
 use tidelog_sql::source::{Column, Role, Source};
-use tidelog_sql::{Field, SqlType};
+use tidelog_sql::{Field, SqlType, syntax};
 use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 
 use crate::access::{self, Right, Topics};
@@ -55,7 +55,24 @@ impl View {
         access::rights_for(&query.plan).all(|(topic, _)| self.topics.is_visible(topic))
     }
 
-    pub(super) fn source(&self, Definition { source, statement, .. }: &Definition) -> Json {
+    /// The statement of a derived stream or table names the columns of its inputs, so the caller must see those too.
+    fn shows_statement(&self, definition: &Definition) -> bool {
+        if !definition.is_derived {
+            return true;
+        }
+        if let Some(query) = self.catalog.writers(&definition.source.name).find(|query| !query.is_insert) {
+            return self.shows(query);
+        }
+        let piece = syntax::split(&definition.statement).next();
+        let statement = piece.and_then(|piece| syntax::parse(&piece, &BTreeMap::new()).ok());
+        let is_visible =
+            |name: &str| self.catalog.sources().get(name).is_some_and(|it| self.topics.is_visible(&it.source.topic));
+        statement.is_some_and(|statement| statement.reads().into_iter().all(is_visible))
+    }
+
+    pub(super) fn source(&self, definition: &Definition) -> Json {
+        let source = &definition.source;
+        let statement = if self.shows_statement(definition) { &*definition.statement } else { "" };
         let readers: Vec<_> = self.catalog.readers(&source.name).filter(|query| self.shows(query)).collect();
         let writers: Vec<_> = self.catalog.writers(&source.name).filter(|query| self.shows(query)).collect();
         let partitions = self.topics.get(&source.topic).map_or(&[][..], |topic| &topic.partitions);
