@@ -2,6 +2,7 @@
 
 import collections
 import json
+import socket
 import threading
 from collections.abc import Callable, Sequence
 
@@ -62,21 +63,25 @@ class Load:
         expect_same_records("EVEN", expected, self.observer.read("EVEN", COMMITTED))
 
 
+def name_of(server: SqlServer) -> str:
+    return server.address.replace("127.0.0.1", socket.gethostname())
+
+
 def survive_kills(bootstrap: str, broker_faults: Sequence[Callable[[], None]]) -> None:
     with SqlServer(bootstrap) as first, SqlServer(bootstrap) as second:
         load = Load(bootstrap, first.client)
         owners = load.await_progress(second.client)
         for _ in range(2):
-            victim, other = (first, second) if owners["COUNTS"] == first.address else (second, first)
+            victim, other = (first, second) if owners["COUNTS"] == name_of(first) else (second, first)
             victim.kill()
-            assert set(load.await_progress(other.client).values()) == {other.address}
+            assert set(load.await_progress(other.client).values()) == {name_of(other)}
             victim.start()
             owners = load.await_progress(victim.client)
         for fault in broker_faults:
             fault()
             load.await_progress(first.client)
         first.stop()
-        assert set(load.await_progress(second.client).values()) == {second.address}
+        assert set(load.await_progress(second.client).values()) == {name_of(second)}
         load.check(second.client)
 
 

@@ -160,3 +160,16 @@ def test_queries_continue_after_a_restart(node: Node) -> None:
     node.start()
     node.sql.run("INSERT INTO hits VALUES ('a', 2);")
     node.sql.await_rows("SELECT * FROM totals;", [["a", 3]])
+
+
+def test_server_on_loopback_is_named_after_its_host(node: Node) -> None:
+    status, body = http_request("GET", f"http://{node.sql.address}/clusterStatus")
+    assert status == 200 and [name.rpartition(":")[0] for name in body["clusterStatus"]] == [socket.gethostname()]
+
+
+def test_large_results_arrive_whole_and_release_their_memory(node: Node) -> None:
+    value = "x" * 1_000_000
+    # Together, the results exceed the limit that all requests share.
+    for _ in range(5):
+        result = node.sql.run(f"DEFINE a = '{value}';" + "SHOW VARIABLES;" * 30)
+        assert result["variables"][0]["value"] == value

@@ -1,7 +1,7 @@
 //! Starts the parts of a server.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -129,9 +129,10 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     Ok(Running { metrics, worker, port_failed })
 }
 
-/// A wildcard address would not tell the servers apart, so the host name takes its place.
+/// A wildcard address and that of `localhost` are the same on all machines, so the host name takes their place.
 fn worker_id(address: SocketAddr) -> String {
-    match address.ip().is_unspecified() {
+    let ip = address.ip();
+    match ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST {
         true => format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), address.port()),
         false => address.to_string(),
     }
