@@ -58,7 +58,7 @@ impl DirectWrite for Output {
 }
 
 /// Sends queued responses until [`Outgoing::Close`] arrives or the driver drops the link, then shuts down the socket.
-/// Returns true in the first case. Calls `flushed` once the responses before an [`Outgoing::Flush`] have been sent.
+/// Returns true in the first case. Calls `flushed` for each [`Outgoing::Flush`], after sending the responses before it.
 pub(super) async fn run(
     output: Arc<Mutex<Output>>,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
@@ -71,7 +71,7 @@ pub(super) async fn run(
         let mut output = output.lock().await;
         let mut next = Some(first);
         let mut sent = None;
-        let mut flush = false;
+        let mut flushes = 0_usize;
         while let Some(outgoing) = next {
             match outgoing {
                 Outgoing::Response { id, mut response } => {
@@ -82,7 +82,7 @@ pub(super) async fn run(
                     sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
                 }
                 Outgoing::Resume { last, count } => sent = Some((last, count)),
-                Outgoing::Flush => flush = true,
+                Outgoing::Flush => flushes += 1,
                 Outgoing::Replace { id, response, close } => {
                     replacements.insert(id, (response, close));
                 }
@@ -94,7 +94,7 @@ pub(super) async fn run(
         if let Some((last, count)) = sent {
             gate.sent(last, count);
         }
-        if flush {
+        for _ in 0..flushes {
             flushed();
         }
     }
@@ -105,6 +105,19 @@ pub(super) async fn run(
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn writer_reports_each_of_several_queued_flushes() {
+        let (socket, _client) = tokio::io::duplex(64);
+        let output = Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1);
+        let (link, gate, queue) = crate::link::Link::new();
+        link.flush();
+        link.flush();
+        link.close();
+        let reported = std::cell::Cell::new(0);
+        run(output, queue, gate, || reported.set(reported.get() + 1)).await.unwrap();
+        assert_eq!(reported.get(), 2);
+    }
 
     #[tokio::test]
     async fn writer_completes_a_partial_direct_write_in_order() {
