@@ -88,6 +88,29 @@ fn pattern_matches_whole_names_and_follows_the_topics() {
 }
 
 #[test]
+fn pattern_may_have_thousands_of_unnamed_groups() {
+    let fixture = &mut start(1, |_| {});
+    fixture.create("v.1");
+    let mut a = Consumer::new("a");
+    // The last class is the range from `(` to `/`, which contains the dot.
+    let groups = format!(r"{}|\(|([](])|([[:alpha:](])[(-/](1)|(t)", "(a)".repeat(5_000));
+    a.beat_with(fixture, pattern(&groups));
+    assert_eq!(settled(fixture, &mut a), "t0 t1 v.10 v.11");
+}
+
+#[test]
+fn heartbeat_stores_only_changed_details() {
+    let fixture = &mut start(1, |_| {});
+    let mut a = Consumer::new("a");
+    a.beat_with(fixture, |it| it.rack_id = Some("east".into()));
+    let applied = fixture.replica(fixture.node).applied;
+    a.beat_with(fixture, |it| it.rack_id = Some("east".into()));
+    assert_eq!(fixture.replica(fixture.node).applied, applied);
+    assert_eq!(a.beat_with(fixture, |it| it.rack_id = Some("west".into())), "2: t0 t1");
+    assert_eq!(described(fixture).members[0].rack_id.as_deref(), Some("west"));
+}
+
+#[test]
 fn new_member_gets_its_named_topics_before_those_of_its_pattern() {
     let fixture = &mut start(1, |_| {});
     let mut a = Consumer::new("a");

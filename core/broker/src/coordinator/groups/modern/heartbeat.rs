@@ -24,6 +24,8 @@ use crate::time::Duration;
 const WAITING_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The same for a member that has just joined a share group whose partitions are being initialized.
 const INITIALIZING_INTERVAL_MAX: Duration = Duration::from_millis(100);
+/// The maximum size of the topic names of one member. Every change to the member writes all of them again.
+const SUBSCRIPTION_BYTES_MAX: usize = 1024 * 1024;
 
 /// A change to a member that has passed validation.
 pub(super) struct Update {
@@ -37,10 +39,7 @@ pub(super) struct Update {
 impl Heartbeat {
     /// The member's details after this request, or `None` if it leaves them as they are.
     fn applied_to(&self, old: Option<&Member>) -> Option<Member> {
-        let names = [&self.instance, &self.rack, &self.pattern, &self.assignor];
-        let is_plain = names.into_iter().all(Option::is_none) && self.rebalance_timeout_ms.is_none();
-        let is_same_client = |it: &Member| it.client_id == self.client_id && it.client_host == self.client_host;
-        if is_plain && self.topics.is_none() && old.is_some_and(|old| is_same_client(old) && old.classic.is_none()) {
+        if self.epoch != JOIN_EPOCH && old.is_some_and(|old| self.agrees_with(old)) {
             return None;
         }
         // A join states the whole subscription, also if it takes over from a static member with another one.
@@ -57,6 +56,19 @@ impl Heartbeat {
             classic: None,
         };
         (old != Some(&member)).then_some(member)
+    }
+
+    /// Whether each field that the request has equals the member's. The time depends only on the request's size.
+    fn agrees_with(&self, member: &Member) -> bool {
+        let names =
+            [(&self.instance, &member.instance), (&self.rack, &member.rack), (&self.assignor, &member.assignor)];
+        names.into_iter().all(|(sent, stored)| sent.is_none() || sent == stored)
+            && self.pattern.as_ref().is_none_or(|pattern| *pattern == member.pattern)
+            && self.topics.as_ref().is_none_or(|topics| *topics == member.topics)
+            && self.rebalance_timeout_ms.is_none_or(|timeout| timeout == member.rebalance_timeout_ms)
+            && self.client_id == member.client_id
+            && self.client_host == member.client_host
+            && member.classic.is_none()
     }
 
     /// Whether the request has every field, as it does after the client has seen an error.
@@ -172,6 +184,13 @@ impl Group {
             let message =
                 format!("The group's members and subscriptions would exceed {CONSUMER_GROUP_BYTES_MAX} bytes.");
             return exceeds(Limit::MetadataBytes, message);
+        }
+        // A member of a converted classic group keeps a larger subscription.
+        let names: usize = member.topics.iter().map(String::len).sum();
+        if names > SUBSCRIPTION_BYTES_MAX && old.is_none_or(|old| old.topics != member.topics) {
+            let message =
+                format!("The subscribed topic names have {names} bytes, and the limit is {SUBSCRIPTION_BYTES_MAX}.");
+            return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
         }
         if !member.pattern.is_empty() && self.state.subscribers_of_pattern(&member.pattern) == 0 {
             pattern::compile(&member.pattern)?;
