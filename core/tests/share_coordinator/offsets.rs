@@ -2,9 +2,13 @@
 
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::DeleteTopicsRequest;
+use tidelog_core::kafka::messages::{
+    DeleteTopicsRequest, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic,
+};
 
 use super::{OFFSETS, OK, Queues};
+use crate::transactions::support::{build, unwrap};
 
 #[test]
 fn offsets_change_only_without_members() {
@@ -27,6 +31,25 @@ fn offsets_change_only_without_members() {
     assert_eq!(queues.offsets("g"), ["u-0 0+0"]);
     queues.join("g", "a", "t");
     assert_eq!(queues.offsets("g"), ["t-0 5+0", "u-0 0+0"]);
+}
+
+#[test]
+fn partition_that_is_listed_repeatedly_is_described_once() {
+    let mut queues = Queues::single();
+    queues.produce(NodeId(1), ("t", 0), 5, 1);
+    assert_eq!(queues.alter("g", ("t", 0), 2), OK);
+    let topic = build::<DescribeShareGroupOffsetsRequestTopic>(|it| {
+        it.topic_name = "t".into();
+        it.partitions = vec![0; 4_000];
+    });
+    let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| {
+        it.group_id = "g".into();
+        it.topics = Some(vec![topic.clone(), topic]);
+    });
+    let request = build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group));
+    let group = unwrap!(DescribeShareGroupOffsets, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
+    let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+    assert_eq!(partitions.map(|it| (it.start_offset, it.lag)).collect::<Vec<_>>(), [(2, 3)]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! offset and the lag from their leaders, which run read barriers of their own. A partition whose leader does not respond
 //! in time gets LEADER_NOT_AVAILABLE, and the others are still reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::coordinator::leadership::Leadership;
 use super::coordinator::{partition_of, partitions_of};
@@ -87,11 +87,12 @@ impl Query {
                 existing.map(|(id, topic)| (id, topic.name(), topic.partitions().collect())).collect()
             }
         };
+        let mut seen = BTreeSet::new();
         for (id, name, indexes) in requested {
             let mut topic = TopicResult::default();
             name.clone_into(&mut topic.topic_name);
             topic.topic_id = id;
-            for index in indexes {
+            for index in indexes.into_iter().filter(|index| seen.insert((name, *index))) {
                 let mut partition = PartitionResult::default();
                 partition.partition_index = index;
                 partition.start_offset = -1;

@@ -286,9 +286,10 @@ fn has_min_bytes(request: &mut Request, slot: usize, buffer: &Buffer, next: Offs
     if request.limits.min_bytes <= 1 {
         return true;
     }
-    request.parts[slot].available_bytes = buffer.bytes_from(next);
-    let available: u64 = request.parts.iter().map(|part| part.available_bytes).sum();
-    let is_enough = buffer.is_partial || available >= request.limits.min_bytes;
+    let available = buffer.bytes_from(next);
+    request.available_bytes -= std::mem::replace(&mut request.parts[slot].available_bytes, available);
+    request.available_bytes += available;
+    let is_enough = buffer.is_partial || request.available_bytes >= request.limits.min_bytes;
     if is_enough {
         request.drop_min_bytes();
     }

@@ -48,7 +48,7 @@ pub(super) struct Part {
     pub(super) partition: Result<RaftGroupId, ErrorCode>,
     /// Whether the request itself lists the partition.
     pub(super) is_named: bool,
-    /// Whether the request may still acquire records here.
+    /// Whether the request may still acquire records here. It never becomes true again.
     pub(super) is_fetched: bool,
     /// Whether the request has joined the partition's queue.
     pub(super) is_queued: bool,
@@ -104,6 +104,10 @@ pub(super) struct Request {
     /// The number and size of the acquired records.
     pub(super) records: u64,
     pub(super) bytes: u64,
+    /// The sum of the parts' `available_bytes`.
+    pub(super) available_bytes: u64,
+    /// The number of leading parts that are known not to be fetched.
+    unfetched: usize,
     /// The number of operations that are not applied yet.
     pub(super) pending: usize,
     /// The part at which visits start. It rotates between requests so that no partition starves.
@@ -127,6 +131,8 @@ impl Request {
             has_last_deadline: false,
             records: 0,
             bytes: 0,
+            available_bytes: 0,
+            unfetched: 0,
             pending: 0,
             first: 0,
             visited: 0,
@@ -144,6 +150,12 @@ impl Request {
             }
         }
         None
+    }
+
+    /// Returns whether any part is still fetched. All calls together pass over the parts once.
+    fn has_fetched_part(&mut self) -> bool {
+        self.unfetched += self.parts[self.unfetched..].iter().take_while(|part| !part.is_fetched).count();
+        self.unfetched < self.parts.len()
     }
 
     /// Accepts any amount of records from now on. The partitions that had too few are visited again.
@@ -201,7 +213,7 @@ impl PendingRequests {
             request.parts[slot].error = error;
             request.parts[slot].is_fetched = false;
             request.visiting.take_if(|visiting| *visiting == slot);
-            if !request.parts.iter().any(|part| part.is_fetched) {
+            if !request.has_fetched_part() {
                 request.stop_waiting();
             }
         });

@@ -47,7 +47,9 @@ pub(super) fn report_missing_state(cx: &mut Cx<'_>, group: &str, partition: Raft
 
 impl StateRequests {
     pub(super) fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: ShareMessage, writer: &mut Writer) {
-        if writer.is_pending(&message) || self.pending.values().any(|request| request.message == message) {
+        // A repeated Describe is harmless, and too many of them can be pending to compare each with the others.
+        let is_change = matches!(message.body, ShareBody::Change { .. });
+        if is_change && (writer.is_pending(&message) || self.pending.values().any(|it| it.message == message)) {
             return;
         }
         let partition = writer.partition;
