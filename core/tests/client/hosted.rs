@@ -12,6 +12,9 @@ use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 
+/// The call of [`HostedClient::start`].
+const BACKGROUND_CALL: CallId = CallId(u64::MAX);
+
 /// Starts one broker whose coordinators have one partition each.
 pub(crate) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::empty(1);
@@ -83,12 +86,24 @@ impl HostedClient {
         }
     }
 
+    /// Starts an operation whose result is ignored. Only one may be pending.
+    pub(crate) fn start(&mut self, cluster: &mut TestCluster, operation: Operation) {
+        self.step(cluster, Input::Call { call: BACKGROUND_CALL, operation });
+        cluster.settle();
+    }
+
+    /// Breaks the client's connections.
+    pub(crate) fn disconnect(&mut self, cluster: &mut TestCluster) {
+        self.wire.disconnect(cluster).into_iter().for_each(|input| self.step(cluster, input));
+        cluster.settle();
+    }
+
     fn step(&mut self, cluster: &mut TestCluster, input: Input) {
         let mut effects = Vec::new();
         self.client.step(cluster.now, input, &mut effects);
         for effect in effects {
             match effect {
-                Effect::WakeAt(_) => {}
+                Effect::WakeAt(_) | Effect::Completed { call: BACKGROUND_CALL, .. } => {}
                 Effect::Completed { result, .. } => self.result = Some(result),
                 net => self.wire.execute(cluster, net).into_iter().for_each(|input| self.step(cluster, input)),
             }

@@ -7,6 +7,7 @@ mod fake;
 pub(crate) mod hosted;
 mod orders;
 mod producing;
+mod share_consumer;
 mod streams;
 mod transactions;
 mod typed_calls;

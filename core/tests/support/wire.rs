@@ -57,6 +57,16 @@ impl Wire {
         None
     }
 
+    /// Breaks all connections, which loses their unread responses. Returns the inputs for the client.
+    pub(crate) fn disconnect(&mut self, cluster: &mut TestCluster) -> Vec<Input> {
+        let mut inputs = Vec::new();
+        for (id, (conn, node, _)) in std::mem::take(&mut self.conns) {
+            cluster.inputs.push_back((node, effect::Input::Closed { conn: id }));
+            inputs.push(Input::Disconnected { conn });
+        }
+        inputs
+    }
+
     /// Returns the next response, or the next connection that a broker has closed.
     pub(crate) fn next_input(&mut self, cluster: &mut TestCluster) -> Option<Input> {
         if let Some(at) = cluster.answers.iter().position(|(_, id, _)| self.conns.contains_key(id)) {

@@ -73,6 +73,8 @@ pub struct AcquiredRecord {
     pub delivery_count: i16,
     /// How long the lock lasts from the acquisition, and from each renewal.
     pub lock_duration: Duration,
+    /// The part of `lock_duration` that was left when the poll returned the record, counted from the record's arrival.
+    pub lock_time_left: Duration,
 }
 
 impl AcquiredRecord {

@@ -33,12 +33,18 @@ pub(super) struct Part {
     request: Option<u64>,
     /// Whether an earlier attempt may have taken effect.
     maybe_applied: bool,
+    /// Whether the part releases records that may be available already.
+    is_stale_release: bool,
     last_error: ErrorCode,
 }
 
 impl Part {
     pub(super) fn has_renewal(&self) -> bool {
-        self.ranges.iter().any(|range| range.code == AcknowledgeType::Renew.code())
+        self.has(AcknowledgeType::Renew)
+    }
+
+    fn has(&self, kind: AcknowledgeType) -> bool {
+        self.ranges.iter().any(|range| range.code == kind.code())
     }
 
     fn failure(&self, index: i32, error: ErrorCode, reason: &str) -> Failure {
@@ -98,7 +104,12 @@ impl Acknowledgements {
                 code: run[0].kind.code(),
             });
             let Acknowledgement { topic, topic_id, partition, .. } = &of_partition[0];
-            self.push(now + linger.min(self.timeout), Some(call), topic, (*topic_id, *partition), ranges.collect());
+            let id = (*topic_id, *partition);
+            let due_at = now + linger.min(self.timeout);
+            let renews = of_partition.iter().any(|it| it.kind == AcknowledgeType::Renew);
+            // Parts leave in order, so the earlier ones must not linger for longer than this one.
+            self.expedite(id, if renews { now } else { due_at });
+            self.push(due_at, Some(call), topic, id, ranges.collect());
             self.calls.entry(call).or_insert(PendingCall { parts: 0, failures: Vec::new() }).parts += 1;
         }
         Ok(())
@@ -120,8 +131,37 @@ impl Acknowledgements {
             deadline: due_at + self.timeout,
             request: None,
             maybe_applied: false,
+            is_stale_release: false,
             last_error: ErrorCode::RequestTimedOut,
         });
+    }
+
+    /// Makes the parts of a partition due at `due_at` or earlier.
+    fn expedite(&mut self, id: PartitionId, due_at: Instant) {
+        self.queues.get_mut(&id).into_iter().flatten().for_each(|part| part.due_at = part.due_at.min(due_at));
+    }
+
+    /// Returns whether a fetch of `partitions` must wait for a release, and makes such releases due.
+    ///
+    /// An earlier attempt or the end of a session may have released the records already. The fetch could then acquire
+    /// them again, and the release would apply to the new locks.
+    pub(super) fn expedite_stale_releases(
+        &mut self,
+        now: Instant,
+        opens_session: bool,
+        partitions: &BTreeMap<PartitionId, String>,
+    ) -> bool {
+        let mut stale = BTreeSet::new();
+        for (id, queue) in self.queues.iter_mut().filter(|(id, _)| partitions.contains_key(id)) {
+            for part in queue {
+                part.is_stale_release |= (opens_session || part.maybe_applied) && part.has(AcknowledgeType::Release);
+                if part.is_stale_release {
+                    stale.insert(*id);
+                }
+            }
+        }
+        stale.iter().for_each(|id| self.expedite(*id, now));
+        !stale.is_empty()
     }
 
     /// Returns the next part of each partition that has none in flight.

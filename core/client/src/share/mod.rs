@@ -209,7 +209,7 @@ impl ShareConsumer {
     fn complete_poll(&mut self, now: Instant, metadata: &mut Metadata, done: &mut Vec<Completion>) {
         let Some(Poll { call, max_records, deadline }) = self.poll else { return };
         let (assigned, is_complete) = &self.assigned;
-        let result = match self.sessions.take_records(max_records) {
+        let result = match self.sessions.take_records(now, max_records) {
             Ok(records) if records.is_empty() && now < deadline => return,
             Ok(records) => {
                 let leaders = assigned.keys().map(|(topic, index)| Some(metadata.leader(now, topic, *index)?.0));

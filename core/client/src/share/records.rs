@@ -33,7 +33,8 @@ pub(super) fn select(
             let Some(record) = fetched.records.pop_front().filter(|record| record.offset.0 >= next) else { continue };
             add_unseen(next, record.offset.0 - 1, GAP);
             next = record.offset.0 + 1;
-            records.push(AcquiredRecord { record, delivery_count: range.delivery_count, lock_duration });
+            let delivery_count = range.delivery_count;
+            records.push(AcquiredRecord { record, delivery_count, lock_duration, lock_time_left: lock_duration });
         }
         add_unseen(next, range.last_offset.min(fetched.next.saturating_sub(1)), GAP);
         add_unseen(next.max(fetched.next), range.last_offset, AcknowledgeType::Release.code());

@@ -64,6 +64,14 @@ impl Session {
     }
 }
 
+/// An acquired record that no poll has returned yet.
+#[derive(Debug)]
+struct Buffered {
+    leader: Node,
+    expires_at: Instant,
+    record: AcquiredRecord,
+}
+
 #[derive(Debug)]
 pub(super) struct Sessions {
     builder: RequestBuilder,
@@ -74,8 +82,7 @@ pub(super) struct Sessions {
     /// The leader that got the latest fetch. The next one starts after it, for fairness.
     served: Option<Node>,
     pub(super) acknowledgements: Acknowledgements,
-    /// The acquired records that no poll has returned yet.
-    buffered: VecDeque<AcquiredRecord>,
+    buffered: VecDeque<Buffered>,
     /// An error for the next poll that finds no records.
     failure: Option<Failure>,
     is_closing: bool,
@@ -103,12 +110,22 @@ impl Sessions {
         }
     }
 
-    /// Returns up to `max` acquired records, or the pending error if there are none.
-    pub(super) fn take_records(&mut self, max: usize) -> Result<Vec<AcquiredRecord>, Failure> {
-        if self.buffered.is_empty() {
-            return self.failure.take().map_or(Ok(Vec::new()), Err);
+    /// Returns up to `max` records whose locks have not expired, or the pending error if there are none.
+    pub(super) fn take_records(&mut self, now: Instant, max: usize) -> Result<Vec<AcquiredRecord>, Failure> {
+        let mut records = Vec::new();
+        while records.len() < max
+            && let Some(Buffered { expires_at, record, .. }) = self.buffered.pop_front()
+        {
+            if now <= expires_at {
+                records.push(AcquiredRecord { lock_time_left: expires_at.since(now), ..record });
+            }
         }
-        Ok(self.buffered.drain(..max.min(self.buffered.len())).collect())
+        if records.is_empty()
+            && let Some(failure) = self.failure.take()
+        {
+            return Err(failure);
+        }
+        Ok(records)
     }
 
     /// Returns whether each of the leaders has found no record since the last time that this was true.
@@ -190,6 +207,9 @@ impl Sessions {
             let session = self.sessions.entry(node).or_default();
             let is_free = session.fetch.is_none() && session.takes_requests(now);
             if left == 0 || !is_free || !metadata.reach(now, net, node, Channel::Fetch, out) {
+                continue;
+            }
+            if self.acknowledgements.expedite_stale_releases(now, session.epoch == OPEN_EPOCH, &wanted) {
                 continue;
             }
             let max_records = share.clamp(1, left);
@@ -291,6 +311,7 @@ impl Sessions {
         let carried = self.acknowledgements.carried_by(number);
         if let Some((error, message)) = request_error(result) {
             carried.into_iter().for_each(|id| self.acknowledgements.on_result(id, error, Some(&message), done));
+            self.buffered.retain(|buffered| buffered.leader != node);
             session.epoch = OPEN_EPOCH;
             session.not_before = now + self.retry_backoff;
             session.is_drained = false;
@@ -337,7 +358,9 @@ impl Sessions {
                 ErrorCode::None => match records::select((&tp, id), data, lock_duration, &mut budget) {
                     Ok((records, unseen)) => {
                         has_acquired = true;
-                        self.buffered.extend(records);
+                        let expires_at = now + lock_duration;
+                        let buffered = records.into_iter().map(|record| Buffered { leader: node, expires_at, record });
+                        self.buffered.extend(buffered);
                         if !unseen.is_empty() {
                             self.acknowledgements.push(now, None, topic, (id, index), unseen);
                         }
