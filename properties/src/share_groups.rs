@@ -260,22 +260,27 @@ impl ShareGroups {
         for (name, member) in self.opened.get(&(node, conn)).into_iter().flatten() {
             self.groups.entry(name.clone()).or_default().session_ends.insert(member.clone(), self.now.sequence);
         }
-        for (_, (_, pending)) in self.pending.extract_if(.., |key, _| (key.0, key.1) == (node, conn)) {
-            if let Pending::Session(SessionRequest { group, fetches: true, .. }) = pending {
-                self.groups.entry(group).or_default().lost_fetches.push(self.now.sequence);
-            }
-        }
+        self.lose_pending(|of, on| (of, on) == (node, conn));
     }
 
     /// Records that `node` crashed. Its sessions are lost, but their records stay locked.
     pub fn crashed(&mut self, node: NodeId) {
         self.opened.retain(|(of, _), _| *of != node);
         self.groups.values_mut().for_each(|group| group.sessions.retain(|(of, _), _| *of != node));
-        for (_, (_, pending)) in self.pending.extract_if(.., |key, _| key.0 == node) {
-            if let Pending::Session(SessionRequest { group, fetches: true, .. }) = pending {
-                self.groups.entry(group).or_default().lost_fetches.push(self.now.sequence);
+        self.lose_pending(|of, _| of == node);
+    }
+
+    /// Forgets the pending requests of the connections that `is_lost` selects.
+    fn lose_pending(&mut self, is_lost: impl Fn(NodeId, ConnId) -> bool) {
+        self.pending.retain(|key, (_, pending)| {
+            if !is_lost(key.0, key.1) {
+                return true;
             }
-        }
+            if let Pending::Session(SessionRequest { group, fetches: true, .. }) = pending {
+                self.groups.entry(group.clone()).or_default().lost_fetches.push(self.now.sequence);
+            }
+            false
+        });
     }
 
     /// Returns the names of the situations that have occurred, which show that the checks were not vacuous.

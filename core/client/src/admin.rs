@@ -256,17 +256,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
             timeout_ms,
         }
         .into(),
-        AdminRequest::Describe { topics, may_create, .. } => MetadataRequest {
-            topics: topics.as_ref().map(|topics| {
-                let named = topics
-                    .iter()
-                    .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() });
-                named.collect()
-            }),
-            allow_auto_topic_creation: *may_create,
-            ..MetadataRequest::default()
-        }
-        .into(),
+        AdminRequest::Describe { topics, may_create, .. } => metadata_request(topics.as_deref(), *may_create).into(),
         AdminRequest::Quorum | AdminRequest::RegisteredBrokers => DescribeQuorumRequest {
             topics: vec![DescribeQuorumTopic {
                 topic_name: CONTROLLER_TOPIC.to_owned(),
@@ -306,6 +296,15 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
             validate_only: false,
         }
         .into(),
+    }
+}
+
+fn metadata_request(topics: Option<&[String]>, may_create: bool) -> MetadataRequest {
+    let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() };
+    MetadataRequest {
+        topics: topics.map(|topics| topics.iter().map(named).collect()),
+        allow_auto_topic_creation: may_create,
+        ..MetadataRequest::default()
     }
 }
 

@@ -36,6 +36,7 @@ fn answer_through<B: Encodable + Decodable + HeaderVersion>(bytes: Bytes, versio
     through::<theirs::ResponseHeader, B>(bytes, B::header_version(version), version)
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
     match api_key {
         ApiKey::Produce => request_through::<theirs::ProduceRequest>(bytes, version),
@@ -114,6 +115,7 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
     match api_key {
         ApiKey::Produce => answer_through::<theirs::ProduceResponse>(bytes, version),

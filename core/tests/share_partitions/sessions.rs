@@ -12,7 +12,8 @@ fn invalid_requests_leave_the_session_as_it_is() {
     let mut member = queue.member("a");
     assert_eq!(queue.acknowledge(&mut member.clone(), &[]), "INVALID_SHARE_SESSION_EPOCH");
     assert_eq!(queue.fetch(&mut member, 1, &[]), "0-0x1");
-    let changes: [(fn(&mut ShareFetchRequest), &str); 11] = [
+    type Change = fn(&mut ShareFetchRequest);
+    let changes: [(Change, &str); 11] = [
         (|it| it.share_session_epoch = 2, "INVALID_SHARE_SESSION_EPOCH"),
         (|it| it.share_session_epoch = -2, "INVALID_SHARE_SESSION_EPOCH"),
         (|it| it.share_session_epoch = 0, "INVALID_REQUEST"),

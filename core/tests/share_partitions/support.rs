@@ -8,7 +8,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, Index, NodeId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_core::kafka::{RequestBody, ResponseBody};
 
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::{Seen, TestCluster};

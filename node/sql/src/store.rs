@@ -20,6 +20,8 @@ use tidelog_service::warn;
 use tidelog_sql::engine::{Change, MemoryStore, Store, StoreError};
 use tidelog_sql_connect::{Cluster, LocalStore, connector_name};
 
+type Reader = ReadOnlyTable<&'static [u8], &'static [u8]>;
+
 const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("state");
 const SUFFIX: &str = ".redb";
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
@@ -91,7 +93,7 @@ enum Content {
 
 struct OpenFile {
     /// The state after the last write. It is dropped before the next, so that it holds no old pages.
-    reader: Option<ReadOnlyTable<&'static [u8], &'static [u8]>>,
+    reader: Option<Reader>,
     database: Database,
 }
 
@@ -103,7 +105,7 @@ impl OpenFile {
     }
 
     /// Returns `None` before the first write.
-    fn reader(&mut self) -> Result<Option<&ReadOnlyTable<&'static [u8], &'static [u8]>>, redb::Error> {
+    fn reader(&mut self) -> Result<Option<&Reader>, redb::Error> {
         if self.reader.is_none() {
             self.reader = match self.database.begin_read()?.open_table(TABLE) {
                 Err(redb::TableError::TableDoesNotExist(_)) => None,

@@ -60,7 +60,7 @@ mod tests {
             range
         };
         let mut data = ShareFetchPartitionResponse::default();
-        data.records = Some(batch.build().into());
+        data.records = batch.build().into();
         data.acquired_records = vec![range(1, 1, 3), range(4, 6, 1)];
         let mut budget = usize::MAX;
         let partition = (&("t".to_owned(), 0), TopicId::ZERO);

@@ -44,7 +44,7 @@ fn spelling(Input { source, columns }: &Input, catalog: &Catalog, registry: &mut
     }
     let query = match source.value_format.schema_id {
         Some(id) => format::by_id(SchemaId::Id(id)),
-        None => Query::latest(&Part::Value.subject(&source.topic)),
+        None => Query::latest(Part::Value.subject(&source.topic)),
     };
     let registered = match registry.get(&query) {
         Lookup::Found(registered) => registered,
