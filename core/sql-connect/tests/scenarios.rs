@@ -62,6 +62,17 @@ fn query_starts_at_the_end_of_a_stream_and_reports_what_it_does() {
 }
 
 #[test]
+fn new_task_copies_the_last_positions_of_the_former_one_to_the_group() {
+    let mut world = running(FILTER);
+    process(&mut world, 2, 2);
+    world.sql(&FILTER.replace("v > 0", "v > 1"));
+    world.pass(300);
+    let group = world.cluster.service().consumer_group(&world.query());
+    let positions = world.run(Operation::GroupPositions { group });
+    assert_eq!(positions, Outcome::Positions { positions: vec![("in".to_owned(), 0, Offset(2))] });
+}
+
+#[test]
 fn write_on_an_old_catalog_is_refused() {
     let mut world = World::new();
     let late = world.prepare(SUM).unwrap();

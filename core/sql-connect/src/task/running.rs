@@ -76,9 +76,14 @@ impl Running {
         settings.record_bytes = output.record_bytes;
         settings.changelog_record_bytes = changelog.record_bytes;
         let engine = Engine::open(query.plan.clone(), committed.progress.clone(), settings, store)?;
+        let mut commits = Commits::new(committed.progress.step, checkpoint);
+        // The former task may have ended before it had copied its last positions to the group.
+        if committed.progress.inputs.iter().any(|partitions| !partitions.is_empty()) {
+            commits.positions = Some(committed.progress.inputs.clone());
+        }
         Ok(Self {
             runner: Runner::new(engine, feed, schemas),
-            commits: Commits::new(committed.progress.step, checkpoint),
+            commits,
             read_before: committed.counters.read,
             records: Records::new(spec, output, committed),
             is_unblocked: false,
