@@ -257,6 +257,12 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
              cluster)"
         }
         ErrorCode::UnknownMemberId => "; the group has active members, so stop them first",
+        ErrorCode::GroupSubscribedToTopic => "; stop the consumers of this group that read the topic first",
+        ErrorCode::InconsistentGroupProtocol => {
+            "; the group has another type or other assignors (`tidelog group describe` shows its type)"
+        }
+        // The message of a share group names the next step itself.
+        ErrorCode::NonEmptyGroup if message.contains("Stop them first") => "",
         ErrorCode::NonEmptyGroup => {
             "; stop the group's consumers first (`tidelog group describe` lists them), and end any transaction that \
              has offsets for it (`tidelog txn list --state Ongoing` lists the open ones)"

@@ -36,7 +36,8 @@ pub(super) fn config_changes(
 ) -> (Vec<Change>, Vec<(String, Option<String>)>) {
     // Removing an override such as retention.ms=-1 would delete records, so the file must ask for it.
     for (key, value) in overrides.iter().filter(|(key, _)| !declared.contains_key(*key)) {
-        warn!("{file}: {subject} keeps {key}={value}: add that to the file, or {key}=default to remove it");
+        // Released log filters name this target.
+        warn!(target: "tidelog::cli::apply::topic_plan", "{file}: {subject} keeps {key}={value}: add that to the file, or {key}=default to remove it");
     }
     let changed = declared.iter().filter_map(|(key, value)| match (overrides.get(key), value) {
         (None, None) => None,
