@@ -84,7 +84,10 @@ fn host_receives_the_addresses_of_the_members() {
 
 #[test]
 fn cluster_of_an_earlier_release_grows_after_its_upgrade() {
-    let mut cluster = founded(1, |cluster| cluster.newest = [(ONE, FeatureLevel(8))].into());
+    let mut cluster = founded(1, |cluster| {
+        cluster.newest = [(ONE, FeatureLevel(8))].into();
+        cluster.options.membership.peer_address = Some(PeerAddress::new("host1", 9192));
+    });
     assert_eq!(cluster.create_topic("old", 1, 1), 0);
     cluster.newest.clear();
     cluster.restart(ONE);

@@ -85,8 +85,9 @@ fn surplus_free_files_are_shortened_to_spares() {
     let disk = with_free_files(MemoryDisk::default(), &mut FileIds::new(1), &[FIRST; 6]);
     let mut host = Host::start(disk, 2, roomy());
     host.settle();
-    assert_eq!(host.disk.files.len(), 6);
-    assert_eq!(host.disk.taken() as u64, 4 * FIRST + 2 * SPARE);
+    // The first spare is allocated before the journal is open, and no file may be shortened until then.
+    assert_eq!(host.disk.files.len(), 7);
+    assert_eq!(host.disk.taken() as u64, 5 * FIRST + 2 * SPARE);
 }
 
 #[test]

@@ -42,6 +42,8 @@ fn misread(shown: &str) -> Vec<String> {
             name => spelt(name),
         };
         match (value.strip_prefix('"'), value.parse::<i64>()) {
+            // The default for version 0, which lists only client metrics.
+            (None, Ok(16)) if shown.starts_with("ListConfigResources") && *name == "resource_type" => false,
             (Some(text), _) => ![r#"""#.to_owned(), spelt + r#"""#].contains(&text.to_owned()),
             (None, Ok(found)) => {
                 let number = i64::from(number(&spelt));

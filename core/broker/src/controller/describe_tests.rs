@@ -123,5 +123,5 @@ fn error_messages_match_kafka() {
     assert_eq!(rejected(BROKER, "abc"), (ErrorCode::InvalidRequest, text));
     let text = "Unexpected broker id, expected 1 or empty string, but received 7".to_owned();
     assert_eq!(rejected(BROKER, "7"), (ErrorCode::InvalidRequest, text));
-    assert_eq!(rejected(32, "g").0, ErrorCode::InvalidRequest);
+    assert_eq!(rejected(64, "g").0, ErrorCode::InvalidRequest);
 }
