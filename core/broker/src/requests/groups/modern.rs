@@ -184,15 +184,13 @@ impl GroupCoordinator {
     fn report(&mut self, cx: &mut Cx<'_>, name: &str, output: Output) {
         self.counters.rebalances += output.rebalances;
         for (member, is_static, missed) in output.removed {
-            cx.out.event(match missed {
-                Missed::Join => Event::Note(format!(
-                    "consumer group {name:?}: removed member {member:?}, which did not give up its partitions within \
-                     its rebalance timeout; poll more often, or raise max.poll.interval.ms"
-                )),
-                Missed::Session | Missed::Assignment => {
-                    Event::MemberRemoved { group: name.to_owned(), member, named: is_static, missed }
-                }
-            });
+            if missed == Missed::Join {
+                cx.out.event(Event::Note(format!(
+                    "consumer group {name:?}: member {member:?} did not give up its partitions within its rebalance \
+                     timeout; poll more often, or raise max.poll.interval.ms"
+                )));
+            }
+            cx.out.event(Event::MemberRemoved { group: name.to_owned(), member, named: is_static, missed });
         }
         if let Some(limit) = output.limit {
             self.warn(cx, name, limit);
