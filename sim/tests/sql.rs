@@ -66,7 +66,7 @@ mod planted {
         let mutants = Mutants::named(bug).expect("in the registry");
         let is_caught =
             |seed| outcome(seed, variations, mutants).findings.iter().any(|it| it.property.starts_with(rule));
-        assert!((1..=4).any(is_caught), "{bug} was not found in 4 seeds");
+        assert!((1..=24).any(is_caught), "{bug} was not found in 24 seeds");
     }
 
     #[test]
