@@ -1,4 +1,4 @@
-//! What was found out about a query's topics when it was created.
+//! The ids and start offsets of a query's topics at the time of its creation.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};

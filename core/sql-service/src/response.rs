@@ -57,7 +57,7 @@ impl Response {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Error {
     pub(crate) code: u32,
-    /// What is wrong, without a final period.
+    /// The description of the error, without a final period.
     reason: String,
     hint: Option<String>,
     position: Option<Position>,

@@ -64,7 +64,7 @@ pub enum ErrorKind {
 pub struct SqlError {
     /// The kind.
     pub kind: ErrorKind,
-    /// What is wrong, without a final period.
+    /// The description of the error, without a final period.
     pub message: String,
     /// What the user can do, as a sentence.
     pub hint: Option<String>,

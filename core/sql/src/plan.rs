@@ -61,7 +61,7 @@ pub struct Input {
 pub struct Join {
     /// Which unmatched rows are kept.
     pub kind: JoinKind,
-    /// What is joined.
+    /// The kinds of input on both sides, which determine the algorithm.
     pub method: JoinMethod,
     /// The key of the left row, followed by the bounds of its window if the inputs are windowed.
     pub left_keys: Vec<Expr>,

@@ -175,7 +175,7 @@ impl Feed {
         std::mem::take(&mut self.gaps)
     }
 
-    /// Returns whether the start offsets are resolved, and the target has been told of all partitions.
+    /// Returns whether the start offsets are resolved, and all partitions have been reported to the target.
     pub fn is_positioned(&self) -> bool {
         !matches!(self.phase, Phase::Positioning)
     }

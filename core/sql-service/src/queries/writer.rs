@@ -107,7 +107,7 @@ impl Writer {
         }
     }
 
-    /// Returns whether the caller can be told that the query is alive before it has rows.
+    /// Returns whether the response can report progress before the query has rows.
     pub(super) fn has_progress(&self) -> bool {
         self.format == Format::Events
     }
