@@ -16,6 +16,9 @@ from collections.abc import Iterator, Sequence
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
 
+allocated_ports: set[int] = set()
+
+
 def free_port() -> int:
     """A port that no outgoing connection is given: a client that tries again and again while its node is down could otherwise be
     given the node's own port, and talk to itself."""
@@ -23,7 +26,10 @@ def free_port() -> int:
         with socket.socket() as it:
             try:
                 port = random.randrange(15000, 32000)
+                if port in allocated_ports:
+                    continue
                 it.bind(("127.0.0.1", port))
+                allocated_ports.add(port)
                 return port
             except OSError:
                 continue

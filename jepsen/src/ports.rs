@@ -3,21 +3,27 @@
 //! With an ephemeral port, a client that keeps reconnecting to a stopped node could be assigned that same port and
 //! connect to itself.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::{Mutex, PoisonError};
 
 /// The range lies below Linux's ephemeral ports, which start at 32768.
 const FIRST: u16 = 15_000;
 const END: u16 = 32_000;
 const TRIES: u32 = 10_000;
 
-/// Binds a loopback listener to a random free port in the range.
+/// The ports that this process has allocated. A node's port is unbound until the node starts, and while it is down.
+static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+
+/// Binds a loopback listener to a random free port in the range. No port is allocated twice.
 pub fn listen() -> io::Result<TcpListener> {
     for _ in 0..TRIES {
         let mut bytes = [0; 2];
         let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())?;
         let port = FIRST + u16::from_ne_bytes(bytes) % (END - FIRST);
         if filled == bytes.len()
+            && ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner).insert(port)
             && let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         {
             return Ok(listener);
@@ -30,4 +36,15 @@ pub fn listen() -> io::Result<TcpListener> {
 pub fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
     let held: Vec<TcpListener> = (0..count).map(|_| listen()).collect::<io::Result<_>>()?;
     held.iter().map(TcpListener::local_addr).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_that_is_unbound_again_is_not_allocated_twice() {
+        let ports: BTreeSet<u16> = (0..1000).map(|_| free(1).expect("a port is free")[0].port()).collect();
+        assert_eq!(ports.len(), 1000);
+    }
 }
