@@ -247,7 +247,7 @@ impl Phases {
         let spec = &self.setup.spec;
         let quiet_since = cx.shared.workers.brokers_idle_since.map(|since| since.max(workers.changed_at));
         let is_quiet = quiet_since.is_some_and(|since| since + spec.session + spec.reassign_delay + SECOND < cx.now);
-        if !is_quiet || !workers.are_all_members() {
+        if !is_quiet || !workers.are_all_members(cx.now) {
             return Phase::Stabilizing;
         }
         cx.recorder.workers().disturbances.begin_changes(EXTRA);

@@ -17,8 +17,8 @@ struct Slot {
     starts_at: Option<u64>,
     /// Set during a graceful shutdown. Holds the downtime that follows it, or `None` if the worker stays down.
     stopping: Option<Option<u64>>,
-    /// Whether the worker has sent a heartbeat since it last joined the group.
-    is_member: bool,
+    /// When the worker sent its last heartbeat, unless it has joined or left the group since.
+    heartbeat_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -57,9 +57,13 @@ impl Workers {
         processes.flat_map(|(index, process)| process.running_tasks().map(move |task| (index, task)))
     }
 
-    /// Returns whether every worker is running and has joined the group.
-    pub(super) fn are_all_members(&self) -> bool {
-        self.slots.iter().all(|slot| slot.is_member && slot.stopping.is_none())
+    /// Returns whether every worker is running and has a session in the group.
+    ///
+    /// A worker that cannot write to the config topic leaves the group for two session timeouts. It sends no LeaveGroup
+    /// if the coordinator has already removed it.
+    pub(super) fn are_all_members(&self, now: u64) -> bool {
+        let has_session = |slot: &Slot| slot.heartbeat_at.is_some_and(|at| now < at + self.setup.spec.session);
+        self.slots.iter().all(|slot| has_session(slot) && slot.stopping.is_none())
     }
 
     pub(super) fn is_stopping(&self, worker: usize) -> bool {
@@ -124,12 +128,13 @@ impl Workers {
     pub(super) fn on_sending(&mut self, worker: usize, sent: Sent, cx: &mut WorkloadContext<'_>) {
         match sent {
             Sent::JoinGroup => {
-                (self.slots[worker].is_member, self.changed_at) = (false, cx.now);
+                self.slots[worker].heartbeat_at = None;
+                self.changed_at = cx.now;
                 cx.recorder.workers().disturbances.worker_rejoined(cx.now);
             }
             Sent::LeaderSync => self.leader = worker,
-            Sent::LeaveGroup => self.slots[worker].is_member = false,
-            Sent::Heartbeat => self.slots[worker].is_member = true,
+            Sent::LeaveGroup => self.slots[worker].heartbeat_at = None,
+            Sent::Heartbeat => self.slots[worker].heartbeat_at = Some(cx.now),
             _ => {}
         }
     }
