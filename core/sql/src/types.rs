@@ -101,6 +101,12 @@ impl SqlType {
         }
     }
 
+    /// Returns the name for use in a sentence, such as "an INTEGER".
+    pub(crate) fn with_article(&self) -> String {
+        let article = if matches!(self, Self::Int | Self::Array(_)) { "an" } else { "a" };
+        format!("{article} {self}")
+    }
+
     pub(crate) fn is_number(&self) -> bool {
         self.numeric_rank().is_some()
     }

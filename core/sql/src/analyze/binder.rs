@@ -204,8 +204,8 @@ impl<'a> Binder<'a> {
                 given.insert(0, start.ty.clone());
                 let mut body = self.lambda(step, &given)?;
                 if body.ty != start.ty {
-                    given[0] =
-                        widen(&start.ty, &body.ty).ok_or_else(|| mismatch(&body, &start.ty.to_string(), "REDUCE"))?;
+                    given[0] = widen(&start.ty, &body.ty)
+                        .ok_or_else(|| mismatch(&body, &start.ty.with_article(), "REDUCE"))?;
                     body = self.lambda(step, &given)?;
                 }
                 let ty = given.swap_remove(0);
@@ -256,7 +256,7 @@ fn require(expr: Expr, ty: &SqlType, user: &str) -> Result<Expr> {
     if expr.ty == *ty || expr.ty == SqlType::Null {
         convert(expr, ty)
     } else {
-        Err(mismatch(&expr, &format!("a {ty}"), user))
+        Err(mismatch(&expr, &ty.with_article(), user))
     }
 }
 
@@ -278,7 +278,7 @@ fn subscript(mut args: Vec<Expr>) -> Result<Expr> {
         _ => return Err(mismatch(&args[0], "an ARRAY or a MAP", "A subscript")),
     };
     if widen(&index.ty, wanted).as_ref() != Some(wanted) {
-        return Err(mismatch(&index, &format!("a {wanted}"), "The subscript"));
+        return Err(mismatch(&index, &wanted.with_article(), "The subscript"));
     }
     let index = convert(index, wanted)?;
     args.push(index);
@@ -371,7 +371,7 @@ fn case(op: Op, mut args: Vec<Expr>) -> Result<Expr> {
         ty = start;
         for position in &positions {
             let part = &args[*position];
-            ty = widen(&ty, &part.ty).ok_or_else(|| mismatch(part, &format!("a {ty}"), "CASE"))?;
+            ty = widen(&ty, &part.ty).ok_or_else(|| mismatch(part, &ty.with_article(), "CASE"))?;
         }
         if ty.validate()?.saturating_mul(positions.len()) > PLAN_PARTS_MAX {
             return Err(

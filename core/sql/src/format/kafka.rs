@@ -5,7 +5,8 @@ use crate::types::SqlType;
 use crate::value::Value;
 
 pub(super) fn read(bytes: &[u8], ty: &SqlType) -> Result<Value, DataError> {
-    let wrong_length = |_| DataError::new(format!("{} bytes are not a {ty} in the format KAFKA", bytes.len()));
+    let wrong_length =
+        |_| DataError::new(format!("{} bytes are not {} in the format KAFKA", bytes.len(), ty.with_article()));
     Ok(match ty {
         SqlType::Int => Value::Int(i32::from_be_bytes(bytes.try_into().map_err(wrong_length)?)),
         SqlType::BigInt => Value::BigInt(i64::from_be_bytes(bytes.try_into().map_err(wrong_length)?)),
