@@ -14,6 +14,14 @@ fn names(list: &Json) -> Json {
 }
 
 #[test]
+fn failure_to_create_a_topic_names_it_once() {
+    let mut it = Fixture::new(|_| {});
+    let create = "CREATE STREAM z (n INT) WITH (KAFKA_TOPIC='zz', VALUE_FORMAT='JSON', PARTITIONS=1, REPLICAS=9);";
+    let message = it.fails(create, 40001)["message"].to_string();
+    assert!(message.contains("Cannot create the topic zz: Unable"), "{message}");
+}
+
+#[test]
 fn error_has_its_position_and_the_results_before_it() {
     let mut it = Fixture::new(|_| {});
     let error =

@@ -253,7 +253,13 @@ fn create_topic(cx: &mut Context<'_>, spec: &TopicSpec, partitions: i32) -> Poll
     let configs = spec.configs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     match ready!(cx.call(call::create_topic(&spec.name, partitions, spec.replicas.unwrap_or(-1), configs))) {
         Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {}
-        Err(failure) => return Poll::Ready(Err(Error::kafka(format!("create the topic {}", spec.name), &failure))),
+        Err(mut failure) => {
+            // The client starts the broker's message with the name of the topic.
+            if let Failure::Definite { message, .. } = &mut failure {
+                *message = message.strip_prefix(&format!("{}: ", spec.name)).unwrap_or(message.as_str()).to_owned();
+            }
+            return Poll::Ready(Err(Error::kafka(format!("create the topic {}", spec.name), &failure)));
+        }
     }
     // The client repeats this until the brokers know the topic, so the next statement finds it.
     cx.call(call::list_offsets(&spec.name, 0, tidelog_client::OffsetSpec::Latest)).map(|_| Ok(()))
