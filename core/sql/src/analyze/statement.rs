@@ -183,10 +183,13 @@ fn create_type(name: &Name, ty: &TypeName, if_not_exists: bool, catalog: &Catalo
 
 fn find_query<'a>(catalog: &'a Catalog, id: &Name) -> Result<&'a Query> {
     catalog.queries().get(&id.text.to_uppercase()).ok_or_else(|| {
-        SqlError::new(format!("The query {} does not exist", excerpt(&id.text)))
-            .at(id.position)
-            .hint("SHOW QUERIES lists them.")
-            .suggest(&id.text, catalog.queries().keys().map(String::as_str))
+        let error = SqlError::new(format!("The query {} does not exist", excerpt(&id.text))).at(id.position);
+        let writers: Vec<&str> = catalog.writers(&id.text).map(|query| query.id.as_str()).collect();
+        if writers.is_empty() {
+            let ids = catalog.queries().keys().map(String::as_str);
+            return error.hint("SHOW QUERIES lists them.").suggest(&id.text, ids);
+        }
+        error.hint(format!("Use the id of a query that writes to {}: {}.", excerpt(&id.text), excerpt(list(writers))))
     })
 }
 
