@@ -87,6 +87,11 @@ fn surprising_statements_get_a_warning() {
              INSERT INTO s VALUES (STRUCT(y := 1))",
             "These fields are ignored, because P lacks them: Y.",
         ),
+        (
+            "CREATE STREAM s (n INT, placed BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', TIMESTAMP='placed');
+             INSERT INTO s (n) VALUES (1)",
+            "Queries will skip this record, because its TIMESTAMP column PLACED is NULL.",
+        ),
     ];
     for (script, start) in cases {
         let warnings = testing::run(&format!("{SOURCES}{script}"), "", Options::default()).unwrap().warnings;

@@ -161,6 +161,11 @@ pub(super) fn insert_values(
         row[position] = constant(node, &fields[position], &mut binder, &mut cx, warnings)
             .map_err(|error| error.at(node.position))?;
     }
+    if let Some(time) = source.timestamp.as_ref().filter(|time| row[time.column].is_null()) {
+        let name = excerpt(&fields[time.column].name);
+        let warning = format!("Queries will skip this record, because its TIMESTAMP column {name} is NULL.");
+        warnings.push(tidelog_text::escape(&warning).into_owned());
+    }
     let timestamp = match row.pop() {
         Some(Value::BigInt(..0)) => {
             return Err(SqlError::new("ROWTIME cannot be negative").hint("Use milliseconds since 1970."));
