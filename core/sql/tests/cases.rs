@@ -74,6 +74,7 @@ fn comparison_reports_different_missing_and_extra_records() {
     assert_eq!(testing::compare(r#"{"topic":"T","value":{"B":2,"A":1.5}}"#, &output), Ok(()));
     assert!(error(r#"{"topic":"T","value":{"A":1.5}}"#).contains("the value differs"));
     assert!(error("{\"topic\":\"T\"}\n{\"topic\":\"T\"}").starts_with("Line 2 expects"));
+    assert!(error(r#"{"topic":"t"}"#).contains(r#"did you mean topic "T"?"#));
     assert!(error("").starts_with("No line expects"));
 }
 

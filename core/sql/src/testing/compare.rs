@@ -38,7 +38,10 @@ pub(super) fn compare_objects(expected: &Objects, output: &[String]) -> Result<(
             Location::Item(number) => format!("Output {number} expects {}", line.json),
         };
         let Some(next) = found.get_mut(&destination(line)).and_then(VecDeque::pop_front) else {
-            return mismatch(format!("{}, but {} has no more output.", claim(), destination(line)));
+            let wanted = destination(line);
+            let similar = found.keys().find(|name| !found.contains_key(&wanted) && name.eq_ignore_ascii_case(&wanted));
+            let hint = similar.map(|name| format!(" Names are case-sensitive: did you mean {name}?"));
+            return mismatch(format!("{}, but {wanted} has no more output.{}", claim(), hint.unwrap_or_default()));
         };
         if let Some(name) = different_field(&line.json, &next, expected.is_wrapped) {
             return mismatch(format!("{}, but the {name} differs in {next}.", claim()));

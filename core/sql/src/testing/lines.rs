@@ -142,7 +142,11 @@ impl Producer {
             .min_by_key(|source| source.positions(Part::Key).is_empty());
         let known = || excerpt(list(sources().map(|source| &source.topic)));
         let source = source.ok_or_else(|| {
-            line.error(format!("no stream or table has the topic {}; their topics are [{}]", excerpt(topic), known()))
+            let hint = match sources().find(|source| source.topic.eq_ignore_ascii_case(topic)) {
+                Some(similar) => format!("topic names are case-sensitive, so write {}", similar.topic),
+                None => format!("their topics are [{}]", known()),
+            };
+            line.error(format!("no stream or table has the topic {}; {hint}", excerpt(topic)))
         })?;
         self.encode(&line.json, source, registry)
             .map(|record| Record { partition, ..record })
