@@ -61,12 +61,12 @@ pub struct ConsumeArgs {
     /// Read the topic as a queue in this share group, and acknowledge the records that were printed; the group's configs
     /// select where it starts and its isolation level
     #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    #[arg(conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "table", "group", "group_protocol"])]
+    #[arg(conflicts_with_all = ["offset", "from_timestamp", "table", "group", "group_protocol"])]
     #[arg(conflicts_with_all = ["partition", "isolation_level"])]
     pub share_group: Option<String>,
     /// Select how --share-group acknowledges a record; a released one is delivered again, up to the delivery limit
     #[arg(long, value_name = "TYPE", default_value = "accept", value_parser = acknowledge_type_parser())]
-    #[arg(requires = "share_group", conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "table"])]
+    #[arg(requires = "share_group", conflicts_with_all = ["offset", "from_timestamp", "table"])]
     #[arg(conflicts_with_all = ["group", "partition", "isolation_level"])]
     pub acknowledge: AcknowledgeType,
     /// Read only this partition
@@ -123,6 +123,13 @@ pub(super) async fn open_topic(args: &ConsumeArgs, driver: &mut Driver) -> Resul
 }
 
 pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
+    if let (Some(group), true) = (&args.share_group, args.from_beginning) {
+        return Err(CommandError::Failed(format!(
+            "--from-beginning cannot be used with --share-group: run `tidelog group alter {group} --config \
+             share.auto.offset.reset=earliest` before the group first reads the topic, or use `tidelog group \
+             reset-offsets` afterwards"
+        )));
+    }
     // Refresh metadata often: the topic may be recreated or gain partitions during the read.
     let config = Config {
         metadata_max_age: limits::CLIENT_METADATA_AGE,
