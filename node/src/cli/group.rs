@@ -265,6 +265,11 @@ json!({"id": member.id, "instance": member.instance, "client": member.client_id,
     let label = type_label(*group_type);
     writeln!(out, "group {name}  {state}  members {}  coordinator {coordinator}{label}", members.len())?;
     lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    if matches!(group_type, GroupType::Share) {
+        for member in members {
+            writeln!(out, "member {}  client {}", member_label(member), tidelog_text::escape(&member.client_id))?;
+        }
+    }
     for idle in members.iter().filter(|member| member.partitions.is_empty()) {
         writeln!(out, "no partitions assigned to {}", member_label(idle))?;
     }
