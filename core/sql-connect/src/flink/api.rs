@@ -106,12 +106,23 @@ pub(super) fn read(endpoint: Endpoint, result: Result<Response, String>) -> Resu
 }
 
 /// Returns the first line of the innermost exception in a Java stack trace.
-pub(super) fn cause(trace: &str) -> String {
+fn cause(trace: &str) -> String {
     let innermost = trace.rsplit("\nCaused by: ").next().unwrap_or_default();
     // The gateway's exception may quote the JobManager's.
     let innermost = innermost.rsplit("<Exception on server side:\n").next().unwrap_or_default();
     let line = innermost.lines().next().unwrap_or_default();
     line.trim_end_matches('.').chars().take(CAUSE_CHARS_MAX).collect()
+}
+
+/// Returns the class of the innermost exception of a job. Its message may quote a record, but the right to describe a
+/// topic suffices to see a failure.
+pub(super) fn exception_class(trace: &str) -> String {
+    let line = cause(trace);
+    let name = line.split(':').next().unwrap_or_default();
+    // A message with several lines can itself contain "Caused by".
+    let is_class = (name.ends_with("Exception") || name.ends_with("Error"))
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '.' | '$' | '_'));
+    format!("{}, whose message is in Flink's log", if is_class { name } else { "an exception" })
 }
 
 /// Returns whether a job in this state will never run again.

@@ -22,7 +22,7 @@ use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector};
 use tidelog_sql::flink::Deployment;
 use tidelog_sql::plan::StoredError;
 
-use super::api::{Endpoint, Error, Request, Transport, cause, has_ended};
+use super::api::{Endpoint, Error, Request, Transport, exception_class, has_ended};
 use super::gateway::Submission;
 use super::settings::Settings;
 use crate::class::QuerySpec;
@@ -219,7 +219,7 @@ impl Supervisor {
 
     fn last_exception(&self, job: &str) -> Result<Option<String>, Error> {
         let response = Request::of_job(job, "exceptions?maxExceptions=1").send(&*self.transport)?;
-        Ok(response["exceptionHistory"]["entries"][0]["stacktrace"].as_str().map(cause))
+        Ok(response["exceptionHistory"]["entries"][0]["stacktrace"].as_str().map(exception_class))
     }
 
     fn submit(&mut self, record: &Record) -> Result<Step, Error> {
@@ -280,7 +280,7 @@ impl Supervisor {
         };
         let response = Request::of_job(job, &format!("savepoints/{request}")).send(&*self.transport)?;
         if let Some(trace) = response["operation"]["failure-cause"]["stack-trace"].as_str() {
-            self.problem = Some(format!("cannot stop the job {job} with a savepoint yet: {}", cause(trace)));
+            self.problem = Some(format!("cannot stop the job {job} with a savepoint yet: {}", exception_class(trace)));
             return Ok(Step::Wait(WATCH_INTERVAL));
         }
         self.stopping = Some(request);

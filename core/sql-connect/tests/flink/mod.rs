@@ -216,7 +216,9 @@ fn a_change_during_a_submission_also_applies_to_that_job() {
 
 #[test]
 fn a_failed_job_fails_the_query_until_it_is_resumed() {
-    for (state, cause) in [("FAILED", "has failed (IOException: full)"), ("CANCELED", "was canceled")] {
+    for (state, cause) in
+        [("FAILED", "has failed (IOException, whose message is in Flink's log)"), ("CANCELED", "was canceled")]
+    {
         let mut worker = Worker::new();
         worker.run(STEPS);
         worker.flink.state().running()[0].state = state;
@@ -256,7 +258,11 @@ fn a_failed_savepoint_is_reported_and_repeated() {
     worker.flink.state().fails_savepoints = true;
     worker.query.is_paused = true;
     assert!(worker.run(STEPS).is_some());
-    assert!(worker.progress.ends_with("with a savepoint yet: IOException: read-only"), "{}", worker.progress);
+    assert!(
+        worker.progress.ends_with("with a savepoint yet: IOException, whose message is in Flink's log"),
+        "{}",
+        worker.progress
+    );
     worker.flink.state().fails_savepoints = false;
     (0..STEPS).for_each(|_| worker.step());
     assert_eq!(worker.states(), ["FINISHED"]);
