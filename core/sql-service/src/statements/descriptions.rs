@@ -23,20 +23,29 @@ pub(super) struct View {
     pub(super) catalog: Arc<Catalog>,
     cluster: Cluster,
     topics: Topics,
-    /// The offsets that each partition has, if the view is extended.
+    /// The offsets that each partition has, for the inputs of the queries whose lag is measured.
     offsets: BTreeMap<(String, i32), Range<Offset>>,
     is_extended: bool,
 }
 
 impl View {
     pub(super) fn read(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Self>> {
+        Self::read_measuring(cx, is_extended, |_| is_extended)
+    }
+
+    /// Also reads the offsets of the inputs of the queries for which `is_measured` returns true.
+    pub(super) fn read_measuring(
+        cx: &mut Context<'_>,
+        is_extended: bool,
+        is_measured: impl Fn(&Query) -> bool,
+    ) -> Poll<Result<Self>> {
         let catalog = cx.catalog();
         let topics = ready!(Topics::describe(cx, catalog.sources().values().map(|it| &*it.source.topic)))?;
         let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
-        let inputs = catalog.queries().values().flat_map(|query| &query.plan.inputs);
+        let inputs = catalog.queries().values().filter(|query| is_measured(query)).flat_map(|query| &query.plan.inputs);
         let read: BTreeMap<_, _> =
             inputs.filter_map(|it| topics.get(&it.source.topic)).map(|it| (&it.name, it)).collect();
-        for (name, topic) in if is_extended { read } else { BTreeMap::new() } {
+        for (name, topic) in read {
             for (leader, it) in topic.partitions.iter().filter_map(|it| Some((it.leader?, it))) {
                 by_leader.entry(leader).or_default().push((name.clone(), it.partition, it.leader_epoch));
             }
