@@ -74,6 +74,7 @@ fn comparison_reports_different_missing_and_extra_records() {
     assert_eq!(testing::compare(r#"{"topic":"T","value":{"B":2,"A":1.5}}"#, &output), Ok(()));
     assert!(error(r#"{"topic":"T","value":{"A":1.5}}"#).contains("the value differs"));
     assert!(error("{\"topic\":\"T\"}\n{\"topic\":\"T\"}").starts_with("Line 2 expects"));
+    assert!(error(r#"{"topic":"t"}"#).contains(r#"did you mean topic "T"?"#));
     assert!(error("").starts_with("No line expects"));
 }
 
@@ -86,6 +87,11 @@ fn surprising_statements_get_a_warning() {
             "CREATE STREAM s (p STRUCT<x INT>) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
              INSERT INTO s VALUES (STRUCT(y := 1))",
             "These fields are ignored, because P lacks them: Y.",
+        ),
+        (
+            "CREATE STREAM s (n INT, placed BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', TIMESTAMP='placed');
+             INSERT INTO s (n) VALUES (1)",
+            "Queries will skip this record, because its TIMESTAMP column PLACED is NULL.",
         ),
     ];
     for (script, start) in cases {
