@@ -32,7 +32,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from the jars in DIR")
     parser.add_argument("--brokers", type=positive, nargs="+", default=[1, 3], help="cluster sizes (default: 1 3)")
     parser.add_argument("--members", type=positive, default=100, help="share consumers (default: 100)")
-    parser.add_argument("--records", type=positive, default=2_000_000, help="records per round (default: 2000000)")
+    parser.add_argument("--records", type=positive, default=300_000, help="records per round (default: 300000)")
     parser.add_argument("--bytes", type=positive, default=100, help="size of a record's value (default: 100)")
     parser.add_argument("--rounds", type=positive, default=3, help="rounds after the warm-up (default: 3)")
     parser.add_argument("--dir", type=Path, help="create the data directories here, on the disk to measure")

@@ -15,6 +15,8 @@ from protocol import KIB, MIB, TIMEOUT, Assignment, Batch, BenchmarkError, Conne
 
 #: The most requests that an idempotent producer may have in flight on a connection.
 IN_FLIGHT = 5
+#: Kafka's controller writes at most 10,000 records for a request, and one of them is for the topic.
+CREATED_PARTITIONS_MAX = 9_999
 
 
 class Topic:
@@ -26,13 +28,18 @@ class Topic:
         #: The number of records that the brokers have acknowledged.
         self.records = 0
         with cluster.connect() as connection:
-            retry(lambda: connection.create_topic(self.name, partitions, len(cluster.ports), assignment))
+            first = min(partitions, CREATED_PARTITIONS_MAX)
+            retry(lambda: connection.create_topic(self.name, first, len(cluster.ports), assignment))
+            if first < partitions and not assignment:
+                retry(lambda: connection.add_partitions(self.name, partitions))
         self.verify()
 
     def leaders(self) -> dict[int, list[int]]:
         """Returns the partitions by the port of their leader."""
         with self.cluster.connect() as connection:
             ports = {it: leader.port for it, leader in retry(lambda: connection.metadata(self.name)[1]).items()}
+        if len(ports) < len(self.partitions):
+            raise RetriableError(f"the broker knows only {len(ports)} of {len(self.partitions)} partitions")
         return {port: [it for it in self.partitions if ports[it] == port] for port in set(ports.values())}
 
     def leader_epochs(self) -> int:

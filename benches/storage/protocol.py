@@ -13,8 +13,11 @@ KIB, MIB = 1 << 10, 1 << 20
 #: How long any one step may take, in seconds.
 TIMEOUT = 90
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID = 0, 1, 2, 3, 19, 20, 22
-API_VERSIONS = 18
-VERSIONS = {PRODUCE: 3, FETCH: 4, LIST_OFFSETS: 1, METADATA: 7, CREATE_TOPICS: 2, DELETE_TOPICS: 1, INIT_PRODUCER_ID: 0}
+API_VERSIONS, CREATE_PARTITIONS = 18, 37
+VERSIONS = {
+    PRODUCE: 3, FETCH: 4, LIST_OFFSETS: 1, METADATA: 7, CREATE_TOPICS: 2, DELETE_TOPICS: 1, INIT_PRODUCER_ID: 0,
+    CREATE_PARTITIONS: 0,
+}
 #: The error codes of a missing or changing leader or coordinator, a timeout, and too few replicas.
 RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20, 78}
 BATCH_HEADER_BYTES = 61
@@ -184,6 +187,12 @@ class Connection:
         numbers = (-1, -1) if assignment else (partitions, replicas)
         request = array([string(topic) + struct.pack(">ih", *numbers) + array(lists) + array([])])
         response = self.call(CREATE_TOPICS, request, struct.pack(">i?", TIMEOUT * 1000, False))
+        response.topic()
+        check(response.number(">h"))
+
+    def add_partitions(self, topic: str, total: int) -> None:
+        request = array([string(topic) + struct.pack(">ii", total, -1)])
+        response = self.call(CREATE_PARTITIONS, request, struct.pack(">i?", TIMEOUT * 1000, False))
         response.topic()
         check(response.number(">h"))
 
