@@ -278,6 +278,10 @@ impl GroupCoordinator {
     /// Proposes the queued writes, unless an entry is in flight.
     fn propose_queued(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
+        // A job can complete after the broker has stepped down, and before the next poll drops the shard.
+        if !shard.is_current(cx.view, partition) {
+            return;
+        }
         let mut remaining = GROUPS_ENTRY_BYTES_MAX;
         let fits = |write: &GroupWrite| {
             let fits = write.batch.len() <= remaining;
