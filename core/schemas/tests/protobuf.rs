@@ -106,6 +106,12 @@ fn well_known_files_need_no_reference() {
 }
 
 #[test]
+fn schema_without_definitions_is_never_printed_as_an_empty_text() {
+    assert_invalid(Protobuf, "// a comment", "defines nothing");
+    assert_eq!(parse(Protobuf, "syntax = 'proto2';").normalized(), "syntax = \"proto2\";\n");
+}
+
+#[test]
 fn invalid_schemas_are_refused() {
     assert_invalid(Protobuf, "syntax = \"proto3\";\nmessage M { int32 = 1; }", "line 2");
     assert_invalid(Protobuf, &message("int32 a = 1; int32 b = 1;"), "already used");

@@ -47,6 +47,9 @@ impl ProtobufSchema {
         let file = Linker::new(dependencies)?.finish(&source)?;
         // The parser passes on almost anything as the value of an option.
         let printed = print::file(&source, false);
+        if printed.is_empty() {
+            return Err(invalid("the schema defines nothing"));
+        }
         if printed.len() > SCHEMA_BYTES_MAX {
             return Err(SchemaError::TooLarge(printed.len()));
         }
@@ -77,7 +80,9 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn normalized(&self) -> String {
-        print::file(&normalize::file(&self.source, self.file.parent_pool()), true)
+        let normalized = print::file(&normalize::file(&self.source, self.file.parent_pool()), true);
+        // The normalized form omits the default syntax, and an empty text is not a schema.
+        if normalized.is_empty() { self.text() } else { normalized }
     }
 
     /// Returns the file descriptor in base64, which clients request with `format=serialized`.
