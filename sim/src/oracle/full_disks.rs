@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{RaftGroupId, TopicId};
+use tidelog_core::id::{NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
@@ -64,10 +64,18 @@ impl Oracle for FullDisksOracle {
                 continue;
             }
             let since = self.refusing_since.entry(info.group).or_insert(cx.now);
-            let hosts = || info.replicas.iter().map(|(node, _)| &sent.hosts[node.0 as usize - 1]);
-            let healthy = hosts().all(|host| host.is_healthy_since(*since) && host.wiped == 0);
-            let with_space = hosts().filter(|host| host.full_until + SPACE_KNOWN_WITHIN <= *since).count();
-            if !healthy || sent.network_faults_until > *since || with_space * 2 <= info.replicas.len() {
+            let host = |node: NodeId| &sent.hosts[node.0 as usize - 1];
+            let has_space = |node: NodeId| host(node).full_until + SPACE_KNOWN_WITHIN <= *since;
+            let listed = || image.listed_replicas(info).map(|(node, _)| node);
+            let healthy = listed().map(host).all(|host| host.is_healthy_since(*since) && host.wiped == 0);
+            let with_space = info.replicas.iter().filter(|(node, _)| has_space(*node)).count();
+            // The target replicas of a move cannot take over before they have the data, and a leader without space may
+            // be unable to write the checkpoint that they copy.
+            let former_lack_space = image.move_of(info.group).is_some_and(|running| {
+                running.original.iter().filter(|node| has_space(**node)).count() * 2 <= running.original.len()
+            });
+            let lacks_space = former_lack_space || with_space * 2 <= info.replicas.len();
+            if !healthy || sent.network_faults_until > *since || lacks_space {
                 *since = cx.now;
             } else if cx.now - *since > self.limit {
                 let problem = format!(
