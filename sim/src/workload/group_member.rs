@@ -54,6 +54,8 @@ pub(super) struct GroupMember {
     rng: Rng,
     pending: PendingCalls<Call>,
     subscribed: bool,
+    /// Whether a login or a request was denied. That can end the membership, and later polls then return no records.
+    was_denied: bool,
     draining: bool,
     /// The end offset of each partition. Only the final member tracks them.
     ends: BTreeMap<(String, i32), i64>,
@@ -73,6 +75,7 @@ impl GroupMember {
             rng,
             pending: PendingCalls::default(),
             subscribed: false,
+            was_denied: false,
             draining: false,
             ends: BTreeMap::new(),
             progress: Vec::new(),
@@ -201,6 +204,8 @@ impl Program for GroupMember {
                 self.pending.begin(Call::Isolate, Operation::SetIsolationLevel { level }, cx);
             }
             (Call::Subscribe, self.subscription(cx.now))
+        } else if std::mem::take(&mut self.was_denied) {
+            (Call::Leave, Operation::Unsubscribe { for_good: false })
         } else if self.awaits_convergence(cx) {
             (Call::Poll, Operation::Poll { max_records, max_wait })
         } else if self.draining
@@ -251,6 +256,9 @@ impl Program for GroupMember {
                 // from the group.
                 let gone = matches!(&failure, Failure::Definite { error, .. } if ends(*error));
                 self.subscribed &= !(gone || matches!(pending, Call::Subscribe | Call::Leave));
+                let is_rejected =
+                    matches!(failure, Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. });
+                self.was_denied = self.subscribed && (is_rejected || failure.is_unauthorized());
             }
         }
         cx.wake = Some(cx.now + pause);
