@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::broker::{Boot, Broker, Config};
+use tidelog_core::broker::{Boot, Broker, Config, Options};
 use tidelog_core::coverage::FORMATION_TORN;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_core::effect::{Effect, Effects, Input};
@@ -42,6 +42,7 @@ struct Machine {
     /// The number of the controller's voters.
     voters: usize,
     config: Config,
+    options: Options,
     boots: u64,
     files: BTreeMap<FileId, Bytes>,
     /// The index of the operation that fails, among those counted in [`StartOutcome::operations`].
@@ -211,7 +212,9 @@ fn files_of(disk: &Disk) -> impl Iterator<Item = (FileId, Bytes)> {
 impl Machine {
     fn new(host: &Host, files: BTreeMap<FileId, Bytes>) -> Self {
         let config = host.config.clone();
-        Self { voters: voter_count(host), config, boots: host.incarnation, files, fails: None, unreadable: None }
+        let mut options = Options::default();
+        options.membership.peer_address.clone_from(&host.options.membership.peer_address);
+        Self { voters: voter_count(host), config, options, boots: host.incarnation, files, fails: None, unreadable: None }
     }
 
     /// Simulates a power loss during the write of the next formation record. A run never tears such a record, because
@@ -269,7 +272,8 @@ impl Machine {
     /// Runs the broker until it has started, halts, or waits for other brokers.
     fn start(&mut self) -> StartOutcome {
         self.boots += 1;
-        let mut broker = Broker::new(self.config.clone(), Boot { counter: self.boots, seed: self.boots });
+        let boot = Boot { counter: self.boots, seed: self.boots };
+        let mut broker = Broker::with_options(self.config.clone(), self.options.clone(), boot);
         let (mut start, mut inputs, mut out) =
             (StartOutcome::default(), VecDeque::from([Input::Wake]), Effects::default());
         while let Some(input) = inputs.pop_front() {
