@@ -9,8 +9,11 @@ use tidelog_core::kafka::messages::MetadataResponse;
 use crate::machine::host::Host;
 use crate::scenario::SECOND;
 
-/// A disk is full if it has refused an operation within this time, in microseconds. A broker retries on every tick.
-const REFUSED_WITHIN: u64 = SECOND / 4;
+/// A disk is full if it has refused an operation within this many ticks. A broker retries its writes on every tick.
+///
+/// Compaction retries less often. If only its allocations fail, writes still succeed, and the metric stays on between
+/// the attempts only if the host measures the free space, as a real node does.
+const REFUSED_WITHIN_TICKS: u64 = 3;
 /// How long a broker may report a full disk after it has space again, in microseconds.
 const ALARM_HOLD: u64 = 3 * SECOND;
 
@@ -55,7 +58,7 @@ pub(super) fn wrong_metrics(
         }
     }
     let is_full = match host.refused_at {
-        Some(at) if now < at + REFUSED_WITHIN => Some(1),
+        Some(at) if now < at + REFUSED_WITHIN_TICKS * host.config.settings.tick.0 => Some(1),
         _ => (host.full_until + ALARM_HOLD < now).then_some(0),
     };
     let is_registered = |node: &&NodeId| image.brokers().contains_key(node);
