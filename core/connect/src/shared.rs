@@ -40,7 +40,7 @@ pub enum SharedResponse {
     Failed(String),
 }
 
-/// What a worker knows about its cluster.
+/// A worker's view of its cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SharedState {
     /// Increases with each write. It is 0 before the first.
@@ -70,7 +70,7 @@ pub struct SharedTask {
     pub worker: Option<String>,
     /// Why it has failed or is waiting.
     pub trace: Option<String>,
-    /// What the connector has last reported.
+    /// The progress that the connector last reported.
     pub progress: Option<String>,
     /// The source offsets.
     pub offsets: SourceOffsets,

@@ -19,7 +19,7 @@ use fancy_regex::{Regex, RegexBuilder};
 
 pub use rewrite::{InvalidReplacement, Rewrite};
 
-/// What character classes and case-insensitive matching mean outside ASCII.
+/// The meaning of character classes and case-insensitive matching outside ASCII.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Mode {

@@ -1,4 +1,4 @@
-//! What a session or a consumer instance may use while it advances.
+//! The resources that a session or a consumer instance may use while it advances.
 
 use tidelog_protocol::time::{Instant, Now};
 

@@ -1,4 +1,4 @@
-//! What a proxy returns to its host.
+//! The effects that a proxy returns to its host.
 
 use tidelog_client as client;
 use tidelog_protocol::time::Instant;

@@ -25,7 +25,7 @@ pub struct Request<'a> {
     pub accepts_new_members: bool,
 }
 
-/// What a caller must be allowed to do.
+/// The permission that a caller needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Right<'a> {
     /// Any user may read.

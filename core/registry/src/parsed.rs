@@ -11,7 +11,8 @@ use crate::state::State;
 
 /// The size of the texts in the cache. A parsed schema takes several times as much memory.
 const CACHE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// What an entry counts for besides its texts. A Protobuf schema has its own copy of the files that it imports.
+/// The overhead charged for an entry besides its texts. A Protobuf schema has its own copy of the files that it
+/// imports.
 const ENTRY_BYTES: usize = 16 * 1024;
 
 /// All that the result of parsing depends on: the type, whether the schema is new, its text and its dependencies.

@@ -73,7 +73,7 @@ pub(crate) fn int(json: &Json) -> Option<i32> {
     json.as_i64()?.try_into().ok()
 }
 
-/// What makes two schemas equal, so that they share an id.
+/// The fields that make two schemas equal, so that they share an id.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Content {
     /// A registry with plugins may have stored a type that this one does not know.

@@ -54,7 +54,7 @@ impl fmt::Display for SchemaId {
 pub struct Frame<'a> {
     /// The schema with which it was written.
     pub id: SchemaId,
-    /// What follows the id in the header, if the id was there.
+    /// The bytes after the id in the header, if the id was there.
     header_rest: Option<&'a [u8]>,
     rest: &'a [u8],
 }

@@ -1,4 +1,4 @@
-//! What the tests of all formats share.
+//! Helpers shared by the tests of all formats.
 
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Dependency, JsonStyle, Policy, Schema, SchemaError, SchemaType, Value, can_read};

@@ -11,7 +11,7 @@ use tidelog_sql::plan::StoredError;
 
 const STATE: &str = "state";
 
-/// What a query has done since it was created. Each record counts exactly once.
+/// The totals of a query since it was created. Each record counts exactly once.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Counters {

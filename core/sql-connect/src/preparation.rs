@@ -34,7 +34,7 @@ pub enum PrepareError {
     /// A call of the server has failed.
     #[error("The server cannot {action}: {failure}")]
     Failed {
-        /// What it has tried.
+        /// The action that it attempted.
         action: String,
         /// The failure.
         failure: Failure,

@@ -8,7 +8,7 @@ use tidelog_sql::catalog::Query;
 use crate::committed::{Committed, Counters};
 use crate::flink_record;
 
-/// What a persistent query is doing.
+/// The lifecycle state of a persistent query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QueryState {
     /// It waits for a worker, or moves to another.
@@ -23,7 +23,7 @@ pub enum QueryState {
     Failed,
 }
 
-/// What the servers know about a persistent query.
+/// The status of a persistent query, as known to the servers.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct QueryStatus {
@@ -47,13 +47,13 @@ pub struct QueryStatus {
     pub counters: Counters,
     /// The topic, the partition and the next offset, for each partition of each input.
     pub positions: Vec<(String, u32, i64)>,
-    /// What the task has reported.
+    /// The progress that the task has reported.
     pub progress_text: Option<String>,
     /// The source offsets.
     pub offsets: SourceOffsets,
 }
 
-/// What a running task reports about itself.
+/// The progress report of a running task.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) lag: Option<u64>,

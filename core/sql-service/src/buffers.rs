@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::response::{Error, Result, code};
 
-/// What a request may buffer without counting against the limit, so that small requests always run.
+/// The bytes that a request may buffer without counting against the limit, so that small requests always run.
 pub const SMALL_BUFFER_BYTES: usize = 64 * 1024;
 
 pub(crate) struct Buffers {

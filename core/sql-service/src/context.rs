@@ -1,4 +1,4 @@
-//! What a job may use while it advances.
+//! The resources that a job may use while it advances.
 //!
 //! A job is polled: it starts from the top of its current stage, and returns `Pending` at the first result that it
 //! lacks. The context remembers the job's calls, so asking again for the same operation returns the result of the first

@@ -1,4 +1,4 @@
-//! What a service returns to its host.
+//! The effects that a service returns to its host.
 
 use bytes::Bytes;
 use tidelog_client as client;

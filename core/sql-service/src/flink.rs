@@ -1,4 +1,4 @@
-//! What the server itself does for the queries on Apache Flink. Their tasks do the rest.
+//! The server's own part in running queries on Apache Flink. Their tasks do the rest.
 
 use std::task::{Poll, ready};
 

@@ -1,4 +1,4 @@
-//! What the host decides about a service.
+//! The settings that the host chooses for a service.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct Settings {
     pub callers_bootstrap: Vec<(String, u16)>,
     /// The settings that a request starts with.
     pub session: Session,
-    /// What `SHOW PROPERTIES` lists besides those. It must hold no secret.
+    /// The further properties that `SHOW PROPERTIES` lists. They must hold no secret.
     pub properties: BTreeMap<String, String>,
     /// Whether the host can send requests to a schema registry.
     pub has_registry: bool,

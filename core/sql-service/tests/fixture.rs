@@ -21,7 +21,7 @@ pub(crate) const SILENCE: &str = "<silence>";
 const TICK: Duration = Duration::from_millis(20);
 const TICKS_MAX: usize = 5_000;
 
-/// What a caller has received.
+/// The response that a caller has received so far.
 #[derive(Default)]
 pub(crate) struct Received {
     /// 0 until the response begins.

@@ -1,4 +1,4 @@
-//! What expressions need besides their row: the time, random numbers, compiled patterns, and a place for errors.
+//! The evaluation context of expressions: the time, random numbers, compiled patterns, and a place for errors.
 
 use std::sync::Arc;
 

@@ -66,7 +66,7 @@ pub struct SqlError {
     pub kind: ErrorKind,
     /// The description of the error, without a final period.
     pub message: String,
-    /// What the user can do, as a sentence.
+    /// A suggested next step for the user, as a sentence.
     pub hint: Option<String>,
     /// Where the mistake is.
     pub position: Option<Position>,

@@ -32,7 +32,7 @@ pub(crate) struct Table {
     pub(crate) options: Vec<(String, String)>,
 }
 
-/// What a script needs besides its query.
+/// The deployment settings that a script needs besides its query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Deployment {

@@ -79,7 +79,7 @@ pub enum JoinKind {
     Full,
 }
 
-/// What a join combines.
+/// The kind of a join, by its inputs.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum JoinMethod {
     /// Each row of a stream with the current row of a table.

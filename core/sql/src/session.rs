@@ -38,7 +38,7 @@ const SETTINGS: [(&str, &[&str]); 13] = [
 const IGNORED: &str = "ksql. cache. commit. consumer. producer. processing. statestore. max. num. fetch. topology. \
     default. compression. linger. batch. replication. isolation.";
 
-/// What `SET` and `DEFINE` change. A REST request carries both.
+/// The settings and variables that `SET` and `DEFINE` change. A REST request carries both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Session {
     /// The variables by name.

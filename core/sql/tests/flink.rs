@@ -1,4 +1,4 @@
-//! What CREATE does on the Flink engine. `node/e2e/flink` compares the results of the scripts with the native engine's.
+//! Tests of CREATE on the Flink engine. `node/e2e/flink` compares the results of the scripts with the native engine's.
 
 use tidelog_schemas::{Schema, SchemaType};
 use tidelog_sql::analyze::Action;

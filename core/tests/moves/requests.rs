@@ -1,4 +1,4 @@
-//! What an operator can request, and how bad requests fail.
+//! The requests that an operator can send, and the errors for invalid ones.
 
 use tidelog_core::client::{Election, Reassignment, call};
 use tidelog_core::event::Event;

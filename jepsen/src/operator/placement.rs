@@ -38,7 +38,7 @@ pub(super) struct Sizes {
     bytes: BTreeMap<NodeId, Option<u64>>,
 }
 
-/// What a cluster reports about its replicas.
+/// The replica assignments, sizes and metrics that a cluster reports.
 #[derive(Debug)]
 pub(super) struct Placement {
     pub(super) topics: Vec<Topic>,

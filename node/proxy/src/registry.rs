@@ -12,7 +12,7 @@ use crate::config::RegistryConfig;
 const DEFAULT_URL: &str = "http://localhost:8081";
 const CONCURRENT_REQUESTS_MAX: usize = 8;
 
-/// What the registry learns of the caller.
+/// The details of the caller that are forwarded to the registry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Forwarding {
     Nothing,

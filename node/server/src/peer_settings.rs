@@ -39,7 +39,7 @@ pub(crate) struct PeerPort {
     port: Option<u16>,
 }
 
-/// What a node knows of itself and of the others before it has a metadata image.
+/// The addresses of a node and its peers, as known before it has a metadata image.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contacts {
     /// The node's own address, if it has a peer port.

@@ -75,10 +75,10 @@ pub(crate) fn warnings(entity: &Json) -> impl Iterator<Item = Event> {
 /// The state of one response.
 #[derive(Default)]
 pub(crate) struct Lines {
-    /// What to explain if the query gets no input.
+    /// The hint to show if the query gets no input.
     hint: Option<&'static str>,
     quiet_reports: u32,
-    /// What the server has last been waiting for.
+    /// The condition that the server was last waiting for.
     obstacle: Option<String>,
     /// The skipped records that have been shown, and all of them.
     shown_skips: u64,

@@ -75,7 +75,7 @@ impl Request {
     }
 }
 
-/// What remains to be done for a statement.
+/// The remaining work for a statement.
 #[derive(Debug)]
 pub enum Step {
     /// Nothing. It has changed the session.

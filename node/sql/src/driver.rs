@@ -36,7 +36,7 @@ impl Stores for StateDir {
     }
 }
 
-/// What a driver needs, and keeps if the service starts again.
+/// The resources that a driver needs, and keeps if the service starts again.
 pub(crate) struct Resources {
     pub(crate) settings: Settings,
     pub(crate) security: Security,

@@ -24,7 +24,7 @@ pub(crate) enum Reply {
     End,
 }
 
-/// What the driver keeps until the service has ended a request.
+/// The state that the driver keeps until the service has ended a request.
 pub(crate) struct Pending {
     pub(crate) login: Login,
     pub(crate) replies: mpsc::UnboundedSender<Reply>,

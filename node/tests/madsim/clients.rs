@@ -39,7 +39,7 @@ pub(crate) enum Stage {
     Drain,
 }
 
-/// What the clients of a run share. Clones refer to the same state.
+/// The state that the clients of a run share. Clones refer to the same state.
 #[derive(Clone)]
 pub(crate) struct Fixture {
     begun: Instant,

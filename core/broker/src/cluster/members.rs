@@ -1,4 +1,4 @@
-//! What a broker derives from the members in its metadata image: the commands of the controller leader, the table of
+//! Membership logic derived from a broker's metadata image: the commands of the controller leader, the table of
 //! peers for the host, and the treatment of envelopes from other nodes.
 
 use super::peers::Peers;
@@ -33,7 +33,7 @@ pub(crate) fn wanted_voters(image: &Image, founders: usize) -> usize {
     image.requested_voters().unwrap_or(founders.max(VOTERS_DEFAULT))
 }
 
-/// What the controller leader knows when it decides about the members.
+/// The controller leader's inputs to membership decisions.
 pub(crate) struct Leader<'a> {
     pub(crate) node: NodeId,
     pub(crate) image: &'a Image,

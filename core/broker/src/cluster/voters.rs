@@ -47,7 +47,7 @@ impl Member<'_> {
     }
 }
 
-/// What the voters should be.
+/// The target size of the voter set, and the changes allowed to reach it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Goal {
     /// The number of voters, if there are enough members.

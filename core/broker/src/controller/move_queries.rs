@@ -11,7 +11,7 @@ pub(crate) struct Owner(
     pub(crate) Option<ReplicaId>,
 );
 
-/// What a broker must do with a partition.
+/// The action that a broker must take for a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Duty {
     /// Run this replica. It takes no part in Raft while its applied index is below `stopped_below`.

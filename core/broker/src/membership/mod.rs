@@ -16,7 +16,7 @@ pub const MEMBERS_MAX: usize = 60;
 /// The most voters that an operator can request.
 pub const WANTED_VOTERS_MAX: u16 = 15;
 
-/// What a node does in the cluster (Kafka: `process.roles`).
+/// The role of a node in the cluster (Kafka: `process.roles`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum NodeRole {
@@ -83,7 +83,7 @@ pub struct MembershipSettings {
     /// Whether the node joins an existing cluster and never founds one. The configured voters are then only the first
     /// nodes that it contacts, and need not be those that formed the cluster.
     pub joins: bool,
-    /// What the node does.
+    /// The node's role.
     pub role: NodeRole,
     /// The node's own address. If it is set, the broker emits [`Effect::Peers`](crate::effect::Effect::Peers).
     pub peer_address: Option<PeerAddress>,
@@ -124,7 +124,7 @@ pub enum ControllerRecovery {
     Force,
 }
 
-/// What a node's copy of the metadata held before a [`ControllerRecovery`].
+/// A summary of a node's copy of the metadata before a [`ControllerRecovery`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct RecoveryReport {
@@ -148,7 +148,7 @@ pub(crate) struct Profile {
     pub(crate) voters: Option<u16>,
 }
 
-/// What the cluster checks before it lets a new node join. Only the broker builds it.
+/// The properties of a new node that the cluster checks before it lets the node join. Only the broker builds it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Application {
     pub(crate) profile: Profile,

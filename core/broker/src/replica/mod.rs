@@ -92,7 +92,7 @@ pub(crate) struct Replica {
     pub(crate) raft: RaftGroup,
     pub(crate) machine: Machine,
     pub(crate) config: TopicConfig,
-    /// What its checkpoint records say about its replica id.
+    /// The replica id according to its checkpoint records.
     owner: Owner,
     /// The forced recovery whose checkpoint is in flight. The state machine is then ahead of the Raft log.
     recovery: Option<Recovery>,

@@ -24,7 +24,7 @@ pub(crate) struct LocalMoves {
     pub(super) recoveries: BTreeMap<RaftGroupId, Recovery>,
 }
 
-/// What this broker knows of the others.
+/// This broker's view of the health of the other brokers.
 pub(crate) trait BrokerHealth {
     fn is_up(&self, node: NodeId) -> bool;
     fn has_full_disk(&self, node: NodeId) -> bool;

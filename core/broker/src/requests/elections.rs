@@ -52,7 +52,7 @@ impl Mode {
     }
 }
 
-/// What the election in one partition waits for.
+/// The event that the election in one partition waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
     /// The transfer to the preferred leader.

@@ -13,7 +13,7 @@ use crate::kafka::ErrorCode;
 /// The space that is left for further moves.
 #[derive(Debug, Default)]
 pub(super) struct FreeSpace {
-    /// What each broker can take, besides its reserve and the moves that are running or planned.
+    /// The free bytes of each broker, after its reserve and the moves that are running or planned.
     available: BTreeMap<NodeId, u64>,
     sizes: BTreeMap<RaftGroupId, u64>,
 }

@@ -23,7 +23,7 @@ use crate::time::Instant;
 /// The timeout of the requests that have none.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// What must hold before a request whose command was applied gets its response.
+/// The condition that must hold before a request whose command was applied gets its response.
 #[derive(Clone, Copy, Debug)]
 enum Until {
     Applied,

@@ -23,7 +23,7 @@ struct Share<T> {
 pub(super) struct MemoryPool<T> {
     shares: BTreeMap<ConnId, Share<T>>,
     bytes: u64,
-    /// What share groups use of the same budget.
+    /// The bytes of the same budget that share groups use.
     others: u64,
 }
 

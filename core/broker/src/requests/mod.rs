@@ -645,7 +645,7 @@ impl Requests {
         self.handlers.iter_mut().for_each(|handler| handler.metadata_changed(cx));
     }
 
-    /// What the pending ElectLeaders requests need from the other brokers.
+    /// The reports that the pending `ElectLeaders` requests need from the other brokers.
     pub(crate) fn moves_status(&self) -> MovesStatus {
         MovesStatus { wants_usage: self.handlers.reassignments.wants_usage(), ..self.handlers.elections.status() }
     }

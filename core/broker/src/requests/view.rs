@@ -93,7 +93,7 @@ pub(crate) trait View {
     /// Whether a broker is known to be down.
     fn is_offline(&self, node: NodeId) -> bool;
 
-    /// What the brokers have reported about moves of replicas.
+    /// The brokers' reports about moves of replicas.
     fn move_reports(&self) -> &MoveReports;
 
     /// The index of the last entry that the local replica has applied, or 0 if there is no such replica.

@@ -66,7 +66,7 @@ const FIXED: [(&str, &str); 7] = [
 ];
 const INTERCEPTORS: &str = "interceptor.classes";
 
-/// What becomes of a setting.
+/// The result of validating a setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     /// The tasks behave like that anyway.

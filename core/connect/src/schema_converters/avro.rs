@@ -43,7 +43,7 @@ fn without_branches(value: Json) -> Json {
     }
 }
 
-/// What the place where a type is used adds to it.
+/// The attributes that a type gets from the place where it is used.
 #[derive(Clone, Copy, Default)]
 struct Usage<'a> {
     is_optional: bool,

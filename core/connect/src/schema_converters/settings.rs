@@ -53,7 +53,7 @@ pub(super) enum Selection {
     Latest,
 }
 
-/// What the name of a subject consists of.
+/// The subject name strategy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Strategy {
     Topic,

@@ -1,4 +1,4 @@
-//! What a converter writes, it reads again.
+//! Round trips: a converter reads back the data that it writes.
 
 use std::sync::Arc;
 

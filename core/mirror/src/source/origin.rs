@@ -12,7 +12,7 @@ const ORIGIN: &str = "tidelog.origin";
 /// The CRC-32C of the copy in hexadecimal, and then `@` and its timestamp if the target topic keeps that.
 const CHECKSUM: &str = "tidelog.origin.checksum";
 
-/// What a copy's checksum may cover, because it reaches the target topic unchanged.
+/// The parts of a record that a copy's checksum may cover, because they reach the target topic unchanged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unchanged {
     /// A transform may change anything.

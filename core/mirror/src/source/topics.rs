@@ -39,7 +39,7 @@ pub(super) struct Route {
     pub(super) target_configs: TargetConfigs,
 }
 
-/// What the reader must know about the configs of a target topic.
+/// The configs of a target topic that affect the reader.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TargetConfigs {
     pub(super) limits: Limits,

@@ -18,7 +18,7 @@ use crate::response::{Error, Response, code, quote};
 /// How long a request other than a fetch waits for the assignment. It covers a new group's initial delay.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
-/// What the requests of an instance work on.
+/// The consumer state that the requests of an instance work on.
 #[derive(Debug)]
 pub(super) struct Consumer {
     pub(super) reader: Reader,

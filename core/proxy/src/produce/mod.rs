@@ -38,7 +38,7 @@ enum Stage {
 #[derive(Debug)]
 pub(crate) struct Produce {
     batch: Batch,
-    /// What the request counts towards the limits on buffers.
+    /// The bytes that the request counts towards the limits on buffers.
     pub(crate) memory: usize,
     stage: Stage,
     /// The results for the first schemas of the batch, and for the first of its valid records.

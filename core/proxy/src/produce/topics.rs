@@ -50,7 +50,7 @@ impl Known {
     }
 }
 
-/// What a request needs of its topic.
+/// A request's requirements on its topic.
 pub(super) struct Need<'a> {
     pub(super) topic: &'a str,
     pub(super) highest_partition: i32,

@@ -1,4 +1,4 @@
-//! What handlers get and return, and what they share.
+//! The inputs, results and shared helpers of the handlers.
 
 use serde_json::{Map, Value as Json};
 use tidelog_schemas::{Level, Model, SchemaType};

@@ -21,7 +21,7 @@ pub struct AvroSchema {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Type {
-    /// What the specification defines.
+    /// The part of the type that the specification defines.
     pub kind: Kind,
     /// The other attributes, such as `logicalType` and `connect.name`, in the order of the text.
     pub attributes: Vec<(Name, Value)>,
@@ -47,7 +47,7 @@ pub enum Kind {
     Fixed(Box<Named>, usize),
 }
 
-/// What records, enums and fixed types have in common.
+/// The attributes that records, enums and fixed types have in common.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Named {

@@ -1,4 +1,4 @@
-//! What a client can ask of a registry.
+//! The queries that a client can send to a registry.
 
 use std::fmt;
 use std::sync::Arc;

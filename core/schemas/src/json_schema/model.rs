@@ -75,7 +75,7 @@ pub(super) struct Number {
     pub(super) bounds: Bounds,
 }
 
-/// What an object or array allows beyond the properties or items that it lists.
+/// The rule for the properties or items beyond those that an object or array lists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rest {
     Allowed,

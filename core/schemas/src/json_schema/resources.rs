@@ -16,7 +16,7 @@ pub(super) fn draft_of(document: &Json) -> Draft {
     }
 }
 
-/// What a `$ref` in some part of a document is relative to.
+/// The scope against which a `$ref` in some part of a document is resolved.
 #[derive(Clone)]
 pub(super) struct Scope<'a> {
     base: Arc<Uri<String>>,

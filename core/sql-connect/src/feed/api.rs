@@ -1,4 +1,4 @@
-//! What a feed reads, where its records go, and how it fails.
+//! The inputs, the target and the errors of a feed.
 
 use tidelog_client::{Config, Failure};
 use tidelog_protocol::id::TopicId;

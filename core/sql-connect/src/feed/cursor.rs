@@ -19,7 +19,7 @@ pub(super) struct Cursor {
     pub(super) bound: Option<i64>,
     /// Whether the client's assignment serves this cursor.
     pub(super) is_assigned: bool,
-    /// What the latest fetches have shown.
+    /// The last stable offset according to the latest fetches.
     pub(super) last_stable: Option<i64>,
     pub(super) high_watermark: Option<i64>,
 }

@@ -40,7 +40,7 @@ const REJECTIONS_MAX: u32 = 3;
 /// Flink caches a job's checkpoints, by default for 3 seconds. After a job's end, they are current after these lookups.
 const STALE_LOOKUPS: u32 = 4;
 
-/// What follows a step.
+/// The action that follows a step.
 enum Step {
     Wait(Duration),
     Commit(Record),

@@ -18,7 +18,7 @@ const STOP_PERIOD: u32 = 8;
 const LISTINGS_BEFORE_CANCEL: u32 = 80;
 const LISTINGS_MAX: u32 = 120;
 
-/// What the host must do for a [`Sweep`].
+/// The host's next action for a [`Sweep`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SweepStep {
     /// Send a request, and pass its result to [`Sweep::next`].

@@ -19,7 +19,7 @@ use crate::runner::Runner;
 use crate::schemas::Schemas;
 use crate::status::Report;
 
-/// What a task has found out before it restores its state.
+/// The committed progress and the topic limits that a task looks up before it restores its state.
 #[derive(Clone)]
 pub(super) struct Opening {
     pub(super) committed: Committed,

@@ -1,4 +1,4 @@
-//! What all sources of rows have in common.
+//! The logic that all sources of rows share.
 
 use std::collections::VecDeque;
 use std::task::Poll;
@@ -26,7 +26,7 @@ pub(super) struct Report {
     pub(super) is_finished: bool,
     pub(super) is_at_end: bool,
     pub(super) records: u64,
-    /// What it waits for, other than new records.
+    /// The condition that it waits for, other than new records.
     pub(super) obstacle: Option<String>,
 }
 

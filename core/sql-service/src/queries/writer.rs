@@ -16,7 +16,7 @@ use crate::response::{Error, warnings};
 const SKIPPED_IN_FULL: u64 = 10;
 const SKIPPED_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the first item of a response says.
+/// The contents of the first item of a response.
 pub(super) struct Header<'a> {
     pub(super) query_id: &'a str,
     /// PRINT has none.

@@ -1,4 +1,4 @@
-//! What the host must do for a statement.
+//! The actions that the host must take for a statement.
 
 use bytes::Bytes;
 use tidelog_schemas::client::Submission;
@@ -12,7 +12,7 @@ use crate::syntax::Command;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Analysis {
-    /// What to do.
+    /// The action that the host must take.
     pub action: Action,
     /// Sentences for the user.
     pub warnings: Vec<String>,
@@ -50,7 +50,7 @@ pub struct Change {
     pub deleted_topic: Option<String>,
     /// The subjects to delete with it.
     pub deleted_subjects: Vec<String>,
-    /// What to report when all is done.
+    /// The message to report once the change is complete.
     pub message: String,
     /// The query that is created or replaced.
     pub query_id: Option<String>,

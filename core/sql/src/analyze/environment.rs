@@ -1,4 +1,4 @@
-//! What a statement is checked against.
+//! The environment that a statement is checked against.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use crate::format::Part;
 use crate::plan::{JoinMethod, Plan};
 use crate::source::{Role, Source};
 
-/// What must stay the same, and its description.
+/// The properties that must stay the same, each with its description.
 type Facts = Vec<(String, String)>;
 
 /// Checks that `new` can continue with the positions and the stored state of `old`. The error names a difference.

@@ -22,7 +22,7 @@ pub struct Now {
     pub elapsed: u64,
 }
 
-/// What a fetch has shown about a partition.
+/// The read progress in a partition, according to a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fetch {
     /// There are more committed records, or the fetch has failed.

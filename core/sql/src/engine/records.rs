@@ -1,4 +1,4 @@
-//! What goes into an engine and comes out of it.
+//! The inputs and outputs of an engine.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -17,7 +17,7 @@ use crate::plan::Plan;
 /// The most records that one call of [`Engine::run`] processes.
 const RECORDS_PER_RUN: usize = 1_000;
 
-/// What the host decides about an engine.
+/// The settings that the host chooses for an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Settings {

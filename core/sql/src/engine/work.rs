@@ -1,4 +1,4 @@
-//! What the operators share while they process one record or close one window.
+//! The state that the operators share while they process one record or close one window.
 
 use super::cache::{Cache, State};
 use super::records::{ErrorRecord, Header, Problem, QueryError, Step};

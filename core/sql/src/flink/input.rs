@@ -25,7 +25,7 @@ pub(super) struct Reader {
     pub(super) columns: Vec<String>,
     /// ROWTIME.
     pub(super) time: String,
-    /// What a record must satisfy to be a row.
+    /// The conditions that a record must satisfy to be a row.
     pub(super) conditions: Vec<String>,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Writer {
     pub(super) table: Table,
     /// One for each column of the table.
     pub(super) values: Vec<String>,
-    /// What a row must satisfy to be written.
+    /// The conditions that a row must satisfy to be written.
     pub(super) conditions: Vec<String>,
 }
 

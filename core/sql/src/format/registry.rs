@@ -1,4 +1,4 @@
-//! What the host provides for the formats that have schemas.
+//! The schema registry interface that the host provides for the formats that have schemas.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use crate::value::Value;
 pub struct Function {
     /// The name in upper case.
     pub name: &'static str,
-    /// What it does, in Markdown.
+    /// The description of its behaviour, in Markdown.
     pub description: &'static str,
     pub(crate) body: Body,
     /// Whether the body runs if an argument is NULL. If not, the result is NULL.
@@ -48,7 +48,7 @@ pub(crate) enum Body {
     Reduce,
 }
 
-/// What a scalar function needs besides its arguments.
+/// The context that a scalar function needs besides its arguments.
 pub(crate) struct Call<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) first_type: &'a SqlType,

@@ -28,7 +28,7 @@ pub enum Command {
     RunScript(String),
 }
 
-/// What `SHOW` lists.
+/// The kind of object that `SHOW` lists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the keywords")]
 pub enum Listing {

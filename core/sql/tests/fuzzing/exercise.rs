@@ -1,4 +1,4 @@
-//! What the fuzz target `sql` does with an input. The tests run it on the scripts in `cases`.
+//! The body of the fuzz target `sql`. The tests run it on the scripts in `cases`.
 
 use std::sync::LazyLock;
 

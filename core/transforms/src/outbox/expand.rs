@@ -10,7 +10,7 @@ use crate::fields::get;
 /// The deepest nesting that is expanded. The name of each struct repeats those of its parents.
 const DEPTH_MAX: usize = 100;
 
-/// What becomes of the JSON values that have no type. By default, their fields are left out.
+/// The handling of JSON values that have no type. By default, their fields are left out.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expansion {
     pub(super) keeps_nulls: bool,

@@ -34,7 +34,7 @@ pub(crate) struct Poller {
     only_bad_rows: Option<(usize, Option<String>)>,
     /// The stored offset, if it must be stored again because it does not name this resource.
     completed_offset: Option<Json>,
-    /// What the endpoint is doing, for the task's status.
+    /// The endpoint's current activity, for the task's status.
     activity: Option<String>,
     /// These stay in the status until the task restarts.
     warnings: Vec<String>,

@@ -10,7 +10,7 @@ const CONFIRMATIONS: u32 = 2;
 
 pub(crate) type Fields = BTreeSet<String>;
 
-/// What a response has at the list's pointer.
+/// The shape of the value at the list's pointer in a response.
 #[derive(Default)]
 pub(crate) enum Shape {
     /// Its status means that there are no rows.

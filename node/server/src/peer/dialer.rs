@@ -49,7 +49,7 @@ pub(super) struct Dialer {
     pub(super) tls: Option<PeerTls>,
 }
 
-/// What a connection is opened for.
+/// The reason for opening a connection.
 enum Purpose {
     Envelopes(Caller),
     Key,

@@ -52,7 +52,7 @@ pub(super) mod code {
     pub(super) const JOIN_REFUSED: u8 = 12;
 }
 
-/// What lets nodes join a cluster that protects its data from clients.
+/// The settings that let nodes join a cluster that protects its data from clients.
 pub(crate) const JOIN_HINT: &str = "set tidelog.peer.tls=required on all nodes, or, if only they can reach the peer \
                                     ports, tidelog.peer.allow.unauthenticated.join=true";
 
@@ -245,7 +245,7 @@ pub(super) struct PeerIdentity {
     pub(super) directory: DirectoryId,
 }
 
-/// What version 2 adds to the message of the connecting broker.
+/// The fields that version 2 adds to the message of the connecting broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Introduction {
     pub(super) cluster: ClusterId,

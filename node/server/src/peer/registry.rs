@@ -55,7 +55,7 @@ struct State {
     table: Option<PeerTable>,
     /// The nodes that were found at an address in `--join`.
     discovered: BTreeMap<NodeId, Advertise>,
-    /// What each node sent in its last handshake.
+    /// The introduction that each node sent in its last handshake.
     introduced: BTreeMap<NodeId, Introduction>,
     connected: BTreeSet<NodeId>,
     links: BTreeMap<NodeId, LinkHandle>,

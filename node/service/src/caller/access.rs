@@ -57,7 +57,8 @@ pub trait Node: Send + Sync {
     fn audit(&self, caller: &Caller, event: &AuditEvent<'_>) -> bool;
 }
 
-/// What the services of one process need to act for their callers. The default is that of a process without a broker.
+/// The state that lets the services of one process act for their callers. The default is that of a process without a
+/// broker.
 #[derive(Clone, Default)]
 pub struct Access {
     pub(super) node: Option<Arc<dyn Node>>,

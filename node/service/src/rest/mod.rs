@@ -1,4 +1,4 @@
-//! What the hosts of the schema registry and the REST proxy have in common: a thread with one HTTP port, the checks
+//! The parts that the hosts of the schema registry and the REST proxy share: a thread with one HTTP port, the checks
 //! before a request is read, the settings file and the metrics.
 
 pub mod config;

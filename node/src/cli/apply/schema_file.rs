@@ -18,7 +18,7 @@ const REFERENCES: &str = "references";
 const NORMALIZE: &str = "normalize";
 const KEYS: [&str; 6] = [SUBJECT, SCHEMA_FILE, SCHEMA_TYPE, REFERENCES, COMPATIBILITY, NORMALIZE];
 
-/// What a file says about the subject's own compatibility level.
+/// The change that a file declares for the subject's own compatibility level.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Compatibility {
     Keep,

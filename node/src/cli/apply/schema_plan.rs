@@ -16,7 +16,7 @@ use crate::cli::change::{Change, Effect};
 use crate::cli::schema::file::SubjectVersion;
 use crate::cli::schema::rest::{RegistryClient, reasons, subject_path};
 
-/// What must change for a subject to match its file.
+/// The changes needed for a subject to match its file.
 pub(super) struct SchemaPlan {
     pub(super) declared: DeclaredSchema,
     pub(super) effect: Effect,

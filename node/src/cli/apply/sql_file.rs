@@ -10,7 +10,7 @@ use tracing::warn;
 
 use crate::cli::sql::read_file;
 
-/// What a statement declares.
+/// The object that a statement declares.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Subject {
     Type(String),

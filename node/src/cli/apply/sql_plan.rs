@@ -30,7 +30,7 @@ pub(super) struct SqlPlan {
     is_sent: bool,
 }
 
-/// What the server has. Statements are in the form of [`normal_form`].
+/// The definitions that exist on the server. Statements are in the form of [`normal_form`].
 #[derive(Default)]
 struct Existing {
     defaults: Session,

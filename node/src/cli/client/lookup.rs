@@ -148,7 +148,7 @@ pub(in crate::cli) async fn call_each_broker<T: Output>(
     outcomes.collect()
 }
 
-/// What the coordinators of groups or transactions have listed.
+/// The groups or transactions that the coordinators have listed.
 pub(in crate::cli) struct Listing<T> {
     /// Each item with its coordinator.
     pub(in crate::cli) items: Vec<(T, i32)>,

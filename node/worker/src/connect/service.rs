@@ -1,4 +1,4 @@
-//! What a service needs to run a worker of its own: its records in the config topic, and its own kind of connector.
+//! Support for a service that runs its own worker: its records in the config topic, and its own kind of connector.
 
 use std::sync::Arc;
 

@@ -74,7 +74,7 @@ impl Disk {
     }
 }
 
-/// What the brokers have reported to the controller leader.
+/// The disk usage that the brokers have reported to the controller leader.
 #[derive(Default, Debug)]
 pub(crate) struct Usage {
     pub(crate) disks: BTreeMap<NodeId, Disk>,

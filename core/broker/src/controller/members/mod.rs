@@ -15,7 +15,7 @@ use crate::membership::{Application, MembershipChange, Profile};
 /// The most data directories of removed nodes that the image remembers.
 pub(super) const REMOVED_DIRECTORIES_MAX: usize = 1_000;
 
-/// What the metadata image holds about the members, besides their replica ids and registrations.
+/// The membership state in the metadata image, besides the members' replica ids and registrations.
 ///
 /// Invariant: every node in `profiles`, `joined` and `draining` is a member of the controller's Raft group.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -56,7 +56,7 @@ pub(crate) enum MembersRequest {
     Remove { node: NodeId, directory: DirectoryId },
 }
 
-/// What an operator wants done with a member.
+/// The action that an operator requests for a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DrainAction {
     /// Remove it, provided that it has no replicas.

@@ -102,7 +102,7 @@ impl Cause {
     }
 }
 
-/// What the image keeps about a partition from its first move on.
+/// The replica history that the image keeps for a partition from its first move on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct History {
     /// A replica with this id or a higher one stores its id in the journal.

@@ -40,7 +40,7 @@ pub(crate) struct TargetEpoch {
     pub(crate) computed_at: Timestamp,
 }
 
-/// What a member has sent about itself.
+/// The metadata and subscription that a member has sent.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Member {
     pub(crate) instance: Option<String>,

@@ -23,7 +23,7 @@ const QUEUE_SHARE: u64 = 16;
 /// The number of sampling intervals for which free space counts as unusable after an allocation failed.
 const UNUSABLE_INTERVALS: u32 = 12;
 
-/// What the writer knows about the disk space.
+/// The writer's view of the disk space.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     /// The free space that the host last reported.

@@ -84,7 +84,7 @@ pub(crate) struct Lock {
     pub(crate) member: Arc<str>,
 }
 
-/// What a member does with a record that it holds. The values are those of the Kafka protocol.
+/// A member's acknowledgement of a record that it holds. The values are those of the Kafka protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AcknowledgeType {
     /// The offset has no record.
@@ -102,7 +102,7 @@ impl AcknowledgeType {
     }
 }
 
-/// What an acquisition does with a range of available offsets.
+/// The action that an acquisition takes on a range of available offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Deliver = 0,

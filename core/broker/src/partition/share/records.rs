@@ -28,7 +28,7 @@ pub(crate) struct Delivery {
     pub(crate) count: u16,
 }
 
-/// What an operation did to the records.
+/// The effects of an operation on the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) deliveries: Vec<Delivery>,

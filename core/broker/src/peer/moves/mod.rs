@@ -58,7 +58,7 @@ pub(crate) struct CopyReport {
     pub(crate) is_queued: bool,
 }
 
-/// What a move is doing, or why it waits.
+/// The phase of a move, or the reason why it waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MoveState {
     Starting,

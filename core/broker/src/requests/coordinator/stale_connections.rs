@@ -28,7 +28,7 @@ const ID_BYTES: usize = 96;
 /// The number of connections of one id whose retry is expected. The oldest is forgotten first.
 const RETRIES_MAX: usize = 4;
 
-/// What to do with a request.
+/// The decision to execute, reject or drop a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::requests) enum Admission {
     Execute,

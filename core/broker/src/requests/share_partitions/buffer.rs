@@ -41,7 +41,7 @@ pub(super) struct Buffer {
 /// The limits of one acquisition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
-    /// What the fetch has left.
+    /// The remaining limits of the fetch.
     pub(super) limits: FetchLimits,
     /// Whether the fetch has no records yet. It then gets one batch, however large.
     pub(super) is_first: bool,

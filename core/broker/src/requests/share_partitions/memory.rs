@@ -13,7 +13,7 @@ const UNFLUSHED_MAX: usize = 4;
 pub(in crate::requests) struct Memory {
     /// The size of the buffers, the acquired records of pending requests, and the unsent responses.
     pub(in crate::requests) bytes: u64,
-    /// What Fetch requests use of the same budget.
+    /// The bytes of the same budget that Fetch requests use.
     pub(in crate::requests) used_by_others: u64,
     /// The sizes of the responses that the host has yet to send.
     unflushed: BTreeMap<ConnId, VecDeque<u64>>,

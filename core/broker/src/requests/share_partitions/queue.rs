@@ -38,7 +38,7 @@ struct PendingRead {
     is_committed: bool,
 }
 
-/// What a queue did for a fetch.
+/// The outcome of a fetch's turn in a queue.
 enum Offer {
     /// The fetch leaves the queue.
     Done,

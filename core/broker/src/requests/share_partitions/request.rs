@@ -17,7 +17,7 @@ use crate::requests::Caller;
 use crate::requests::pending::{Key, Table};
 use crate::time::Instant;
 
-/// What a fetch asks for.
+/// The size and record limits of a fetch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FetchLimits {
     pub(super) min_bytes: u64,

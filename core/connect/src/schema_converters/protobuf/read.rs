@@ -32,7 +32,7 @@ struct Member {
     /// The position among the decoded fields, or `None` for a oneof.
     position: Option<usize>,
     shape: Shape,
-    /// What the field is read as if it is absent.
+    /// The value that the field is read as if it is absent.
     absent: Proto,
 }
 

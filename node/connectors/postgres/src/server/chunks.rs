@@ -16,7 +16,7 @@ use crate::state::{Cursor, Request};
 /// A chunk ends with the row that exceeds this size.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 
-/// What a chunk is read from.
+/// The request and the tables for reading a chunk.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     pub request: &'a Request,

@@ -30,7 +30,7 @@ const LINGER: Duration = Duration::from_millis(10);
 /// The interval between offsets that follow no record.
 const IDLE_OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the stream takes over from the start of the attempt.
+/// The connections and state that the stream takes over from the start of the attempt.
 pub(super) struct Start {
     pub replication: Connection,
     pub sql: Connection,

@@ -3,7 +3,7 @@
 use super::url::{Address, Properties, decode};
 use super::{ColumnType, Database, mysql, mysql_options, postgres, postgres_options, sqlite};
 
-/// What may precede the servers of MySQL and MariaDB. A task has one connection, so all mean failover.
+/// The modes that may precede the servers of MySQL and MariaDB. A task has one connection, so all mean failover.
 const MYSQL_MODES: [&str; 5] = ["loadbalance:", "replication:", "sequential:", "failover:", "aurora:"];
 
 /// The location of a database, with everything that is needed to connect to it.

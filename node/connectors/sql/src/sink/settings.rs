@@ -15,7 +15,7 @@ use crate::database::{Endpoint, TableName};
 use crate::settings::{DatabaseSettings, key_in_use, require, strings};
 use crate::time::{MICROSECOND, Nanos};
 
-/// What Debezium sends in place of a large value that an update did not change.
+/// The placeholder that Debezium sends for a large value that an update did not change.
 pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 const SOURCE_VARIABLE: &str = "${source.";

@@ -17,7 +17,7 @@ pub(super) struct Origin {
     pub(super) label: String,
     pub(super) partition: Json,
     pub(super) topic: String,
-    /// What the offsets are positions in: the database, the table and the columns. Bulk mode has no positions.
+    /// The scope of the offsets: the database, the table and the columns. Bulk mode has no offsets.
     pub(super) scope: Option<String>,
 }
 

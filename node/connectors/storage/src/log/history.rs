@@ -11,7 +11,7 @@ use tidelog_sdk::Result;
 use super::{Commit, CommitLog};
 use crate::store::Store;
 
-/// What the commits say about a record.
+/// The status of a record according to the commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Coverage {
     /// It follows the last commit.

@@ -70,7 +70,7 @@ pub(crate) struct Config {
     pub(crate) mutants: Mutants,
 }
 
-/// What a group may read apart from its own state.
+/// The read-only context of a group, apart from its own state.
 #[derive(Clone, Copy)]
 pub(crate) struct Env<'a> {
     pub(crate) name: &'a str,

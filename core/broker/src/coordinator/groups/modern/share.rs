@@ -1,4 +1,4 @@
-//! What a share group does beyond a consumer group: it has its partitions initialized before it assigns them.
+//! Partition initialization: unlike a consumer group, a share group has its partitions initialized before assignment.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ pub(super) use self::offset_changes::{OffsetChange, failure};
 use super::{Caller, Key};
 use crate::time::Instant;
 
-/// What a waiting request is.
+/// The kind of a waiting request.
 #[derive(Debug)]
 pub(super) enum Purpose {
     Offsets {
@@ -22,7 +22,7 @@ pub(super) enum Purpose {
     Removal,
 }
 
-/// What the coordinator has in progress for one share group.
+/// The coordinator's pending work for one share group.
 #[derive(Debug, Default)]
 pub(super) struct ShareWork {
     pub(super) deliveries: Deliveries,

@@ -10,7 +10,7 @@ use crate::builtin::http::destination::Failure;
 /// Fewer records without a usable key do not suggest that the topic has no keys.
 const KEYLESS_RECORDS_MIN: usize = 3;
 
-/// What the records of one attempt have shown about the settings.
+/// Whether the settings suit the records, as far as one attempt has shown.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Suitability {
     #[default]

@@ -29,7 +29,7 @@ pub(super) struct Route {
     first_offset: u64,
 }
 
-/// What the names of one search have matched.
+/// The matches among the names of one search.
 #[derive(Default)]
 pub(super) struct Matches {
     /// The indexes of the patterns that have chosen a topic.
