@@ -85,10 +85,10 @@ impl Slot {
     fn count_replicas(&mut self, cx: &Cx<'_>) -> bool {
         let Self::AwaitingReplicas { group, index, needed, placed } = *self else { return false };
         match cx.view.partition(group) {
-            // An applied entry is already on a majority, so only a larger requirement needs counting.
+            // An applied entry need not be on a majority of the current voters: it may have been committed together
+            // with the entry that added one of them.
             Ok(partition) if partition.leading => {
-                let quorum = partition.voters / 2 + 1;
-                if needed <= quorum || cx.view.replicas_holding(group, index) >= needed {
+                if needed <= 1 || cx.view.replicas_holding(group, index) >= needed {
                     *self = Self::Done(Ok(placed));
                 } else if partition.in_sync < needed {
                     *self = Self::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend));

@@ -452,6 +452,17 @@ fn acks_all_waits_for_min_insync_replicas() {
 }
 
 #[test]
+fn acks_all_waits_for_replicas_of_a_batch_that_fewer_voters_have_committed() {
+    let mut harness = Harness::with_brokers(3);
+    harness.partition().config.min_insync_replicas = 2;
+    harness.view.replicas_holding = 1;
+    let waiter = proposed(harness.produce(-1, 0));
+    harness.resume(waiter, applied_at(100)).assert_empty();
+    harness.view.replicas_holding = 2;
+    assert_eq!(harness.with(Requests::replication_advanced).produced(), (0, 100));
+}
+
+#[test]
 fn acks_all_fails_as_soon_as_the_isr_is_too_small() {
     let mut harness = Harness::with_brokers(3);
     harness.partition().config.min_insync_replicas = 3;
