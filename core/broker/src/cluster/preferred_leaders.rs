@@ -171,8 +171,11 @@ impl PreferredLeaders {
                 );
             }
             let waited = eligible && it.since.is_some_and(|since| now.since(since) >= delay);
+            // A move can change the preferred leader. An update later in the step then replaces the transferee's entry.
+            let former_waited =
+                waits.iter().any(|wait| wait.0 == *group && wait.1 != it.replica && now.since(wait.2) >= delay);
             assert!(
-                waited || self.transferring == transferring || self.transferring != Some(*group),
+                waited || former_waited || self.transferring == transferring || self.transferring != Some(*group),
                 "no transfer starts before its delay has passed"
             );
             ready |= waited;
