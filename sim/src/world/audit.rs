@@ -48,7 +48,10 @@ impl World {
                 audit.groups.iter_mut().for_each(|group| group.segments.clear());
             }
             // These topics are compacted, which shrinks their segments, and most have a `segment.ms` of a few seconds.
-            let compacted = WORKER_TOPICS.iter().chain([&ACCOUNTS]).filter_map(|it| process.broker.inspect().topic(it));
+            let compacted = WORKER_TOPICS
+                .iter()
+                .chain([&ACCOUNTS, &"__consumer_offsets"])
+                .filter_map(|it| process.broker.inspect().topic(it));
             let compacted: Vec<RaftGroupId> = compacted.flat_map(|(_, groups)| groups).collect();
             let may_be_small = |group: &GroupAudit| timed || compacted.contains(&group.group);
             if let Some(group) = audit.groups.iter().find(|it| !may_be_small(it) && has_small_segments(it, limit)) {
