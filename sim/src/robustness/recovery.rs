@@ -214,7 +214,15 @@ impl Machine {
         let config = host.config.clone();
         let mut options = Options::default();
         options.membership.peer_address.clone_from(&host.options.membership.peer_address);
-        Self { voters: voter_count(host), config, options, boots: host.incarnation, files, fails: None, unreadable: None }
+        Self {
+            voters: voter_count(host),
+            config,
+            options,
+            boots: host.incarnation,
+            files,
+            fails: None,
+            unreadable: None,
+        }
     }
 
     /// Simulates a power loss during the write of the next formation record. A run never tears such a record, because
