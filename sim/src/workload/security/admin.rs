@@ -21,15 +21,27 @@ pub(super) struct Admin {
     connections: RawConnections<bool>,
     /// Whether the guest sends bursts and may have a quota. It starts with one, whose removal must end its mutes.
     has_bursts: bool,
+    /// Whether the run has SQL servers, whose guest must never be allowed to read their topics.
+    has_sql: bool,
     has_topics: bool,
     is_draining: bool,
     is_done: bool,
 }
 
 impl Admin {
-    pub(super) fn new(brokers: u32, has_bursts: bool, (config, rng): (Config, Rng)) -> Self {
+    pub(super) fn new(brokers: u32, has_bursts: bool, has_sql: bool, (config, rng): (Config, Rng)) -> Self {
         let connections = RawConnections::named("security-admin");
-        Self { brokers, config, rng, connections, has_bursts, has_topics: false, is_draining: false, is_done: false }
+        Self {
+            brokers,
+            config,
+            rng,
+            connections,
+            has_bursts,
+            has_sql,
+            has_topics: false,
+            is_draining: false,
+            is_done: false,
+        }
     }
 
     fn create_topics(&self) -> RequestBody {
@@ -71,7 +83,10 @@ impl Program for Admin {
             true => changes::restore().to_vec(),
             false => {
                 let rights = changes::redraw_rights(&cx.shared.resources, &mut self.rng);
-                [changes::draw(&mut self.rng), resources::listing(&mut self.rng)].into_iter().chain(rights).collect()
+                [changes::draw(&mut self.rng, self.has_sql), resources::listing(&mut self.rng)]
+                    .into_iter()
+                    .chain(rights)
+                    .collect()
             }
         };
         if self.has_bursts && (self.is_draining || !self.has_topics) {

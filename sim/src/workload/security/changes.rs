@@ -124,13 +124,15 @@ pub(super) fn restore() -> [RequestBody; 3] {
     [create_users(), delete_acls(None, AclPermission::Deny, AclOperation::Any), create_acls(rights)]
 }
 
-pub(super) fn draw(rng: &mut Rng) -> RequestBody {
+/// Draws a change. With `has_sql`, no ACL for all topics names all users.
+pub(super) fn draw(rng: &mut Rng, has_sql: bool) -> RequestBody {
     let (user, mechanism) = one(rng, &USERS);
     let principal = one(rng, &[user, user, USERS[2].0, "*"]);
     match rng.below(16) {
         0..=5 => create_acls((0..rng.between(1, 3)).map(|_| {
             let (pattern, operations) = one(rng, GRANTS);
             let permission = if rng.per_mille(200) { AclPermission::Deny } else { AclPermission::Allow };
+            let principal = if has_sql && principal == "*" && pattern.2 == "*" { user } else { principal };
             let mut acl = acl(principal, permission, one(rng, operations), pattern);
             if rng.per_mille(100) {
                 acl.host = "192.0.2.1".to_owned();

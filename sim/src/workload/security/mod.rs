@@ -28,7 +28,12 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         (client_config(scenario, "tenant", &mut rng), rng)
     };
     let mut programs: Vec<Box<dyn Program>> = vec![
-        Box::new(admin::Admin::new(scenario.brokers, scenario.variations.quota_bursts, client(1))),
+        Box::new(admin::Admin::new(
+            scenario.brokers,
+            scenario.variations.quota_bursts,
+            scenario.variations.sql.is_some(),
+            client(1),
+        )),
         Box::new(tenant::Tenant::new(0, client(2))),
         Box::new(tenant::Tenant::new(1, client(3))),
     ];
