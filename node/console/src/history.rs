@@ -115,8 +115,9 @@ mod tests {
 
     #[test]
     fn rates_skip_rewinds_and_a_subject_is_forgotten_once_it_is_not_viewed() {
-        let (history, subject, start) =
-            (History::default(), Subject::Group("g".to_owned(), GroupType::Classic), Instant::now());
+        let history = History::default();
+        let subject = Subject::Group("g".to_owned(), GroupType::Classic);
+        let start = Instant::now();
         for (seconds, offsets) in [(0, 0), (1, 7), (5, 50), (10, 0), (15, 100)] {
             let at = start + Duration::from_secs(seconds);
             history.view(&subject, Some(Sample { at, offsets, partitions: 1, lag: 0 }));

@@ -90,7 +90,8 @@ impl Plugin {
         let mut streams = Streams::take()?;
         let descriptors: Vec<Descriptor> = self.classes.iter().map(|class| (class.descriptor)()).collect();
         if let Some((class, wrong)) = self.classes.iter().zip(&descriptors).find(|(class, it)| class.kind != it.kind) {
-            let (name, kind) = (&wrong.class, class.kind.name());
+            let name = &wrong.class;
+            let kind = class.kind.name();
             return Err(Error::bug(format!("{name} is a {kind}: start its descriptor from Descriptor::{kind}")));
         }
         if std::env::args_os().any(|argument| argument == DESCRIBE_FLAG) {

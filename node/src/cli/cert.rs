@@ -111,7 +111,7 @@ struct Issued {
 }
 
 /// Reads the directory's certificate authority, after creating it if necessary.
-fn authority(directory: &Path) -> Result<Authority, String> {
+fn authority(directory: &Path) -> Result<Authority, CommandError> {
     let (key_file, certificate_file) = (directory.join("ca.key"), directory.join("ca.crt"));
     if !key_file.exists() && !certificate_file.exists() {
         // Authorities need distinct names to share a trust store.

@@ -218,7 +218,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
     let mut rows = Rows::new(["BROKER", "ADDRESS", "STATE"]);
     for BrokerState { node, address, state: health, silent } in brokers {
-        let silent = silent.filter(|_| *health != "up");
+        let silent = if *health == "up" { None } else { *silent };
         let silent = silent.map_or_else(String::new, |silent| format!(", silent for {} s", silent.as_millis() / 1_000));
         let health = format!("{health}{silent}{}", members::remarks(&state, *node));
         rows.push(format!("broker {node}  {address}  {health}"), [node, address, &health]);

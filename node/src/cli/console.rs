@@ -10,6 +10,7 @@ use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tracing::info;
 
 use super::connector::rest;
+use super::error::CommandError;
 use crate::client::ClientProperties;
 use crate::connect::RestApi;
 use crate::console::{self, Registry, Settings, Target, Worker};
@@ -107,8 +108,8 @@ impl ConsoleArgs {
         self.http_auth.as_deref().filter(|file| !["none", KAFKA_LOGIN].map(Path::new).contains(file))
     }
 
-    pub(super) fn http_auth(&self) -> Result<HttpAuth, String> {
-        HttpAuth::read(self.http_auth.as_deref())
+    pub(super) fn http_auth(&self) -> Result<HttpAuth, CommandError> {
+        Ok(HttpAuth::read(self.http_auth.as_deref())?)
     }
 
     /// Fails if a console with Kafka logins would be more open than the operator expects.

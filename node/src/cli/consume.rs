@@ -203,12 +203,13 @@ impl ConsumeArgs {
     }
 
     /// Refuses topics and times that cannot be meant, and warns of unlikely times.
-    fn check_selection(&self) -> Result<(), String> {
+    fn check_selection(&self) -> Result<(), CommandError> {
         if let Some(list) = self.topics().iter().find(|topic| topic.contains(',')) {
             let names = list.replace(',', " ");
             return Err(format!(
                 "invalid topic name {list}: separate topics with spaces, as in `tidelog consume {names}`"
-            ));
+            )
+            .into());
         }
         for (flag, time) in [("--since", self.from_timestamp), ("--until", self.until)] {
             // Scripts pass 0 or 1 to mean the beginning.
@@ -220,7 +221,7 @@ impl ConsumeArgs {
             }
         }
         if self.from_timestamp.zip(self.until).is_some_and(|(since, until)| since > until) {
-            return Err("--since is later than --until, so no record can match: swap them".to_owned());
+            return Err("--since is later than --until, so no record can match: swap them".to_owned().into());
         }
         Ok(())
     }
@@ -273,7 +274,9 @@ pub(super) fn run(mut args: ConsumeArgs) -> Result<(), CommandError> {
     if args.table {
         return table::run(&args);
     }
-    if let (Some(group), true) = (&args.share_group, args.from_beginning) {
+    if let Some(group) = &args.share_group
+        && args.from_beginning
+    {
         return Err(CommandError::Failed(format!(
             "--from-beginning cannot be used with --share-group: run `tidelog group alter {group} --config \
              share.auto.offset.reset=earliest` before the group first reads the topic, or use `tidelog group \
@@ -326,6 +329,6 @@ fn warn_of_leaderless(source: &Source) {
     }
 }
 
-fn printer(args: &ConsumeArgs) -> Result<Printer<'_>, String> {
+fn printer(args: &ConsumeArgs) -> Result<Printer<'_>, CommandError> {
     Ok(Printer { format: (!args.client.json).then_some(&args.format), decoder: args.decode.decoder(&args.client)? })
 }

@@ -254,8 +254,9 @@ pub(super) fn run_with(
 ) -> Result<(), CommandError> {
     let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
-    let (console, auth, mut hosts) = (args.console.clone(), args.console.http_auth()?, args.http_hosts.clone());
-    let accounts = auth.accounts();
+    let console = args.console.clone();
+    let auth = args.console.http_auth()?;
+    let mut hosts = args.http_hosts.clone();
     let registry = args.registry.bind()?;
     let proxy = args.proxy.bind()?;
     let sql = args.sql.bind()?;
@@ -283,7 +284,7 @@ pub(super) fn run_with(
     hosts.push(server.advertised().host.clone());
     if let Some(plan) = &mut connectors {
         plan.allow_http_hosts(hosts.clone());
-        plan.set_http_accounts(accounts.clone());
+        plan.set_http_accounts(auth.accounts());
         let has_login = server.listeners().iter().any(|it| it.options.sasl.is_some() || it.options.tls.is_some());
         plan.set_node(server.access(), has_authorizer || has_login);
     }
@@ -304,15 +305,14 @@ pub(super) fn run_with(
     exporters.extend(sql.as_ref().map(|it| Box::new(it.metrics.clone()) as Box<dyn Exporter>));
     server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());
-    let sql_url = sql_client.as_ref().map(|it| it.url().to_owned());
     let connect_address = rest_api.as_ref().map(|it| it.address);
     let services = LocalServices { worker: rest_api, registry: schemas, sql: sql_client.clone() };
-    let console_url = console.start(&server, accounts, hosts, services, has_authorizer)?;
+    let console_url = console.start(&server, auth.accounts(), hosts, services, has_authorizer)?;
     let urls = [
         ("Web console", console_url.clone()),
         ("Schema registry", registry_url.clone()),
         ("REST proxy", proxy_url),
-        ("SQL server", sql_url),
+        ("SQL server", sql_client.as_ref().map(|it| it.url().to_owned())),
     ];
     let mut banner = banner(&server, &options, urls);
     banner.extend(wants_ready_line.then(|| kafka_ready_line(options.node)));

@@ -101,15 +101,15 @@ impl Bound {
 }
 
 /// Callers log in with their own passwords if the settings have none, or if the operator asks for that.
-fn identity(properties: &ClientProperties, auth: &HttpAuth) -> Result<Identity, String> {
+fn identity(properties: &ClientProperties, auth: &HttpAuth) -> Result<Identity, CommandError> {
     if properties.protocol().map_err(in_file)?.has_sasl && (!properties.has_login() || matches!(auth, HttpAuth::Kafka))
     {
         let mechanism = properties.mechanism().map_err(in_file)?;
         if rest_service::takes_password(&mechanism) {
-            return rest_service::identity_per_user(properties, mechanism);
+            return Ok(rest_service::identity_per_user(properties, mechanism)?);
         }
     }
-    Security::load(properties).map(Identity::Shared).map_err(in_file)
+    Ok(Security::load(properties).map(Identity::Shared).map_err(in_file)?)
 }
 
 /// Runs a proxy until the process receives a stop signal.

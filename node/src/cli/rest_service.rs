@@ -245,7 +245,7 @@ pub(super) fn run_until_signal<S: 'static>(
 }
 
 /// Returns the stop signals, and a runtime in which to wait for them.
-pub(super) fn catch_signals() -> Result<(tokio::runtime::Runtime, Signals), String> {
+pub(super) fn catch_signals() -> Result<(tokio::runtime::Runtime, Signals), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
     let signals = runtime.block_on(async { Signals::new() });

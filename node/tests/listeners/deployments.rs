@@ -21,7 +21,9 @@ fn zookeeper_cluster_is_refused_on_a_new_directory_and_reported_on_an_existing_o
 #[test]
 fn initial_controllers_of_a_dynamic_quorum_form_one_cluster() {
     let fixture = Fixture::new();
-    let (client, first, second) = (free_address(), free_address(), free_address());
+    let client = free_address();
+    let first = free_address();
+    let second = free_address();
     let controllers = format!("1@{first}:AAAAAAAAAAAAAAAAAAAAAQ,2@{second}:AAAAAAAAAAAAAAAAAAAAAg");
     let nodes = [
         format!("KAFKA_CFG_NODE_ID=1\nKAFKA_INITIAL_CONTROLLERS={controllers}\nlisteners=PLAINTEXT://{client}"),
@@ -38,7 +40,8 @@ fn initial_controllers_of_a_dynamic_quorum_form_one_cluster() {
 
 #[test]
 fn client_users_of_bitnami_log_in_with_plain() {
-    let (fixture, address) = (Fixture::new(), free_address());
+    let fixture = Fixture::new();
+    let address = free_address();
     let settings = format!(
         "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://{address}\nKAFKA_CLIENT_USERS=ann,bob\nKAFKA_CLIENT_PASSWORDS=one,t\"wo"
     );

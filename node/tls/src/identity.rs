@@ -41,7 +41,9 @@ impl Identities {
                 Err(error) => errors.push(error),
             }
         }
-        if let Some(error) = errors.into_iter().next().filter(|_| keys.is_empty()) {
+        if let Some(error) = errors.into_iter().next()
+            && keys.is_empty()
+        {
             return Err(blame(error, source, settings.chain.as_ref()));
         }
         keys.sort_by_cached_key(|key| {

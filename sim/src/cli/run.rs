@@ -83,11 +83,14 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
 
 /// Has a step that never returns reported like any other failure. The results of the other seeds are lost.
 fn report_hangs(first: u64, args: &Run, shape: Shape) {
-    let (plant, json) = (args.plant.clone(), args.json);
+    let plant = args.plant.clone();
+    let json = args.json;
     let flags = args.shape.flags() + &report::without_flag(&args.without);
     super::watchdog::set_report(move |outcome| {
         seed::remember(outcome.seed);
-        let (plant, flags, shape) = (plant.clone(), flags.clone(), shape.clone());
+        let plant = plant.clone();
+        let flags = flags.clone();
+        let shape = shape.clone();
         let summary = Summary { first, outcomes: vec![outcome], millis: 0, plant, flags, shape, recording: None };
         print!("{}", if json { format!("{}\n", summary.json()) } else { summary.failure(&summary.outcomes[0]) });
     });

@@ -116,8 +116,8 @@ impl Stored {
         let is_in_snapshot = (json["snapshot"] == true || json["snapshot"] == "INITIAL") && !is_complete;
         let end = number("last_commit_lsn")?.map_or(resume, Lsn);
         // A user who has moved the offset back wants the later transactions again.
-        let last_commit =
-            LastCommit { end: end.min(resume), micros: json["last_commit_us"].as_i64().filter(|_| end <= resume) };
+        let micros = if end <= resume { json["last_commit_us"].as_i64() } else { None };
+        let last_commit = LastCommit { end: end.min(resume), micros };
         Ok(Self { offset: Offset { resume, partial, is_in_snapshot, last_commit }, confirmable: resume.max(Lsn(lsn)) })
     }
 }

@@ -60,7 +60,10 @@ impl Queue {
     /// Returns for how long a chunk has been waiting to be taken.
     pub(crate) fn stall(&self) -> Duration {
         let state = self.lock();
-        state.waiting_since.filter(|_| !state.waiting.is_empty()).map_or(Duration::ZERO, |since| since.elapsed())
+        if state.waiting.is_empty() {
+            return Duration::ZERO;
+        }
+        state.waiting_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns whether the worker may have stored an offset of this attempt.

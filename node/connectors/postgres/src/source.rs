@@ -74,7 +74,10 @@ impl Source for PostgresSource {
             let result = catch_unwind(AssertUnwindSafe(|| capture.run(&sender)));
             let result = result.unwrap_or_else(|_| Err(Error::bug("the capture thread panicked")));
             // The worker gets the error only after the records before it.
-            if let (Err(error), true) = (&result, sender.stall() >= CLOSE_TIMEOUT && sender.check_open().is_ok()) {
+            if let Err(error) = &result
+                && sender.stall() >= CLOSE_TIMEOUT
+                && sender.check_open().is_ok()
+            {
                 status::set_delay(format!("waiting for Kafka to take records, and then restarting: {error}"));
             }
             sender.finish(result);

@@ -52,7 +52,9 @@ impl Source for RabbitSource {
         let settings = SourceSettings::parse(config).map_err(invalid)?;
         let missing =
             if settings.topics.len() > 1 { find_missing(&settings, settings.topics.keys())? } else { BTreeMap::new() };
-        if let Some(error) = missing.values().next().filter(|_| missing.len() == settings.topics.len()) {
+        if let Some(error) = missing.values().next()
+            && missing.len() == settings.topics.len()
+        {
             return Err(error.clone());
         }
         let connection = Connection::open(&settings.server)?;

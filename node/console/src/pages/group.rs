@@ -35,7 +35,8 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     owners.retain(|(topic, _), _| (1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()));
     let topics = client.locate(&owners).await?;
     let (starts, ends) = client.watermarks(&topics).await;
-    let (subject, sample) = (Subject::Group(name.to_owned(), group_type), group_sample(&progress, &ends));
+    let subject = Subject::Group(name.to_owned(), group_type);
+    let sample = group_sample(&progress, &ends);
     history.view(&subject, sample);
     let rates = history.rates(&subject);
     // The lag of a partition without a committed offset is unknown.

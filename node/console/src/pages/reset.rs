@@ -107,7 +107,8 @@ fn found(
     key: &(String, i32),
 ) -> Result<i64, Problem> {
     offsets.get(key).copied().ok_or_else(|| {
-        let ((topic, partition), reason) = (key, Unavailable::of(topics, key));
+        let (topic, partition) = key;
+        let reason = Unavailable::of(topics, key);
         let unreachable = client.unreachable().unwrap_or_default();
         Problem::unavailable(format!("Cannot read {topic}-{partition}: {reason}. Nothing was changed. {unreachable}"))
     })

@@ -52,7 +52,9 @@ impl KafkaSettings {
             }
         }
         from_secrets.iter().for_each(|(key, value)| self.set(key, value));
-        if let Some(voters) = initial_voters.filter(|_| self.get(VOTERS).is_none()) {
+        if let Some(voters) = initial_voters
+            && self.get(VOTERS).is_none()
+        {
             self.set(VOTERS, &voters);
         }
         self.convert_client_users();

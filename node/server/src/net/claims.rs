@@ -6,7 +6,7 @@ use tidelog_core::kafka::FrameReader;
 use tidelog_service::claim::{CLAIM_BYTES, Challenge, REQUEST, encode_result};
 use tokio::io::AsyncReadExt;
 
-use super::slots::Slot;
+use super::slots::{LimitReached, Slot};
 use super::transport::Transport;
 use crate::limits::READ_BYTES_MIN;
 use crate::node_keys::{NodeKeys, UntrustedKey};
@@ -17,8 +17,8 @@ pub(super) enum ClaimFailure {
     Disconnected,
     #[error(transparent)]
     Untrusted(#[from] UntrustedKey),
-    #[error("{0}")]
-    Limit(String),
+    #[error(transparent)]
+    Limit(LimitReached),
 }
 
 /// Waits for the first bytes of a connection, and returns whether they start a claim. They stay in `frames`. Cancel

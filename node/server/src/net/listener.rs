@@ -20,7 +20,7 @@ use super::log_limit::LogLimit;
 use super::login::{Established, log_in};
 use super::memory::RequestMemory;
 use super::security::ListenerSecurity;
-use super::slots::{Slot, Slots};
+use super::slots::{LimitReached, Slot, Slots};
 use super::task::OwnedTask;
 use super::transport::Transport;
 use crate::error::StartError;
@@ -168,12 +168,12 @@ impl Admission {
         // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`, which no limit or ACL would match.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let permit = self.permits.clone().map(Semaphore::try_acquire_owned).transpose();
-        let permit = permit.map_err(|_| "the listener's own max.connections is reached".to_owned());
+        let permit = permit.map_err(|_| LimitReached::Listener);
         let (slot, permit) = match permit.and_then(|permit| Ok((Arc::new(self.slots.take(peer)?), permit))) {
             Ok(taken) => taken,
             Err(limit) => {
                 self.shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
-                if let Some(count) = self.log_limit.due(&limit) {
+                if let Some(count) = self.log_limit.due(&limit.to_string()) {
                     warn!(%peer, count, "rejected a client connection: {limit}");
                 }
                 return;

@@ -16,6 +16,17 @@ use crate::sasl::settings::ConnectionLimits;
 /// However low the connection limit is, this many clients can log in at the same time.
 const PENDING_MIN: usize = 8;
 
+/// The limit that rejects a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LimitReached {
+    #[error("the limit of {0} connections is reached")]
+    Total(u32),
+    #[error("the listener's own max.connections is reached")]
+    Listener,
+    #[error("the limit of {0} connections from its address is reached (max.connections.per.ip)")]
+    Address(u32),
+}
+
 pub(crate) struct Slots {
     /// The most connections.
     pub(crate) capacity: u32,
@@ -62,10 +73,10 @@ impl Slots {
         })
     }
 
-    /// Returns a slot for a new connection, or describes the limit that is reached.
-    pub(super) fn take(self: &Arc<Self>, socket: SocketAddr) -> Result<Slot, String> {
+    /// Returns a slot for a new connection, or the limit that is reached.
+    pub(super) fn take(self: &Arc<Self>, socket: SocketAddr) -> Result<Slot, LimitReached> {
         let permit = Arc::clone(&self.permits).try_acquire_owned();
-        let permit = permit.map_err(|_| format!("the limit of {} connections is reached", self.capacity))?;
+        let permit = permit.map_err(|_| LimitReached::Total(self.capacity))?;
         let table = &mut *self.table();
         self.count(table, socket.ip())?;
         table.last_id += 1;
@@ -73,14 +84,12 @@ impl Slots {
         Ok(Slot { conn: ConnId(table.last_id), socket, address, slots: Arc::clone(self), _permit: permit })
     }
 
-    /// Counts a connection for an address, or describes the limit that is reached.
-    fn count(&self, table: &mut Table, address: IpAddr) -> Result<(), String> {
+    /// Counts a connection for an address, or returns the limit that is reached.
+    fn count(&self, table: &mut Table, address: IpAddr) -> Result<(), LimitReached> {
         if let Some(limit) = self.limits.per_ip_overrides.get(&address).copied().or(self.limits.per_ip)
             && table.addresses.get(&address).map_or(0, |it| it.connections) >= limit
         {
-            return Err(format!(
-                "the limit of {limit} connections from its address is reached (max.connections.per.ip)"
-            ));
+            return Err(LimitReached::Address(limit));
         }
         let entry = table.addresses.entry(address).or_insert_with(|| Address {
             connections: 0,
@@ -124,8 +133,8 @@ impl Slot {
         Arc::clone(&self.slots.table().addresses[&*address].password_checks)
     }
 
-    /// Counts the connection for another address, or describes the limit that is reached there.
-    pub(super) fn move_to(&self, claimed: IpAddr) -> Result<(), String> {
+    /// Counts the connection for another address, or returns the limit that is reached there.
+    pub(super) fn move_to(&self, claimed: IpAddr) -> Result<(), LimitReached> {
         let mut address = self.address();
         if *address != claimed {
             let table = &mut *self.slots.table();

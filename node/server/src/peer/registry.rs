@@ -78,7 +78,8 @@ impl State {
     }
 
     fn is_foreign(&self, introduction: &Introduction) -> bool {
-        let (own, other) = (self.cluster(), introduction.cluster);
+        let own = self.cluster();
+        let other = introduction.cluster;
         own != ClusterId::ZERO && other != ClusterId::ZERO && own != other
     }
 }

@@ -151,8 +151,10 @@ impl Fetcher {
         let mut url = Url::parse(&self.url).map_err(|error| error.to_string())?;
         let mut response = self.client.download(&self.url, false)?;
         for _ in 0..REDIRECTS_MAX {
-            let location = response.location.as_deref().filter(|_| (300..400).contains(&response.code));
-            match location.and_then(|location| url.join(location).ok()) {
+            if !(300..400).contains(&response.code) {
+                break;
+            }
+            match response.location.as_deref().and_then(|location| url.join(location).ok()) {
                 Some(next) if next.scheme() == url.scheme() => url = next,
                 _ => break,
             }

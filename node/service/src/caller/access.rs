@@ -90,7 +90,8 @@ impl Access {
     pub fn caller(&self, request: &Request, guard: &Guard) -> Caller {
         let authorization = request.header("authorization");
         let is_verified = guard.has_accounts() && guard.authenticate(authorization).is_ok();
-        let principal = claimed_principal(request).filter(|_| is_verified).unwrap_or_else(|| ANONYMOUS.to_owned());
+        let verified = if is_verified { claimed_principal(request) } else { None };
+        let principal = verified.unwrap_or_else(|| ANONYMOUS.to_owned());
         match self.forwarded(request) {
             Some(caller) if caller.principal != ANONYMOUS => caller,
             _ => Caller { principal, address: self.address(request) },

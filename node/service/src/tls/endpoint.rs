@@ -49,7 +49,8 @@ impl ServerTls {
     ) -> Result<(Self, ClientTls), String> {
         let rules = mapping_rules(settings)?;
         let check = {
-            let (rules, host) = (Arc::clone(&rules), host.to_owned());
+            let rules = Arc::clone(&rules);
+            let host = host.to_owned();
             move |loaded: &Loaded| check_own_certificate(loaded, &rules, &host, &principals.get())
         };
         let stores = WatchedStores::load(format!("listener {listener}"), settings, Role::Peer, check)?;

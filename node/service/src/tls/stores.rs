@@ -125,7 +125,8 @@ impl Loaded {
         self.next_warning.store(now + DAY_SECONDS, Ordering::Relaxed);
         self.warned_clients.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let Some(Expiry { time, subject, .. }) = &self.expiry else { return };
-        let (name, end) = (&self.name, date(time.cast_signed()));
+        let name = &self.name;
+        let end = date(time.cast_signed());
         if *time < now {
             warn!(subject, "{name}: the certificate expired at {end}, so new connections fail; renew it");
         } else if *time < now + NOTICE_SECONDS {

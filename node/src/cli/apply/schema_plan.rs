@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::schema_file::{COMPATIBILITY, Compatibility, DeclaredSchema};
 use crate::cli::change::{Change, Effect};
+use crate::cli::error::CommandError;
 use crate::cli::schema::file::SubjectVersion;
 use crate::cli::schema::rest::{RegistryClient, reasons, subject_path};
 
@@ -33,7 +34,7 @@ pub(super) fn plan_all(
     registry: &mut RegistryClient,
     mut waiting: Vec<DeclaredSchema>,
     errors: &mut Vec<String>,
-) -> Result<Vec<SchemaPlan>, String> {
+) -> Result<Vec<SchemaPlan>, CommandError> {
     // An unreachable registry is one error, not one for each file.
     let defaults = registry.get("read the registry's config", "/config")?;
     let mut planner = Planner { registry, defaults, plans: Vec::new() };

@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::sql_file::{DeclaredStatement, Subject};
 use crate::cli::change::{Change, Effect};
+use crate::cli::error::CommandError;
 use crate::cli::sql::connection::with_login_hint;
 
 /// The prefixes of the settings that can differ between a query and its replacement.
@@ -62,7 +63,7 @@ fn normal_form(text: &str) -> String {
 }
 
 impl Existing {
-    fn read(client: &Client) -> Result<Self, String> {
+    fn read(client: &Client) -> Result<Self, CommandError> {
         let script = "SHOW PROPERTIES; SHOW TYPES; DESCRIBE STREAMS; DESCRIBE TABLES; SHOW QUERIES EXTENDED;";
         let entities = client.execute(&Request::statement(script, &Session::default()));
         let entities =
@@ -140,7 +141,7 @@ pub(super) fn plan_all(
     client: &Client,
     declared: Vec<DeclaredStatement>,
     errors: &mut Vec<String>,
-) -> Result<Vec<SqlPlan>, String> {
+) -> Result<Vec<SqlPlan>, CommandError> {
     let existing = Existing::read(client)?;
     let declares = |subject: Subject| declared.iter().any(|it| it.subject == subject);
     for statement in &declared {

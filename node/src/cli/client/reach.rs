@@ -121,7 +121,8 @@ fn probe(servers: &[Server]) -> impl Iterator<Item = (Advertise, io::Result<()>)
     let (sender, results) = mpsc::channel();
     for (host, port) in servers {
         let address = Advertise { host: host.clone(), port: *port };
-        let (own_sender, own_address) = (sender.clone(), address.clone());
+        let own_sender = sender.clone();
+        let own_address = address.clone();
         // Sending fails once the caller has stopped reading results.
         let spawned = std::thread::Builder::new().spawn(move || {
             let result = connect(&own_address);

@@ -28,7 +28,9 @@ pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
         // Each check connects anew, because the cluster may still be starting.
         let health = check(client);
         if !wait || Instant::now() >= deadline || health.as_ref().is_ok_and(|health| health.problems.is_empty()) {
-            if let (Err(CommandError::Failed(message)), true) = (&health, client.json) {
+            if let Err(CommandError::Failed(message)) = &health
+                && client.json
+            {
                 let value = json!({"healthy": false, "problems": [message], "brokers": null, "partitions": null});
                 let mut out = output::stdout();
                 print_json(&mut out, &value)?;

@@ -65,7 +65,8 @@ async fn poll_group(
     let mut result = Ok(());
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
-    let (mut committed, mut last_assigned) = (Instant::now(), Instant::now());
+    let mut committed = Instant::now();
+    let mut last_assigned = Instant::now();
     let mut stalls = StallWatch::default();
     while left > 0 && !signals.received() && destination.wants_more() {
         // A signal must not cancel the poll, or the final commit would cover records that were never printed.

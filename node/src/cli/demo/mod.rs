@@ -54,7 +54,7 @@ impl DemoArgs {
     }
 
     /// Writes the worker's file, and returns the arguments of a node that keeps everything in `directory`.
-    fn node_args(&self, directory: &Path) -> Result<NodeArgs, String> {
+    fn node_args(&self, directory: &Path) -> Result<NodeArgs, CommandError> {
         let worker = directory.join("worker.properties");
         let settings = format!(
             "listeners=http://{}\n\
@@ -75,7 +75,7 @@ impl DemoArgs {
         let words = flags.into_iter().flat_map(|(flag, value)| [OsString::from(flag), value]);
         let command = NodeArgs::augment_args(clap::Command::new("node").no_binary_name(true));
         let matches = command.try_get_matches_from(words).map_err(|error| error.to_string())?;
-        NodeArgs::from_arg_matches(&matches).map_err(|error| error.to_string())
+        Ok(NodeArgs::from_arg_matches(&matches).map_err(|error| error.to_string())?)
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), CommandError> {
 }
 
 /// Returns a flag that each stop signal sets.
-fn catch_stop_signals() -> Result<Arc<AtomicBool>, String> {
+fn catch_stop_signals() -> Result<Arc<AtomicBool>, CommandError> {
     let flag = Arc::new(AtomicBool::new(false));
     let mut signals = vec![SIGINT, SIGTERM];
     if !is_hangup_ignored() {

@@ -102,7 +102,9 @@ async fn named_partitions(driver: &mut Driver, args: &ResetArgs) -> Result<Vec<(
         let chosen = all.iter().map(|it| it.partition).filter(|it| partition.is_none_or(|wanted| wanted == *it));
         let before = rows.len();
         rows.extend(chosen.map(|partition| (topic.clone(), partition)));
-        if let Some(partition) = partition.filter(|_| rows.len() == before) {
+        if let Some(partition) = partition
+            && rows.len() == before
+        {
             let count = all.len();
             let why = format!(
                 "topic {topic} has no partition {partition}: the partition in --topic must be less than {count}"
@@ -179,9 +181,12 @@ pub(in crate::cli) async fn plan_reset(driver: &mut Driver, args: &ResetArgs) ->
         Some(at) => Some(list_all_offsets(driver, name, &rows, OffsetSpec::Timestamp(Timestamp(at))).await?),
         None => None,
     };
-    let (mut plan, mut max_end) = (Vec::new(), 0);
+    let mut plan = Vec::new();
+    let mut max_end = 0;
     for key in rows {
-        let (first, end, now) = (starts[&key].unwrap_or(0), ends[&key].unwrap_or(0), committed.get(&key).copied());
+        let first = starts[&key].unwrap_or(0);
+        let end = ends[&key].unwrap_or(0);
+        let now = committed.get(&key).copied();
         let to = match (args.to_offset, &by_time, args.shift_by) {
             (Some(offset), ..) => offset,
             (_, Some(by_time), _) => by_time[&key].unwrap_or(end),

@@ -44,8 +44,8 @@ impl ConnectionFlags {
     }
 
     /// Returns the connection of a script that has no client properties of its own.
-    pub(super) fn admin(&self) -> Result<Connection, String> {
-        Connection::new(self.properties()?, "adminclient")
+    pub(super) fn admin(&self) -> Result<Connection, CommandError> {
+        Ok(Connection::new(self.properties()?, "adminclient")?)
     }
 }
 

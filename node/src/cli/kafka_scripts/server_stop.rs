@@ -65,12 +65,12 @@ pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn signal() -> Result<Signal, String> {
+fn signal() -> Result<Signal, CommandError> {
     let name = std::env::var("SIGNAL").unwrap_or_default();
     match name.trim_start_matches("SIG") {
         "" | "TERM" | "15" => Ok(Signal::TERM),
         "INT" | "2" => Ok(Signal::INT),
         "KILL" | "9" => Ok(Signal::KILL),
-        _ => Err(format!("invalid value {name} for SIGNAL: must be TERM, INT or KILL")),
+        _ => Err(format!("invalid value {name} for SIGNAL: must be TERM, INT or KILL").into()),
     }
 }

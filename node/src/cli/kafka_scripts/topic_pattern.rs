@@ -3,6 +3,8 @@
 use tidelog_core::client::Topic;
 use tidelog_pattern::Pattern;
 
+use crate::cli::error::CommandError;
+
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
 
 pub(super) fn is_internal(topic: &Topic) -> bool {
@@ -10,7 +12,7 @@ pub(super) fn is_internal(topic: &Topic) -> bool {
 }
 
 /// Returns the topics whose whole name matches `pattern`, in order of names.
-pub(super) fn matching(topics: Vec<Topic>, pattern: &str) -> Result<Vec<Topic>, String> {
+pub(super) fn matching(topics: Vec<Topic>, pattern: &str) -> Result<Vec<Topic>, CommandError> {
     let compiled = Pattern::new(pattern).map_err(|error| format!("the topic pattern {pattern} {error}"))?;
     let mut selected = Vec::new();
     for topic in topics {

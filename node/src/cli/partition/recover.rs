@@ -58,7 +58,8 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CommandError> {
 }
 
 async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandError> {
-    let (json, is_dry_run) = (args.client.json, !args.accept_data_loss);
+    let json = args.client.json;
+    let is_dry_run = !args.accept_data_loss;
     let partitions = args.selection.resolve(driver).await?;
     let election = Election::Unclean { is_dry_run, may_be_empty: args.empty };
     let mut results = request(driver, "recover the partitions", call::elect(election, partitions)).await?;

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::ProduceArgs;
+use crate::cli::error::CommandError;
 use crate::cli::schema::records::Encoder;
 use crate::cli::values::unescape;
 use crate::limits;
@@ -127,7 +128,8 @@ impl<'a> Parser<'a> {
         let partition = self.args.partition.or(if self.args.ignore_partitions { None } else { original });
         if let Some(partition) = partition.filter(|it| usize::try_from(*it).is_ok_and(|it| it >= self.partition_count))
         {
-            let (topic, count) = (&self.args.topic, self.partition_count);
+            let topic = &self.args.topic;
+            let count = self.partition_count;
             return Err(format!(
                 "is for partition {partition}, but topic {topic} has only {count}: add partitions with `tidelog topic \
                  alter {topic} --partitions N`, or pass --ignore-partitions"
@@ -160,7 +162,7 @@ impl<'a> Parser<'a> {
     }
 
     /// If stdin is a file, parses all of it and rewinds it, so that a mistake does not leave a partial import.
-    pub(super) fn check_file(mut self) -> Result<(), String> {
+    pub(super) fn check_file(mut self) -> Result<(), CommandError> {
         let unreadable = |error| format!("could not read stdin ({error}): nothing was written");
         let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
         if !file.metadata().map_err(unreadable)?.is_file() {
@@ -171,7 +173,8 @@ impl<'a> Parser<'a> {
         while let Some(line) = read_line(&mut reader, false).map_err(unreadable)? {
             self.parse(line).map_err(|why| format!("line {} {why}; nothing was written", self.line))?;
         }
-        file.seek(SeekFrom::Start(start)).map(drop).map_err(unreadable)
+        file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
+        Ok(())
     }
 }
 
@@ -200,7 +203,8 @@ fn to_record(line: Bytes, separator: Option<&[u8]>) -> Record {
 pub(super) fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
     std::thread::spawn(move || {
-        let (mut stdin, mut is_first) = (io::stdin().lock(), true);
+        let mut stdin = io::stdin().lock();
+        let mut is_first = true;
         while let Some(line) = read_line(&mut stdin, std::mem::take(&mut is_first)).transpose() {
             let failed = line.is_err();
             if sender.blocking_send(line).is_err() || failed {

@@ -35,9 +35,9 @@ pub(super) struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    fn client(&self) -> Result<RegistryClient, String> {
+    fn client(&self) -> Result<RegistryClient, CommandError> {
         let properties = self.profile.source(self.command_config.as_deref(), self.url.is_some())?;
-        RegistryClient::new(self.url.as_deref(), &properties)
+        Ok(RegistryClient::new(self.url.as_deref(), &properties)?)
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) struct FileArgs {
 }
 
 impl FileArgs {
-    fn body(&self, client: &mut RegistryClient) -> Result<Json, String> {
+    fn body(&self, client: &mut RegistryClient) -> Result<Json, CommandError> {
         let (schema_type, text) = file::read(&self.file, self.format, "pass --type")?;
         let mut references = Vec::new();
         for (name, SubjectVersion { subject, version }) in &self.references {
@@ -106,7 +106,9 @@ pub(super) fn list(args: &ConnectionArgs, subject: Option<&str>, with_deleted: b
         };
         for number in &all[if subject.is_some() { 0 } else { all.len().saturating_sub(1) }..] {
             let version = client.version(name, *number)?;
-            let (id, schema_type, is_deleted) = (&version["id"], type_of(&version), !live.contains(number));
+            let id = &version["id"];
+            let schema_type = type_of(&version);
+            let is_deleted = !live.contains(number);
             if args.json {
                 let line =
                     json!({ "subject": name, "version": number, "id": id, "type": schema_type, "deleted": is_deleted });

@@ -48,12 +48,13 @@ pub(super) fn run(from: &str, to: &str, properties: &PropertySource, json: bool)
     for scope in [String::new()].into_iter().chain(contexts.map(|name| format!(":{name}:"))).chain(subjects.clone()) {
         copy_config(&mut source, &mut target, &scope)?;
     }
-    let (copied, skipped) = (missing.len(), versions.len() - missing.len());
+    let copied = missing.len();
+    let skipped = versions.len() - missing.len();
     let text = format!("Subjects: {}. Versions copied: {copied}. Versions already there: {skipped}.", subjects.len());
     print_result(json, &json!({ "subjects": subjects.len(), "copied": copied, "skipped": skipped }), &text)
 }
 
-fn read_all(client: &mut RegistryClient, subjects: &[String]) -> Result<BTreeMap<Name, Version>, String> {
+fn read_all(client: &mut RegistryClient, subjects: &[String]) -> Result<BTreeMap<Name, Version>, CommandError> {
     let mut all = BTreeMap::new();
     // A registry that has lost its topic fails where it would respond with 404, as it does for a soft-deleted subject.
     let live_subjects: BTreeSet<String> = client.subjects(false)?.into_iter().collect();
@@ -69,7 +70,7 @@ fn read_all(client: &mut RegistryClient, subjects: &[String]) -> Result<BTreeMap
 }
 
 /// Some registries would overwrite a version without an error.
-fn validate(versions: &BTreeMap<Name, Version>, present: &BTreeMap<Name, Version>) -> Result<(), String> {
+fn validate(versions: &BTreeMap<Name, Version>, present: &BTreeMap<Name, Version>) -> Result<(), CommandError> {
     // Two registries may print one schema differently, so only the words are compared, in any order.
     let words = |version: &Version| -> BTreeSet<String> {
         let text = version.body["schema"].as_str().unwrap_or_default();
@@ -80,12 +81,14 @@ fn validate(versions: &BTreeMap<Name, Version>, present: &BTreeMap<Name, Version
     };
     for (name @ (subject, number), known) in present {
         let Some(version) = versions.get(name) else { continue };
-        let (ours, theirs) = (words(version), words(known));
+        let ours = words(version);
+        let theirs = words(known);
         if version.body["id"] != known.body["id"] || !ours.is_superset(&theirs) {
             return Err(format!(
                 "version {number} of {subject} differs in the two registries, so nothing was copied: delete the \
                  target's permanently, or copy into an empty registry"
-            ));
+            )
+            .into());
         }
     }
     Ok(())
@@ -122,7 +125,11 @@ fn referenced(parent: &str, reference: &Json) -> Option<Name> {
 }
 
 /// A subject is in import mode only while its versions are written, so that the rest of the target keeps working.
-fn import_all(target: &mut RegistryClient, names: &[&Name], versions: &BTreeMap<Name, Version>) -> Result<(), String> {
+fn import_all(
+    target: &mut RegistryClient,
+    names: &[&Name],
+    versions: &BTreeMap<Name, Version>,
+) -> Result<(), CommandError> {
     for group in names.chunk_by(|a, b| a.0 == b.0) {
         let subject = &group[0].0;
         let path = format!("/mode/{}", encoded(subject));
@@ -147,7 +154,7 @@ fn import_all(target: &mut RegistryClient, names: &[&Name], versions: &BTreeMap<
     Ok(())
 }
 
-fn copy_config(source: &mut RegistryClient, target: &mut RegistryClient, scope: &str) -> Result<(), String> {
+fn copy_config(source: &mut RegistryClient, target: &mut RegistryClient, scope: &str) -> Result<(), CommandError> {
     let path = if scope.is_empty() { "/config".to_owned() } else { format!("/config/{}", encoded(scope)) };
     let action = format!("copy {path}");
     let Some(Json::Object(mut config)) = source.find(&action, &path)? else { return Ok(()) };
@@ -157,5 +164,6 @@ fn copy_config(source: &mut RegistryClient, target: &mut RegistryClient, scope: 
     if let Some(level) = config.remove("compatibilityLevel") {
         config.insert("compatibility".to_owned(), level);
     }
-    target.call(&action, "PUT", &path, Some(&config.into())).map(drop)
+    target.call(&action, "PUT", &path, Some(&config.into()))?;
+    Ok(())
 }

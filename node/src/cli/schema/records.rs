@@ -16,6 +16,7 @@ use super::file::SubjectVersion;
 use super::rest::{connect, explain_unreachable};
 use crate::cli::client::ClientArgs;
 use crate::cli::connector::rest::url;
+use crate::cli::error::CommandError;
 
 const WARNINGS_MAX: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -119,7 +120,7 @@ pub(in crate::cli) struct Decoder {
 
 impl DecodeArgs {
     /// Returns `None` if records are printed as they are.
-    pub(in crate::cli) fn decoder(&self, client: &ClientArgs) -> Result<Option<Decoder>, String> {
+    pub(in crate::cli) fn decoder(&self, client: &ClientArgs) -> Result<Option<Decoder>, CommandError> {
         let Some(url) = &self.schema_registry else { return Ok(None) };
         let style = match self.json_style {
             Style::Plain => JsonStyle::Plain,
@@ -182,10 +183,12 @@ pub(in crate::cli) struct Encoder {
 
 impl EncodeArgs {
     /// Gets the schemas, which then stay the same for the whole input.
-    pub(in crate::cli) fn encoder(&self, client: &ClientArgs) -> Result<Encoder, String> {
+    pub(in crate::cli) fn encoder(&self, client: &ClientArgs) -> Result<Encoder, CommandError> {
         if self.key_subject.is_none() && self.value_subject.is_none() {
             return match self.schema_registry {
-                Some(_) => Err("--schema-registry has no effect: add --value-subject or --key-subject".to_owned()),
+                Some(_) => {
+                    Err("--schema-registry has no effect: add --value-subject or --key-subject".to_owned().into())
+                }
                 None => Ok(Encoder::default()),
             };
         }

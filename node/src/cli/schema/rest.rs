@@ -6,6 +6,7 @@ use tidelog_schemas::client::encoded;
 use tidelog_service::registry_client::RegistryHttp;
 
 use crate::cli::client::PropertySource;
+use crate::cli::error::CommandError;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
@@ -101,9 +102,9 @@ impl RegistryClient {
     }
 
     /// Lists the subjects of all contexts.
-    pub(super) fn subjects(&mut self, with_deleted: bool) -> Result<Vec<String>, String> {
+    pub(super) fn subjects(&mut self, with_deleted: bool) -> Result<Vec<String>, CommandError> {
         let listed = self.get("list the subjects", &format!("/subjects?deleted={with_deleted}"))?;
-        serde_json::from_value(listed).map_err(|_| format!("{} did not return a list of subjects", self.url))
+        Ok(serde_json::from_value(listed).map_err(|_| format!("{} did not return a list of subjects", self.url))?)
     }
 
     /// Lists the versions of a subject, which need not exist.

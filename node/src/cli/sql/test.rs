@@ -80,10 +80,13 @@ fn add_file<E: std::fmt::Display>(
     cases: &mut [(String, TestCase)],
     file: Option<&Path>,
     add: impl Fn(&mut TestCase, &str) -> Result<(), E>,
-) -> Result<(), String> {
+) -> Result<(), CommandError> {
     let Some(file) = file else { return Ok(()) };
     let text = read_file(file)?;
-    cases.iter_mut().try_for_each(|(_, case)| add(case, &text).map_err(|error| format!("{}: {error}", file_name(file))))
+    cases
+        .iter_mut()
+        .try_for_each(|(_, case)| add(case, &text).map_err(|error| format!("{}: {error}", file_name(file))))?;
+    Ok(())
 }
 
 fn result(outcome: Option<&Outcome>) -> &'static str {

@@ -40,7 +40,8 @@ impl Definition {
     /// Returns whether rows get the same keys under both definitions.
     pub(crate) fn has_same_key(&self, other: &Self) -> bool {
         let is_same = |(ours, theirs): (&usize, &usize)| {
-            let (ours, theirs) = (&self.columns[*ours], &other.columns[*theirs]);
+            let ours = &self.columns[*ours];
+            let theirs = &other.columns[*theirs];
             ours.name == theirs.name && ours.sql_type == theirs.sql_type
         };
         self.key.len() == other.key.len() && self.key.iter().zip(&other.key).all(is_same)

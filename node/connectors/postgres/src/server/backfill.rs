@@ -114,7 +114,8 @@ impl<'a> Backfill<'a> {
             Some(Source { request, table, target: survey.captured_as(table)? })
         });
         let mut sources = sources.filter(|it| !it.request.needs_signal && it.request.error.is_none());
-        let Some(first) = sources.next().filter(|_| !state.is_paused) else {
+        let first = if state.is_paused { None } else { sources.next() };
+        let Some(first) = first else {
             status::set_activity(if state.is_paused {
                 "the snapshot is paused: send a resume-snapshot signal"
             } else {

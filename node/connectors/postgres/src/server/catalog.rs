@@ -55,7 +55,8 @@ impl Catalog {
         table: &TableRow,
         format: &Format,
     ) -> Result<Definition> {
-        let (schema, name) = (table.schema.clone(), table.name.clone());
+        let schema = table.schema.clone();
+        let name = table.name.clone();
         let mut relation = Relation { oid: table.oid, schema, name, identity: b'n', columns: Vec::new() };
         let rows = columns(connection, table.oid)?;
         let listed = table.column_list.as_ref();

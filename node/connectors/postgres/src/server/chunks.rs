@@ -74,7 +74,8 @@ impl<'a> ChunkReader<'a> {
         let micros = now_nanos / 1000;
         let context = Context { now_nanos, micros, lsn, snapshot_marker: Some("incremental"), ..Context::default() };
         let mut encoder = Encoder::new(self.settings, context);
-        let (mut received, mut kept) = (0, 0);
+        let mut received = 0;
+        let mut kept = 0;
         loop {
             let body = match session::receive(connection, self.settings, tick)? {
                 Message { tag: b'D', body } => body,
@@ -141,6 +142,7 @@ fn query(source: Source<'_>, used: &[(usize, String)], cursor: &Cursor, limit: u
     conditions.extend(cursor.after.as_ref().map(|after| format!("({key}) > ({})", literals(after))));
     let condition = snapshot::condition(source.target, source.request.filter.as_deref());
     let columns = used.iter().map(|(_, name)| name.as_str()).chain([key.as_str()]).collect::<Vec<_>>().join(", ");
-    let (table, range) = (source.table.sql(), conditions.join(" AND "));
+    let table = source.table.sql();
+    let range = conditions.join(" AND ");
     format!("SELECT {columns} FROM {table} WHERE {range} AND {condition} ORDER BY {key} LIMIT {limit}")
 }

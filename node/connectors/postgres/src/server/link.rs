@@ -41,7 +41,8 @@ impl<'a> Link<'a> {
             return Err(tidelog_postgres_client::Error::malformed().into());
         }
         tidelog_sdk::info(format!("streaming from slot {slot} at {from}"));
-        let (advances_slot, reply_requested_at) = (settings.slot.is_advanced, Instant::now());
+        let advances_slot = settings.slot.is_advanced;
+        let reply_requested_at = Instant::now();
         Ok(Self { connection, queue, advances_slot, interval, received: from, confirmed: Lsn(0), reply_requested_at })
     }
 

@@ -61,11 +61,13 @@ impl Capture {
         let stored = json.map(Stored::parse).transpose().map_err(Error::config)?;
         let mut state = json.map(State::parse).transpose()?.unwrap_or_default();
         let mut sql = session::connect(&settings)?;
-        let (end, offset) = (session::end_of_log(&mut sql)?, stored.map(|stored| stored.offset));
+        let end = session::end_of_log(&mut sql)?;
+        let offset = stored.map(|stored| stored.offset);
         if settings.snapshot.mode == SnapshotMode::InitialOnly {
             let start = offset.unwrap_or(Offset { is_in_snapshot: true, ..Offset::at(end) });
             origin::check_copy(&mut sql, &mut state, start)?;
-            let (connection, survey) = (session::connect(&settings)?, Survey::read(&mut sql, &settings)?);
+            let connection = session::connect(&settings)?;
+            let survey = Survey::read(&mut sql, &settings)?;
             return Ok(Self { settings, connection, sql, survey, stored: offset, start, state, creates_slot: false });
         }
         let mut connection = session::connect_for_replication(&settings)?;
@@ -74,7 +76,10 @@ impl Capture {
         let mut divergence = None;
         if let Some((origin, offset)) = state.origin.as_ref().zip(offset) {
             divergence = history.divergence(origin, offset);
-            if let (None, SlotState::At(position), true) = (&divergence, slot, offset.resume <= end) {
+            if let SlotState::At(position) = slot
+                && divergence.is_none()
+                && offset.resume <= end
+            {
                 divergence = history.rewrite(&mut sql, &settings, origin, position, offset)?;
             }
         }

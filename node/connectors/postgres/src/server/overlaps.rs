@@ -71,7 +71,9 @@ impl Overlaps {
                 keys.shared += &key;
             }
         }
-        if let (Some(key), false) = (new, has_forgotten) {
+        if let Some(key) = new
+            && !has_forgotten
+        {
             keys.inserted_bytes += key.len();
             keys.inserted.insert(key);
         }

@@ -91,7 +91,9 @@ impl<'a> Snapshot<'a> {
     fn read(&mut self, selection: &Selection<'_>, title: &str) -> Result<()> {
         let report = |rows| show_progress(title, selection.table, rows);
         report(0);
-        let (mut scan, mut next, mut reported) = (self.start_query(selection)?, Vec::new(), Instant::now());
+        let mut scan = self.start_query(selection)?;
+        let mut next = Vec::new();
+        let mut reported = Instant::now();
         loop {
             match self.receive()? {
                 Message { tag: b'T', body } => scan.indexes = column_indexes(body, &scan.table)?,

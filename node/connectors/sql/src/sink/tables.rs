@@ -152,7 +152,8 @@ fn apply(database: &mut dyn Database, name: &TableName, sql: &str, column: Optio
 
 fn create_table(name: &TableName, change: &Change<'_>, converter: &Converter<'_>) -> Result<String, String> {
     let Converter { dialect, settings, .. } = converter;
-    let (mut parts, mut names) = (Vec::new(), BTreeSet::new());
+    let mut parts = Vec::new();
+    let mut names = BTreeSet::new();
     for (nth, field) in change.fields.iter().enumerate().filter(|(_, field)| field.is_typed()) {
         if !names.insert(field.name.to_lowercase()) {
             return Err(format!("the name {:?} differs from that of another field only in case", field.name));

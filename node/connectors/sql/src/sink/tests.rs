@@ -86,8 +86,8 @@ fn dots_separate_the_schema_from_the_table() {
 
 #[test]
 fn copy_is_not_used_for_a_generated_key() {
-    let (settings, records) =
-        (settings(&[("pk.mode", "record_value")]), testing::records([Value::RawJson(br#"{"id":1}"#.into())]));
+    let settings = settings(&[("pk.mode", "record_value")]);
+    let records = testing::records([Value::RawJson(br#"{"id":1}"#.into())]);
     let change = Change::read(&records[0], [None; 2], &settings).unwrap().unwrap();
     for (generation, uses_copy) in [(Generation::Identity, true), (Generation::Computed, false)] {
         let columns = vec![Column { name: "id".into(), generation, ..Column::default() }];

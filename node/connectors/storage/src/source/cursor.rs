@@ -29,7 +29,10 @@ impl Cursor {
     pub(super) fn parse(json: &Json) -> Result<Self> {
         let invalid =
             || Error::config(format!(r#"invalid offset {json}: use the form {{"commit": 3, "offset": 250}}"#));
-        Self::deserialize(json).ok().filter(|_| json.is_object()).ok_or_else(invalid)
+        if !json.is_object() {
+            return Err(invalid());
+        }
+        Self::deserialize(json).map_err(|_| invalid())
     }
 
     pub(super) fn to_offset(&self) -> Json {

@@ -71,8 +71,10 @@ fn client_keeps_its_principal() {
 
 #[test]
 fn authority_changes_in_three_steps() {
-    let (first, second) = (Authority::new(), Authority::new());
-    let (old, new) = (first.issue(|_| ()), second.issue(|_| ()));
+    let first = Authority::new();
+    let second = Authority::new();
+    let old = first.issue(|_| ());
+    let new = second.issue(|_| ());
     let both = first.trust() + second.0.pem().as_str();
     let steps = [(&old, &first.trust()), (&old, &both), (&new, &both), (&new, &second.trust())];
     let steps = steps.map(|(key, trust)| format!("{key}|{trust}|client.auth=required"));
@@ -99,7 +101,8 @@ fn issuer_stays_the_same_without_a_trust_store() {
         Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root.0).unwrap())
     };
     let full_chain = |issuer: &Authority| issuer.issue(|_| ()) + issuer.0.pem().as_str();
-    let (first, second) = (middle("first"), middle("second"));
+    let first = middle("first");
+    let second = middle("second");
     assert_eq!(refusal(Role::Server, &full_chain(&first), &full_chain(&second)), "");
     assert_refused(Role::Server, &full_chain(&first), &first.issue(|_| ()), "intermediate certificates");
     // Both authorities have the same name.
@@ -117,7 +120,8 @@ fn trust_store_of_clients_is_not_replaced_at_once() {
 
 #[test]
 fn authority_of_a_client_stays_but_its_own_certificate_may_be_removed() {
-    let (ca, of_clients) = (Authority::new(), Authority::new());
+    let ca = Authority::new();
+    let of_clients = Authority::new();
     let client = load(&format!("{}|{}", of_clients.issue(|_| ()), ca.trust()), Role::Client);
     let base = format!("client.auth=required|{}|{}", ca.issue(|_| ()), ca.trust());
     let check = |trusted: &str| {

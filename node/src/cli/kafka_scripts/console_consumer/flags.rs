@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use crate::cli::error::CommandError;
 use crate::cli::kafka_scripts::connection::ConnectionFlags;
 use crate::cli::kafka_scripts::properties::Properties;
 use crate::cli::values::key_value;
@@ -72,12 +73,13 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    pub(super) fn formatter_properties(&self) -> Result<Properties, String> {
+    pub(super) fn formatter_properties(&self) -> Result<Properties, CommandError> {
         if let Some(class) = self.formatter.as_deref().filter(|class| !DEFAULT_FORMATTERS.contains(class)) {
             return Err(format!(
                 "--formatter {class} is not supported: use `tidelog consume --format`, or `tidelog group describe` \
                  for committed offsets"
-            ));
+            )
+            .into());
         }
         let mut properties = Properties::read(self.formatter_config.as_deref(), &self.formatter_property)?;
         properties.set_from_flag("key.deserializer", self.key_deserializer.as_ref());
@@ -86,23 +88,25 @@ impl Flags {
     }
 
     /// Returns the flags of `tidelog consume` other than the topics, and takes the properties that they stand for.
-    pub(super) fn consume_words(&self, properties: &mut Properties) -> Result<Vec<String>, String> {
+    pub(super) fn consume_words(&self, properties: &mut Properties) -> Result<Vec<String>, CommandError> {
         let mut words = self.group_words(properties)?;
         let from_beginning = match properties.take("auto.offset.reset").as_deref() {
             None => self.from_beginning,
             Some("earliest") => true,
             Some("latest") if !self.from_beginning => false,
             Some("latest") => {
-                return Err("--from-beginning contradicts auto.offset.reset=latest: remove one".to_owned());
+                return Err("--from-beginning contradicts auto.offset.reset=latest: remove one".to_owned().into());
             }
-            Some(other) => return Err(format!("auto.offset.reset={other} is not supported: use earliest or latest")),
+            Some(other) => {
+                return Err(format!("auto.offset.reset={other} is not supported: use earliest or latest").into());
+            }
         };
         match self.offset.as_deref().map(str::to_lowercase).as_deref() {
             Some("earliest") => words.push("--from-beginning".to_owned()),
             Some("latest") => {}
             Some(offset) if offset.parse::<u64>().is_ok() => words.push(format!("--offset={offset}")),
             Some(other) => {
-                return Err(format!("invalid value {other} for --offset: use earliest, latest or an offset"));
+                return Err(format!("invalid value {other} for --offset: use earliest, latest or an offset").into());
             }
             // Kafka's tool starts a single partition by its flags alone.
             None if self.partition.is_some() && !self.from_beginning => {}
@@ -115,18 +119,18 @@ impl Flags {
         Ok(words)
     }
 
-    fn group_words(&self, properties: &mut Properties) -> Result<Vec<String>, String> {
+    fn group_words(&self, properties: &mut Properties) -> Result<Vec<String>, CommandError> {
         let commits = properties.take_bool("enable.auto.commit", true)?;
         let protocol = properties.take("group.protocol");
         let group = match (self.group.clone(), properties.take("group.id")) {
             (Some(flag), Some(property)) if flag != property => {
-                return Err(format!("--group {flag} contradicts group.id={property}: remove one"));
+                return Err(format!("--group {flag} contradicts group.id={property}: remove one").into());
             }
             (Some(group), _) | (None, Some(group)) => group,
             (None, None) => return Ok(Vec::new()),
         };
         if self.partition.is_some() {
-            return Err(format!("--partition cannot be used in group {group}: remove one"));
+            return Err(format!("--partition cannot be used in group {group}: remove one").into());
         }
         properties.refuse(&REFUSED_WITH_GROUP)?;
         let mut words = vec![format!("--group={group}")];

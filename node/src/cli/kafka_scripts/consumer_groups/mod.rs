@@ -80,11 +80,11 @@ async fn consumer_groups(driver: &mut Driver) -> Result<Vec<GroupListing>, Comma
 }
 
 /// Returns those of `all` that the value of `flag` lists, or all of them if it has no value.
-fn chosen(flag: &str, list: Option<String>, all: &[&'static str]) -> Result<Vec<&'static str>, String> {
+fn chosen(flag: &str, list: Option<String>, all: &[&'static str]) -> Result<Vec<&'static str>, CommandError> {
     let Some(list) = list else { return Ok(all.to_vec()) };
-    let find = |name: &str| {
+    let find = |name: &str| -> Result<&'static str, CommandError> {
         let known = all.iter().copied().find(|known| known.eq_ignore_ascii_case(name.trim()));
-        known.ok_or_else(|| format!("invalid value {name} for {flag}: must be one of {}", all.join(", ")))
+        known.ok_or_else(|| format!("invalid value {name} for {flag}: must be one of {}", all.join(", ")).into())
     };
     list.split(',').map(find).collect()
 }

@@ -91,7 +91,8 @@ impl Audit<'_> {
     }
 
     fn check_missing_tables(&mut self) {
-        let (survey, settings) = (self.survey, self.settings);
+        let survey = self.survey;
+        let settings = self.settings;
         let missing = survey.unpublished(settings);
         if !missing.is_empty() {
             let has_partitions = missing.iter().any(|table| table.is_partitioned || table.lineage.len() > 1);
@@ -154,7 +155,9 @@ impl Audit<'_> {
         if let Err(refusal) = publication::check_keys(self.captured.iter().copied(), self.settings, has_generated) {
             self.findings.push(refusal.to_string());
         }
-        let (mut deferrable, mut nullable, mut unlogged) = (Vec::new(), Vec::new(), Vec::new());
+        let mut deferrable = Vec::new();
+        let mut nullable = Vec::new();
+        let mut unlogged = Vec::new();
         for leaf in self.survey.published_leaves() {
             let Some(table) = self.survey.captured_as(leaf) else { continue };
             let key = table.record_key(self.settings)?;
@@ -191,7 +194,8 @@ impl Audit<'_> {
         let survey = self.survey;
         let has_captured_parent =
             |table: &TableRow| table.parents.iter().filter_map(|oid| survey.table(*oid)).any(|it| it.is_captured);
-        let (mut children, mut excluded) = (Vec::new(), Vec::new());
+        let mut children = Vec::new();
+        let mut excluded = Vec::new();
         for table in survey.tables.iter().filter(|table| !table.is_captured) {
             if self.settings.excludes(&table.schema, &table.name)? {
                 if self.captured.iter().any(|root| table.lineage.contains(&root.oid)) {
@@ -229,7 +233,8 @@ impl Audit<'_> {
         if !format.has_column_rules() {
             return Ok(());
         }
-        let (mut exposed, mut empty) = (Vec::new(), Vec::new());
+        let mut exposed = Vec::new();
+        let mut empty = Vec::new();
         for table in &self.captured {
             let name = table.qualified();
             let relatives = self.survey.relatives(table);

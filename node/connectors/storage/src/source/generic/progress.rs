@@ -21,7 +21,10 @@ pub(in crate::source) struct Progress {
 impl Progress {
     pub(in crate::source) fn parse(json: &Json) -> Result<Self> {
         let invalid = || Error::config(format!(r#"invalid offset {json}: use {{"position": 0}} or {{"done": true}}"#));
-        Self::deserialize(json).ok().filter(|_| json.is_object()).ok_or_else(invalid)
+        if !json.is_object() {
+            return Err(invalid());
+        }
+        Self::deserialize(json).map_err(|_| invalid())
     }
 
     /// Returns a user's offset, which applies to whatever the object holds.
