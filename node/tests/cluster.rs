@@ -347,6 +347,9 @@ fn commands_work_while_the_first_bootstrap_server_is_down() {
     ok("group reset-offsets readers --topic single --to-earliest --execute");
 
     nodes.kill(1);
+    assert!(ok("cluster config get --all").contains("log.retention.bytes=-1  (default)\n"));
+    let (success, _, stderr) = run("cluster config get --broker 1");
+    assert!(!success && stderr.contains("broker 1 is not running"), "{stderr}");
     let unavailable = until("an offline partition", || {
         Some(ok("topic describe single --unavailable-partitions")).filter(|text| text.contains("offline"))
     });

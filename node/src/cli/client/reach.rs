@@ -65,6 +65,12 @@ pub(in crate::cli) async fn require_advertised(driver: &mut Driver) -> Result<()
     })
 }
 
+/// Checks that a broker accepts connections at its advertised address.
+pub(in crate::cli) fn check_broker(broker: &Broker) -> io::Result<()> {
+    let port = u16::try_from(broker.port).map_err(io::Error::other)?;
+    connect(&Advertise { host: broker.host.clone(), port })
+}
+
 pub(super) fn addresses(brokers: Vec<Broker>) -> Vec<Server> {
     brokers.into_iter().filter_map(|broker| Some((broker.host, u16::try_from(broker.port).ok()?))).collect()
 }

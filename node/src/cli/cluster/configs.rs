@@ -8,7 +8,7 @@ use serde_json::json;
 use tidelog_config::ConfigErrors;
 use tidelog_core::client::{BrokerConfig, ConfigSource, Operation, PartitionOperation, call};
 
-use crate::cli::client::{ClientArgs, print_json, print_result, request};
+use crate::cli::client::{ClientArgs, print_json, print_result, reach, request};
 use crate::cli::error::CommandError;
 use crate::cli::output::{self, Rows};
 use crate::cli::values;
@@ -77,14 +77,22 @@ pub(super) fn run(args: ConfigArgs) -> Result<(), CommandError> {
     }
 }
 
-/// Returns the wanted broker, or the first one. Fails at once if it is not running, where a request would wait for it.
+/// Returns the wanted broker, or the first one that runs. Fails at once if there is none, where a request would wait.
 async fn find_broker(driver: &mut Driver, wanted: Option<i32>) -> Result<i32, CommandError> {
-    let brokers = request(driver, "list the brokers", call::describe(Some(Vec::new()))).await?.brokers;
-    let found = brokers.iter().map(|broker| broker.id).filter(|id| wanted.is_none_or(|wanted| wanted == *id)).min();
-    found.ok_or_else(|| {
-        let why = wanted.map_or_else(|| "no broker is running".to_owned(), |id| format!("broker {id} is not running"));
-        CommandError::Failed(format!("{why}: `tidelog cluster status` shows the brokers"))
-    })
+    let mut brokers = request(driver, "list the brokers", call::describe(Some(Vec::new()))).await?.brokers;
+    brokers.retain(|broker| wanted.is_none_or(|id| id == broker.id));
+    brokers.sort_by_key(|broker| broker.id);
+    let why = wanted.map_or_else(|| "no broker is running".to_owned(), |id| format!("broker {id} is not running"));
+    // The metadata still lists a broker for a while after it was killed.
+    let mut causes = Vec::new();
+    for broker in &brokers {
+        match reach::check_broker(broker) {
+            Ok(()) => return Ok(broker.id),
+            Err(error) => causes.push(format!("{}:{} ({error})", broker.host, broker.port)),
+        }
+    }
+    let addresses = if causes.is_empty() { String::new() } else { format!(" at {}", causes.join(" or ")) };
+    Err(CommandError::Failed(format!("{why}{addresses}: `tidelog cluster status` shows the brokers")))
 }
 
 fn alter(scope: &Scope, changes: Vec<(String, Option<String>)>) -> Result<(), CommandError> {
