@@ -184,6 +184,15 @@ fn health_checks_succeed_only_with_a_broker() {
 }
 
 #[test]
+fn consumer_waits_for_a_broker_no_longer_than_its_timeout() {
+    let flags = "--topic t --timeout-ms 1 --consumer-property default.api.timeout.ms=86400000";
+    let line = format!("kafka-console-consumer.sh {flags} --bootstrap-server {}", free_address());
+    let scratch = Scratch::new();
+    let (_, error) = exits(1, &mut script(scratch.path(), &line));
+    assert!(error.contains("could not connect") && !error.contains("trying again"), "{error}");
+}
+
+#[test]
 fn unsupported_flags_and_properties_are_refused_by_name() {
     let scratch = Scratch::new();
     for (line, expected) in [

@@ -86,6 +86,9 @@ pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
     let mut connection = Connection::new(properties, "console-consumer")?;
     connection.config.allow_auto_topic_creation = may_create;
     connection.config.metadata_max_age = limits::CLIENT_METADATA_AGE;
+    if let Some(timeout) = console.timeout {
+        connection.start_timeout = connection.start_timeout.min(timeout);
+    }
     connection.run(async |mut driver| {
         require_advertised(&mut driver).await?;
         let topics = match &flags.include {
