@@ -7,13 +7,12 @@ import os
 import platform
 import resource
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
 import harness
-from arguments import pair, within
+from arguments import pair, run_and_exit, within
 from client import delete_topics
 from cluster import Cluster, System
 from java_clients import JavaClients
@@ -161,9 +160,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchmarkError, OSError) as failure:
-        sys.exit(f"Cannot run the benchmark: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("The benchmark was interrupted.")
+    run_and_exit(main)

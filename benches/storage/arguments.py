@@ -1,7 +1,10 @@
-"""Types of command-line arguments."""
+"""The command line of a benchmark: types of arguments, and the exit status."""
 
 import argparse
+import sys
 from collections.abc import Callable
+
+from protocol import BenchmarkError
 
 
 def pair(text: str) -> tuple[str, str]:
@@ -16,3 +19,12 @@ def within(low: float, high: float) -> Callable[[str], float]:
         return value
 
     return bounded
+
+
+def run_and_exit(main: Callable[[], int]) -> None:
+    try:
+        sys.exit(main())
+    except (BenchmarkError, OSError) as failure:
+        sys.exit(f"Cannot run the benchmark: {failure}")
+    except KeyboardInterrupt:
+        sys.exit("The benchmark was interrupted.")

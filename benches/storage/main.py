@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import disk
-from arguments import pair, within
+from arguments import pair, run_and_exit, within
 from cluster import System
 from measure import Figures
 from protocol import BenchmarkError
@@ -114,9 +114,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchmarkError, OSError) as failure:
-        sys.exit(f"Cannot run the benchmark: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("The benchmark was interrupted.")
+    run_and_exit(main)
