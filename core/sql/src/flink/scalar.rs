@@ -129,5 +129,5 @@ fn geo_distance(args: &[String], unit: &str) -> Result<String> {
     let template = "CASE WHEN ABS({0}) <= 90 AND ABS({2}) <= 90 AND ABS({1}) <= 180 AND ABS({3}) <= 180 \
         THEN 2 * ASIN(SQRT(LEAST(1E0, POWER(SIN(RADIANS({2} - {0}) / 2), 2) \
         + POWER(SIN(RADIANS({3} - {1}) / 2), 2) * COS(RADIANS({0})) * COS(RADIANS({2}))))) * {4} END";
-    fill(template, &[&args[0], &args[1], &args[2], &args[3], radius])
+    fill(template, &[args[0].as_str(), &args[1], &args[2], &args[3], radius])
 }
