@@ -16,18 +16,33 @@ use crate::support::test_cluster::{Seen, TestCluster};
 
 const LARGE: usize = 16_000;
 const SMALL: usize = 100;
+/// A batch with a value of this size is large only in a busy partition.
+const MEDIUM: usize = 1_000;
+
+/// Returns the batch that a test writes to a topic at an offset.
+type BatchAt = fn(&str, i64) -> Bytes;
 
 /// Starts brokers with the topics `t` and `u`. They cache no batches, so every fetch reads files.
-fn start_at_level(nodes: u32, level: FeatureLevel) -> TestCluster {
+fn start_with(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = strict(nodes, |cluster| {
         cluster.options.bulk_batch_bytes_min = Some(4_096);
         (cluster.settings.tail_bytes, cluster.settings.segment_bytes_max) = (0, 200_000);
-        cluster.newest.insert(ONE, level);
+        prepare(cluster);
     });
     for topic in ["t", "u"] {
         create(&mut cluster, topic, &[1, 2, 3][..nodes as usize], &[]);
     }
     cluster
+}
+
+fn start_at_level(nodes: u32, level: FeatureLevel) -> TestCluster {
+    start_with(nodes, |cluster| _ = cluster.newest.insert(ONE, level))
+}
+
+/// Starts one broker with a lower minimum for busy partitions. It counts their shares in windows of 32 KiB, so a
+/// partition is busy with three of 31 medium batches.
+fn start_with_busy_minimum() -> TestCluster {
+    start_with(1, |cluster| cluster.options.bulk_busy_batch_bytes_min = Some(512))
 }
 
 fn start(nodes: u32) -> TestCluster {
@@ -36,7 +51,14 @@ fn start(nodes: u32) -> TestCluster {
 
 /// Returns the batch of one record for this offset. Every fourth is small.
 fn batch_at(topic: &str, offset: i64) -> Bytes {
-    let len = if offset % 4 == 3 { SMALL } else { LARGE };
+    batch_with_value_len(topic, offset, if offset % 4 == 3 { SMALL } else { LARGE })
+}
+
+fn medium_batch_at(topic: &str, offset: i64) -> Bytes {
+    batch_with_value_len(topic, offset, MEDIUM)
+}
+
+fn batch_with_value_len(topic: &str, offset: i64, len: usize) -> Bytes {
     let value: Vec<u8> = format!("{topic}{offset} ").bytes().cycle().take(len).collect();
     let mut builder = Builder::new();
     builder.push(Timestamp(1), Some(b"k"), Some(&value), &[]);
@@ -45,7 +67,12 @@ fn batch_at(topic: &str, offset: i64) -> Bytes {
 
 /// Appends `count` batches to each topic in turn, and returns their total size.
 fn produce(cluster: &mut TestCluster, topics: &[&str], count: usize) -> usize {
-    let (conn, mut bytes) = (open(cluster, ONE), 0);
+    produce_batches(cluster, topics, count, batch_at)
+}
+
+fn produce_batches(cluster: &mut TestCluster, topics: &[&str], count: usize, batch_at: BatchAt) -> usize {
+    let conn = open(cluster, ONE);
+    let mut bytes = 0;
     for topic in topics.iter().cycle().take(count * topics.len()) {
         let batch = batch_at(topic, status(cluster, ONE, topic).next_offset.0);
         bytes += batch.len();
@@ -57,6 +84,11 @@ fn produce(cluster: &mut TestCluster, topics: &[&str], count: usize) -> usize {
 
 #[track_caller]
 fn assert_reads(cluster: &mut TestCluster, topic: &str, count: i64) {
+    assert_reads_batches(cluster, topic, count, batch_at);
+}
+
+#[track_caller]
+fn assert_reads_batches(cluster: &mut TestCluster, topic: &str, count: i64, batch_at: BatchAt) {
     until(cluster, |cluster| status(cluster, ONE, topic).serving);
     let (conn, mut next) = (open(cluster, ONE), 0);
     while next < count {
@@ -78,6 +110,17 @@ fn bulk_files(cluster: &TestCluster, node: NodeId) -> Vec<FileId> {
 fn bulk_bytes_when_idle(cluster: &mut TestCluster) -> usize {
     cluster.pass(Duration::from_secs(4));
     bulk_files(cluster, ONE).iter().map(|file| cluster.nodes[&ONE].disk.files[file].allocated()).sum()
+}
+
+/// Waits until the first broker is idle, and returns the size of its recorded writes to segment files.
+fn copied_bytes_when_idle(cluster: &mut TestCluster) -> usize {
+    cluster.pass(Duration::from_secs(2));
+    let copies = disk(cluster, ONE).writes.iter().filter(|write| write.file.kind() == FileKind::Segment);
+    copies.map(|write| write.len as usize).sum()
+}
+
+fn has_written_bulk_file(cluster: &TestCluster) -> bool {
+    cluster.nodes[&ONE].disk.writes.iter().any(|write| write.file.is_bulk())
 }
 
 fn fill_disk(cluster: &mut TestCluster) {
@@ -107,6 +150,53 @@ fn small_batches_create_no_bulk_file() {
     let mut cluster = start(1);
     write(&mut cluster, "t", 200);
     assert!(!disk(&mut cluster, ONE).writes.iter().any(|write| write.file.is_bulk()));
+}
+
+#[test]
+fn medium_batches_of_a_busy_partition_are_not_copied() {
+    let mut cluster = start_with_busy_minimum();
+    // The partition becomes busy, and the journal switches to bulk files.
+    produce_batches(&mut cluster, &["t"], 100, medium_batch_at);
+    disk(&mut cluster, ONE).writes.clear();
+    // One batch in twenty does not make `u` busy.
+    let mut topics = ["t"; 20];
+    topics[0] = "u";
+    let quiet_bytes = produce_batches(&mut cluster, &topics, 8, medium_batch_at) / topics.len();
+    let copied = copied_bytes_when_idle(&mut cluster);
+    assert!((quiet_bytes..2 * quiet_bytes).contains(&copied), "{copied} bytes were copied, and u has {quiet_bytes}");
+    assert_reads_batches(&mut cluster, "t", 100 + 19 * 8, medium_batch_at);
+    assert_reads_batches(&mut cluster, "u", 8, medium_batch_at);
+}
+
+#[test]
+fn medium_batches_are_copied_when_many_partitions_share_the_load() {
+    let mut cluster = start_with_busy_minimum();
+    let names: Vec<String> = (0..16).map(|nth| format!("even{nth}")).collect();
+    let topics: Vec<&str> = names.iter().map(String::as_str).collect();
+    for topic in &topics {
+        create(&mut cluster, topic, &[1], &[]);
+    }
+    let produced = produce_batches(&mut cluster, &topics, 10, medium_batch_at);
+    let copied = copied_bytes_when_idle(&mut cluster);
+    assert!(copied >= produced, "{copied} of {produced} bytes were copied");
+    assert!(!has_written_bulk_file(&cluster));
+    assert_reads_batches(&mut cluster, topics[0], 10, medium_batch_at);
+}
+
+#[test]
+fn medium_batches_of_a_busy_partition_survive_power_loss() {
+    let mut cluster = start_with_busy_minimum();
+    for round in 1..=3 {
+        disk(&mut cluster, ONE).writes.clear();
+        produce_batches(&mut cluster, &["t"], 100, medium_batch_at);
+        assert!(has_written_bulk_file(&cluster), "in round {round}");
+        lose_power(&mut cluster);
+        assert_reads_batches(&mut cluster, "t", round * 100, medium_batch_at);
+    }
+    // The journal releases the bulk files, so the next start finds their batches only through the extent maps.
+    cluster.assert_files_accounted_for(ONE);
+    lose_power(&mut cluster);
+    assert_reads_batches(&mut cluster, "t", 300, medium_batch_at);
 }
 
 #[test]
