@@ -221,7 +221,10 @@ impl ShareGroups {
         for partition in group.sessions.get(&(node, request.member.clone())).into_iter().flatten() {
             let log = self.logs.entry(*partition).or_default();
             let is_settled = !log.is_compacted && log.elections.last().is_none_or(|it| it.stamp.at < since);
-            let Some(state) = group.partitions.get_mut(partition).filter(|_| is_settled) else { continue };
+            if !is_settled {
+                continue;
+            }
+            let Some(state) = group.partitions.get_mut(partition) else { continue };
             let losses = losses(log, &group.lost_fetches);
             if let Err(problem) = state.found_nothing((log.start, since), (limit, &losses), requested) {
                 problem.report(&request.group, *partition, &mut self.violations);
@@ -232,8 +235,12 @@ impl ShareGroups {
     /// Checks a partition in which the group's start offset has passed all `committed` offsets, which ascend.
     /// `from_earliest` tells whether the group is known to start at the log start offset.
     pub fn finished(&mut self, name: &str, partition: RaftGroupId, committed: &[i64], from_earliest: bool) {
-        let (group, log) = (self.groups.entry(name.to_owned()).or_default(), self.logs.entry(partition).or_default());
-        let Some(limit) = self.delivery_limit.filter(|_| !group.is_unchecked && !log.is_compacted) else { return };
+        let group = self.groups.entry(name.to_owned()).or_default();
+        let log = self.logs.entry(partition).or_default();
+        if group.is_unchecked || log.is_compacted {
+            return;
+        }
+        let Some(limit) = self.delivery_limit else { return };
         let retained = &committed[committed.partition_point(|offset| *offset < log.start)..];
         let losses = losses(log, &group.lost_fetches);
         let state = group.partitions.entry(partition).or_default();

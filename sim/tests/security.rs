@@ -13,8 +13,8 @@ use crate::fixtures::{plain, plan};
 fn traces_and_recordings_hold_no_password_or_token() {
     let mut scenario = plain(1, 15);
     scenario.variations.security = true;
-    let (plan, trace) =
-        (plan([(8, Fault::Kill { target: Target::Node(1), down: SECOND })]), Rc::new(RefCell::new(String::new())));
+    let plan = plan([(8, Fault::Kill { target: Target::Node(1), down: SECOND })]);
+    let trace = Rc::new(RefCell::new(String::new()));
     let lines = Rc::clone(&trace);
     let sink = Box::new(move |line: Line| lines.borrow_mut().push_str(&line.text));
     let mut world = World::new(scenario, plan, Options { trace: Some(sink), ..Options::default() });

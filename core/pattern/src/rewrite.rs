@@ -159,7 +159,8 @@ impl Rewrite {
         mut limit: usize,
         mut visit: impl FnMut(&str, &dyn Fn(usize) -> Option<Range<usize>>),
     ) -> Result<&'a str, TooExpensive> {
-        let (mut copied, mut from) = (0, 0);
+        let mut copied = 0;
+        let mut from = 0;
         while limit > 0 && from <= text.len() {
             let groups = self.part.captures_from_pos(text, from).map_err(|cause| TooExpensive::new(text, &cause))?;
             let Some((found, groups)) = groups.and_then(|groups| Some((groups.get(0)?.range(), groups))) else { break };

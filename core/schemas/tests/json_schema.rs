@@ -31,7 +31,8 @@ fn invalid_schemas_and_unregistered_references_are_refused() {
 
 #[test]
 fn compatibility_names_the_property_and_the_rule() {
-    let (a, closed) = (r#""a":{"type":"string"}"#, r#","additionalProperties":false"#);
+    let a = r#""a":{"type":"string"}"#;
+    let closed = r#","additionalProperties":false"#;
     let required = format!(r#"{closed},"required":["a"]"#);
     for (reader, writer, expected) in [
         (&*object(a, ""), &*object("", ""), "#/properties/a OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
@@ -90,7 +91,8 @@ fn values_are_validated_against_the_schema_and_its_references() {
         let money = format!(r#"{{"definitions":{{"amount":{{"type":"number","minimum":{minimum}}}}}}}"#);
         try_parse(Json, &text, &[("types/money.json", &money)]).unwrap()
     };
-    let (schema, json) = (with(0), r#"{"z":1,"price":1.10}"#);
+    let schema = with(0);
+    let json = r#"{"z":1,"price":1.10}"#;
     assert_eq!(decode(&schema, &encode(&schema, json).unwrap(), JsonStyle::Plain).unwrap(), json);
     assert!(encode(&schema, r#"{"price":-1}"#).unwrap_err().starts_with("price: -1 is less than"));
     assert_eq!(verdict(&with(1), &schema), "#/properties/price/minimum MINIMUM_INCREASED");

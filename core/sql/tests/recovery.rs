@@ -65,7 +65,8 @@ fn run_with_faults(script: &str, input: &[Vec<Record>], random: &mut Random) -> 
     let mut fetched = vec![0; task.engine.plan().inputs.len() * PARTITIONS];
     loop {
         let index = random.below(fetched.len());
-        let (input_index, partition) = (index / PARTITIONS, (index % PARTITIONS) as u32);
+        let input_index = index / PARTITIONS;
+        let partition = (index % PARTITIONS) as u32;
         for record in input[index].iter().skip(fetched[index]).take(random.below(20)) {
             task.engine.push(input_index, record.clone());
             fetched[index] += 1;

@@ -78,7 +78,8 @@ fn only_the_leader_reports_an_offset_as_out_of_range() {
 #[test]
 fn waiting_fetch_at_a_follower_returns_a_record_as_soon_as_it_is_committed() {
     let (mut cluster, leader, follower) = with_racks(true);
-    let (consumer, producer) = (cluster.connect_to(follower), cluster.connect_to(leader));
+    let consumer = cluster.connect_to(follower);
+    let producer = cluster.connect_to(leader);
     cluster.answers.clear();
     cluster.send(follower, consumer, 12, &request(rack_of(follower), 1, 5_000));
     cluster.pass(Duration::from_secs(1));

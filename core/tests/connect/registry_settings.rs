@@ -35,7 +35,8 @@ fn first_request_on(worker: &str, converter: &[(&str, &str)]) -> (String, Vec<St
     let value = Datum { schema: None, value: Value::Int32(1) };
     let records = vec![SourceRecord { topic: "t".into(), value, ..SourceRecord::default() }];
     let said = vec![FromConnector::Opened, FromConnector::Batch { first: 0, records }];
-    let (mut task, mut effects) = (Task::new(spec), Vec::new());
+    let mut task = Task::new(spec);
+    let mut effects = Vec::new();
     task.step(Default::default(), TaskInput::Worker(ToTask::Start(Vec::new())), &mut effects);
     task.step(Default::default(), TaskInput::Connector { attempt: 1, said }, &mut effects);
     let request = effects.iter().find_map(|effect| {

@@ -132,7 +132,10 @@ impl MemoryDisk {
 
     /// The report that a host sends about this disk, if any.
     pub(crate) fn space(&self) -> Option<DiskSpace> {
-        let size = self.size.filter(|_| self.reports_space)?;
+        if !self.reports_space {
+            return None;
+        }
+        let size = self.size?;
         Some(DiskSpace::new(size as u64, size.saturating_sub(self.taken()) as u64))
     }
 

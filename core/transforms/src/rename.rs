@@ -40,7 +40,8 @@ pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     }
     let names = |key| distinct(settings, key).into_iter().collect::<BTreeSet<_>>();
     let exclude = &names("exclude") | &names("blacklist");
-    let (include, whitelist) = (names("include"), names("whitelist"));
+    let include = names("include");
+    let whitelist = names("whitelist");
     if !include.is_empty() && !whitelist.is_empty() && include != whitelist {
         settings.reject("whitelist", "differs from include, which is its new name: remove one of them");
     }

@@ -179,7 +179,8 @@ impl Oracle for MovesOracle {
         let is_voter = self.groups.get(&message.group).is_some_and(|group| group.voters.contains(&message.to));
         // A slow disk or a pause releases the pieces of a long time at once.
         let is_steady = host.slow_until().max(host.paused_until) + SECOND < cx.now;
-        let Some(rate) = broker.leader_throttle().filter(|_| is_steady) else {
+        let rate = if is_steady { broker.leader_throttle() } else { None };
+        let Some(rate) = rate else {
             self.excess.remove(&cx.node);
             return;
         };

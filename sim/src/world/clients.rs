@@ -443,7 +443,8 @@ impl World {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         wire.down.finished = true;
         wire.up.sever();
-        let (client, broker_index) = (wire.client, wire.broker);
+        let client = wire.client;
+        let broker_index = wire.broker;
         assert!(self.is_application_client(client), "cannot decode a client's request: {reason}");
         self.report_invalid_request(client, broker_index, reason);
         self.schedule(id, Direction::Down);

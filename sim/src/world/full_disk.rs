@@ -34,7 +34,8 @@ impl World {
         let Some(volume) = &mut host.volume else { return };
         let space = DiskSpace::new(volume.spec.bytes, volume.free(&host.disk, self.now));
         let has_changed = volume.reported.replace(space) != Some(space);
-        let (incarnation, until) = (host.incarnation, host.full_until.max(self.now + FULL_LINGERS));
+        let incarnation = host.incarnation;
+        let until = host.full_until.max(self.now + FULL_LINGERS);
         if refused || space.usable_bytes < host.config.settings.journal_file_bytes {
             self.tally.mark("volume_nearly_full");
             self.expect_full_until(broker_index, until);

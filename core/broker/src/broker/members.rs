@@ -76,7 +76,8 @@ impl Broker {
 
     pub(super) fn register_profile(&mut self) {
         if let Some(profile) = self.unregistered_profile() {
-            let (node, directory) = (self.config.node, self.config.directory);
+            let node = self.config.node;
+            let directory = self.config.directory;
             self.send_members_command(MembersRequest::Register { node, directory, boot: self.boot.counter, profile });
         }
     }

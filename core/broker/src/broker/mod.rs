@@ -500,7 +500,8 @@ impl Broker {
                 let here =
                     self.replicas.get(group).is_none_or(|it| it.raft.replica() == replica || it.raft.is_stopped());
                 let is_claimed = || {
-                    let (node, stored) = (self.config.node, self.replicas.owner(group));
+                    let node = self.config.node;
+                    let stored = self.replicas.owner(group);
                     image.partition_of(group).is_some_and(|(.., it)| image.due_claim(it, node, stored).is_some())
                 };
                 assert!(here || is_claimed(), "each replica has the id that the image assigns to it");

@@ -42,9 +42,9 @@ impl Broker {
                 "recovering {name} on broker {brokers} alone; acknowledged records may be lost"
             ));
         }
-        Event::Progress(match image.and_then(|image| image.move_of(group)).filter(|_| !is_finished) {
-            Some(running) => format!("moving {name} to brokers {brokers} ({})", running.cause.name()),
-            None => format!("{name} is now on brokers {brokers}"),
+        Event::Progress(match image.and_then(|image| image.move_of(group)) {
+            Some(running) if !is_finished => format!("moving {name} to brokers {brokers} ({})", running.cause.name()),
+            Some(_) | None => format!("{name} is now on brokers {brokers}"),
         })
     }
 
@@ -71,7 +71,8 @@ impl Broker {
         if !image.was_controller_recovered() || self.cluster.moves.is_claiming {
             return;
         }
-        let (node, replicas) = (self.config.node, &self.replicas);
+        let node = self.config.node;
+        let replicas = &self.replicas;
         let intact = image.moved_partitions().filter(|partition| !replicas.suspended.contains(partition.group));
         let claims = intact.filter_map(|it| Some((it.group, image.due_claim(it, node, replicas.owner(it.group))?)));
         let claims = claims.take(PARTITIONS_PER_COMMAND_MAX).collect();
@@ -95,7 +96,9 @@ impl Broker {
             return;
         }
         self.submit_claims();
-        let (node, now, moves) = (self.config.node, self.now.mono, &mut self.cluster.moves);
+        let node = self.config.node;
+        let now = self.now.mono;
+        let moves = &mut self.cluster.moves;
         moves.reports.expire(now, Duration(self.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS)));
         let changes = moves.balancer.round(now, &self.replicas, &moves.reports, (&self.config, &self.options));
         let health = Health { peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };

@@ -52,11 +52,16 @@ impl Broker {
     /// Stops and removes the replicas that moves and recoveries have replaced. It removes at most `count`, and returns
     /// whether the next tick must continue.
     fn reconcile_moved(&mut self, count: usize, out: &mut Effects) -> bool {
-        let (node, Some(image)) = (self.config.node, self.current_image()) else { return false };
+        let node = self.config.node;
+        let Some(image) = self.current_image() else { return false };
         let suspended = &self.replicas.suspended;
-        let (mut stopped, mut removed, mut recoveries, mut can_renew) = (Vec::new(), Vec::new(), Vec::new(), false);
+        let mut stopped = Vec::new();
+        let mut removed = Vec::new();
+        let mut recoveries = Vec::new();
+        let mut can_renew = false;
         for partition in image.moved_partitions() {
-            let (group, listed) = (partition.group, image.replica_on(partition, node));
+            let group = partition.group;
+            let listed = image.replica_on(partition, node);
             recoveries.extend(image.recovery_of(group).filter(|it| Some(it.replica) == listed).map(|it| (group, it)));
             can_renew |= suspended.is_unrecoverable(group) && listed.is_some() && image.can_rebuild(group, node);
             let duty = self.duty(image, partition);
@@ -92,7 +97,8 @@ impl Broker {
 
     /// Returns what this broker must do with a partition.
     fn duty(&self, image: &Image, partition: &PartitionInfo) -> Duty {
-        let (node, mutants) = (self.config.node, self.config.mutants);
+        let node = self.config.node;
+        let mutants = self.config.mutants;
         let stored: Option<Owner> = self.replicas.owner(partition.group);
         let is_leaving = || image.move_of(partition.group).is_some_and(|it| it.removing.iter().any(|it| it.0 == node));
         if mutants.planted(Mutant::DeletedBeforeFinish) && is_leaving() {
@@ -142,7 +148,8 @@ impl Broker {
             .values()
             .flat_map(|topic| topic.partitions.iter().enumerate().map(move |(at, info)| (topic, at, info)));
         let unstarted = partitions.filter_map(|(topic, at, info)| {
-            let (group, replicas) = (info.group, &self.replicas);
+            let group = info.group;
+            let replicas = &self.replicas;
             image.replica_on(info, node)?;
             if replicas.get(group).is_some() || replicas.suspended.contains(group) || replicas.is_retiring(group) {
                 return None;

@@ -112,7 +112,8 @@ impl Moves {
 
     /// Returns the bytes that the replicas on `nodes` have, and those that they lack of the leader's log.
     fn copied_and_remaining(&self, leader: &Replica, nodes: impl Iterator<Item = NodeId>) -> (u64, u64) {
-        let (group, size) = (leader.raft.id(), leader.machine.log.total_bytes());
+        let group = leader.raft.id();
+        let size = leader.machine.log.total_bytes();
         nodes.fold((0, 0), |(copied, remaining): (u64, u64), node| {
             let bytes = self.reports.of(node).and_then(|status| status.copies.get(&group)).map_or(0, |it| it.bytes);
             (copied.saturating_add(bytes), remaining.saturating_add(size.saturating_sub(bytes)))

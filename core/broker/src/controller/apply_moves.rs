@@ -114,7 +114,9 @@ impl Image {
         let current: Vec<NodeId> = partition.nodes().collect();
         if current.len() == target.len() && target.iter().all(|node| current.contains(node)) {
             partition.replicas.sort_by_key(|(node, _)| target.iter().position(|wanted| wanted == node));
-            if let Some(running) = self.moves.running.get_mut(&group).filter(|_| cause == Cause::Operator) {
+            if cause == Cause::Operator
+                && let Some(running) = self.moves.running.get_mut(&group)
+            {
                 running.cause = cause;
             }
             return MoveOutcome::SameReplicas;
@@ -290,7 +292,8 @@ impl Image {
         let Some(((.., partition), history)) = self.partition_of(group).zip(self.moves.histories.get(&group)) else {
             return false;
         };
-        let (mut nodes, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut nodes = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         let is_listed_once = self.listed_replicas(partition).all(|(node, id)| {
             let is_assigned = (ReplicaId(1)..partition.next_replica).contains(&id);
             is_assigned && self.brokers.contains_key(&node) && nodes.insert(node) && ids.insert(id)

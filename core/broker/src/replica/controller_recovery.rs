@@ -31,7 +31,9 @@ impl Replicas {
             }
         }
         let (last_index, last_term) = (replica.machine.applied, replica.machine.applied_term);
-        let (own, term, conf) = (replica.raft.replica(), replica.raft.term(), replica.raft.conf().clone());
+        let own = replica.raft.replica();
+        let term = replica.raft.term();
+        let conf = replica.raft.conf().clone();
         self.restart_controller(own, term, conf);
         let image = self.image().ok_or_else(damaged)?;
         if image.controllers().get(&config.node).is_none_or(|member| member.directory != config.directory) {

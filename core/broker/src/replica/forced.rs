@@ -77,7 +77,8 @@ impl Replicas {
     /// Describes the local replica of a partition, for the choice of a survivor.
     pub(crate) fn replica_report(&self, group: RaftGroupId) -> Option<ReplicaReport> {
         let replica = self.get(group)?;
-        let (raft, log) = (&replica.raft, &replica.machine.log);
+        let raft = &replica.raft;
+        let log = &replica.machine.log;
         let unapplied = raft.entries_after(replica.machine.applied);
         let records = unapplied.into_iter().filter_map(|entry| Batch::parse(entry.data).ok());
         let is_chosen = self.moves.recoveries.contains_key(&group) && !replica.is_state_lost();

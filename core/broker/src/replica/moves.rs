@@ -84,7 +84,8 @@ impl Replicas {
         cx: &Cx<'_>,
     ) -> Option<(Index, MoveStep)> {
         let image = self.image()?;
-        let (index, image_index) = (image.move_of(group)?.index, image.applied());
+        let index = image.move_of(group)?.index;
+        let image_index = image.applied();
         let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
         let replica = self.running.get_mut(&group).filter(|replica| replica.raft.leading())?;
         let mut damaged = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
@@ -120,7 +121,8 @@ impl Replicas {
     pub(crate) fn copy_reports(&self) -> BTreeMap<RaftGroupId, CopyReport> {
         let local = self.image().into_iter().flat_map(Image::moves).filter_map(|(group, _)| self.get(group));
         let report = |replica: &Replica| {
-            let (group, download) = (replica.raft.id(), replica.transfer.download_files());
+            let group = replica.raft.id();
+            let download = replica.transfer.download_files();
             let bytes = download.and_then(|files| files.held_bytes()).unwrap_or(replica.machine.log.total_bytes());
             (group, CopyReport { bytes, is_queued: download.is_none() && self.throttles.has_queued(group) })
         };

@@ -72,7 +72,8 @@ impl Replicas {
 
     /// Ticks the replicas of the next slice. Returns the same as [`Self::tick`].
     pub(crate) fn continue_tick(&mut self, cx: &mut Cx<'_>) -> Vec<(RaftGroupId, Term)> {
-        let (checkpoint_bytes, level) = (cx.config.settings.checkpoint_bytes, self.level());
+        let checkpoint_bytes = cx.config.settings.checkpoint_bytes;
+        let level = self.level();
         let silence_max = cx.config.settings.ticks_in(cx.options.broker_session_timeout);
         let lag_max = cx.config.settings.ticks_in(cx.options.replica_lag_time_max);
         let interval = cx.config.settings.tick;

@@ -162,7 +162,7 @@ impl Replicas {
             Recovering::new(empty_machine(group, cx.config, bootstrap), empty)
         });
         recovering.owner = assignment.owner;
-        if let Some(replica) = assignment.owner.0.filter(|_| !known) {
+        if !known && let Some(replica) = assignment.owner.0 {
             let body = CheckpointBody::encode_first(replica);
             cx.journal.mark(group, Mark { applied: Index(0), applied_term: Term(0), body });
         }

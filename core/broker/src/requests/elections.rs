@@ -93,7 +93,8 @@ fn leader_of(view: &dyn View, partition: &PartitionInfo) -> Option<NodeId> {
 
 /// Returns the first step of an election, unless its result is known at once.
 fn first_step(view: &dyn View, image: &Image, mode: Mode, partition: &PartitionInfo) -> Result<Step, Rejection> {
-    let (leader, preferred) = (leader_of(view, partition), partition.replicas[0].0);
+    let leader = leader_of(view, partition);
+    let preferred = partition.replicas[0].0;
     if mode != Mode::Preferred {
         if leader.is_some() {
             return Err(not_needed("The partition has a leader."));
@@ -171,7 +172,8 @@ impl Election {
 
     /// Takes every step that is possible now.
     fn advance(&mut self, cx: &mut Cx<'_>) {
-        let (view, Some(image)) = (cx.view, cx.view.image()) else { return };
+        let view = cx.view;
+        let Some(image) = view.image() else { return };
         let mut changes = Vec::new();
         for (group, step) in self.open.iter().map(|(group, open)| (*group, open.1)).collect::<Vec<_>>() {
             let Some((.., partition)) = image.partition_of(group) else {
@@ -269,10 +271,12 @@ pub(super) struct Elections {
 
 impl Elections {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ElectLeadersRequest) {
-        let (view, Some(image)) = (cx.view, cx.view.image()) else {
+        let view = cx.view;
+        let Some(image) = view.image() else {
             return cx.close_as_starting(&caller);
         };
-        let (mode, is_for_all) = (Mode::of(request.election_type), request.topic_partitions.is_none());
+        let mode = Mode::of(request.election_type);
+        let is_for_all = request.topic_partitions.is_none();
         let unknown_type = || {
             let message = format!("Unknown election type {}: must be 0 or 1.", request.election_type);
             Rejection::new(ErrorCode::InvalidRequest, message)

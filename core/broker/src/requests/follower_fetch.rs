@@ -25,7 +25,8 @@ pub(super) fn serves(cx: &Cx<'_>, group: RaftGroupId, rack: &str) -> bool {
 pub(super) fn read_offset(cx: &Cx<'_>, group: RaftGroupId, request: &FetchPartition) -> Result<Offset, ErrorCode> {
     let partition = cx.view.partition(group)?;
     leader_epoch::validate(&partition, request.current_leader_epoch)?;
-    let (from, fetched) = (Offset(request.fetch_offset), request.last_fetched_epoch);
+    let from = Offset(request.fetch_offset);
+    let fetched = request.last_fetched_epoch;
     let agrees = !leader_epoch::is_set(fetched)
         || cx.view.epoch_end(group, fetched).is_some_and(|(epoch, end)| epoch == fetched && end >= from);
     if agrees && has_offset(&partition, from) { Ok(from) } else { Err(ErrorCode::NotLeaderOrFollower) }

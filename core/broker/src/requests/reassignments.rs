@@ -324,7 +324,8 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeMoves
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    let (view, reports) = (cx.view, cx.view.move_reports());
+    let view = cx.view;
+    let reports = cx.view.move_reports();
     let describe = |(listed, group, running): (OngoingPartitionReassignment, RaftGroupId, &Move)| {
         let leader = view.leader(group).map(|leader| leader.node);
         let state = reports.state(leader, group, running.index);
@@ -357,7 +358,8 @@ pub(super) fn alter_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &AlterRe
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    let (node, own) = (cx.config.node, cx.config.log_dir.trim_end_matches('/'));
+    let node = cx.config.node;
+    let own = cx.config.log_dir.trim_end_matches('/');
     let response = log_dir_results(request, |path, topic, index| match find_partition(image, topic, index) {
         _ if path.trim_end_matches('/') != own => ErrorCode::LogDirNotFound.code(),
         Ok((_, partition)) if image.replica_on(partition, node).is_some() => ErrorCode::None.code(),

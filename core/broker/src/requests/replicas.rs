@@ -36,7 +36,10 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         let Some((topic, partition, _)) = image.partition_of(group) else { continue };
         let damage = cx.view.damage(group);
         let bytes = cx.view.bytes(group).or(damage.map(|_| 0));
-        let Some(bytes) = bytes.filter(|_| requested.as_ref().is_none_or(|it| it.contains(&group))) else { continue };
+        let Some(bytes) = bytes else { continue };
+        if requested.as_ref().is_some_and(|it| !it.contains(&group)) {
+            continue;
+        }
         let (compacted_to, compacted_bytes) = cx.view.compacted(group).unwrap_or_default();
         let (topics, offset_lag) = match damage {
             None => (&mut intact, 0),

@@ -647,7 +647,7 @@ impl GroupConsumer {
     }
 
     pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
-        let error = self.member.link().last_error.filter(|_| self.call.is_some() || self.commit.is_some());
+        let error = if self.call.is_some() || self.commit.is_some() { self.member.link().last_error } else { None };
         error.map(|error| RetriableError { place: None, broker: None, error }).into_iter()
     }
 

@@ -18,8 +18,11 @@ pub(super) fn list(registry: &Registry, connectors_only: bool) -> Json {
     let entry = |class: &str, kind: &str, version: &str| json!({ "class": class, "type": kind, "version": version });
     let shown = |class: &str, kind: &str| entry(class, kind, VERSION);
     let connectors = registry.all().map(|it| entry(it.descriptor().class, it.descriptor().kind.name(), it.version()));
-    let converters = convert::classes().filter(|_| !connectors_only).map(|(class, _)| shown(class, "converter"));
-    let transforms = tidelog_transforms::CLASSES.iter().filter(|_| !connectors_only);
+    if connectors_only {
+        return json!(connectors.collect::<Vec<_>>());
+    }
+    let converters = convert::classes().map(|(class, _)| shown(class, "converter"));
+    let transforms = tidelog_transforms::CLASSES.iter();
     let transforms =
         transforms.map(|class| shown(class.name, if class.is_predicate() { "predicate" } else { "transformation" }));
     json!(connectors.chain(converters).chain(transforms).collect::<Vec<_>>())

@@ -269,16 +269,8 @@ impl Attempt {
         let registry = self.flow.registry();
         let check = (self.standstill != Stall::No || registry.is_blocked()).then_some(self.check_at);
         let progress = self.is_progress_stale.then_some(self.progress_text_at);
-        [
-            self.link.deadline(),
-            registry.deadline(),
-            check,
-            progress,
-            self.flow.deadline().filter(|_| self.is_launched()),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let flow = if self.is_launched() { self.flow.deadline() } else { None };
+        [self.link.deadline(), registry.deadline(), check, progress, flow].into_iter().flatten().min()
     }
 
     /// Reports the metrics and the active topics to the worker if they have changed.

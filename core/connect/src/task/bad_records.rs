@@ -281,7 +281,8 @@ impl BadRecords {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let summary = self.unlogged.as_ref().map(|_| self.summary_at);
-        self.create_at.filter(|_| self.are_pending()).into_iter().chain(summary).min()
+        let create = if self.are_pending() { self.create_at } else { None };
+        create.into_iter().chain(summary).min()
     }
 
     /// Returns the cause of a stall, other than unavailable brokers.

@@ -253,7 +253,9 @@ impl Pipeline {
             return Err(RecordError { stage: "TASK_POLL", exception: DATA, why, suggests_config: false }.into());
         }
         let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
-        let (topic, partition, timestamp) = (Arc::clone(topic), *partition, *timestamp);
+        let topic = Arc::clone(topic);
+        let partition = *partition;
+        let timestamp = *timestamp;
         if self.transforms.is_empty() {
             let (key, value) = self.serialize(&topic, key, value, out)?;
             let headers = self.without_schema_ids(std::mem::take(headers));

@@ -218,7 +218,8 @@ impl Source {
         let mut records = records.into_iter();
         while let Some(mut record) = records.next() {
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
-            let (source, mut topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
+            let source = Arc::clone(&record.source);
+            let mut topic = Arc::clone(&record.topic);
             let mut original = self.bad_records.are_kept().then(|| Box::new(record.clone()));
             let mut has_time = false;
             let converted = match self.pipeline.write(&mut record, now, &mut buffer) {
@@ -399,7 +400,9 @@ impl Source {
         let is_transactional = call.0 < FIRST_TOPIC_CALL || BadRecords::is_dead_letter(call);
         if let Some(transactions) = self.transactions.as_mut().filter(|_| is_transactional) {
             let is_fatal = |failure: &&Failure| transactions.owns(call) || !failure.is_record_rejection();
-            if let Some(failure) = result.as_ref().err().filter(is_fatal).filter(|_| !transactions.is_abandoned()) {
+            if let Some(failure) = result.as_ref().err().filter(is_fatal)
+                && !transactions.is_abandoned()
+            {
                 // No record of the transaction is delivered, so there is nothing to wait for.
                 transactions.abort(actions);
                 (self.pending_failure, self.saving) =
@@ -470,7 +473,8 @@ impl Source {
         let origin = origin(number, name, &source.unwrap_or_default(), offset);
         let mut error = self.destinations.error(fault, name, why);
         if !self.bad_records.are_tolerated() {
-            let (description, hint) = (origin.description, fault.hint());
+            let description = origin.description;
+            let hint = fault.hint();
             let why = format!("{description}: {}: {hint}skip such records with errors.tolerance=all", error.why);
             actions.metrics.record_errors += 1;
             self.give_up(number, End::Failed(Class::Data, why), actions);
@@ -640,7 +644,9 @@ impl Source {
     /// Produces the held records, and commits or aborts the transaction.
     fn drive_transaction(&mut self, now: Instant, actions: &mut Actions) {
         let hurry = self.closing || self.pending_failure.is_some();
-        if let Some(transactions) = self.transactions.as_mut().filter(|_| self.probation.held() > 0) {
+        if let Some(transactions) = self.transactions.as_mut()
+            && self.probation.held() > 0
+        {
             transactions.reopen(now);
         }
         self.send_held(now, hurry, actions);

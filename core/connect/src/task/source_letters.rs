@@ -52,7 +52,8 @@ impl SourceLetters {
 /// Describes a record by its source partition and the offset after it.
 pub(super) fn origin(number: u64, topic: &str, source: &SourcePartition, offset: Option<&SourceOffset>) -> Origin {
     let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
-    let (source, offset) = (text(source), offset.map(text));
+    let source = text(source);
+    let offset = offset.map(text);
     let before = offset.as_ref().map(|offset| format!(" before offset {offset}")).unwrap_or_default();
     let description = format!("a record from source partition {source}{before}");
     Origin {

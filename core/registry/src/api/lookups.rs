@@ -116,7 +116,8 @@ pub(super) fn schemas(cx: &mut Context<'_>, call: &Call) -> Outcome<Response> {
 
 pub(super) fn subjects(state: &State, call: &Call) -> Response {
     let prefix = call.prefix(ANY_CONTEXT);
-    let (only_deleted, with_deleted) = (call.flag("deletedOnly"), call.flag("deleted"));
+    let only_deleted = call.flag("deletedOnly");
+    let with_deleted = call.flag("deleted");
     let is_listed =
         |name: &&str| if state.has_subject(name, false) { !only_deleted } else { only_deleted || with_deleted };
     Response::json(Json::from_iter(call.page(with_prefix(state, &prefix).filter(is_listed))))
@@ -129,7 +130,8 @@ pub(super) fn contexts(state: &State, call: &Call) -> Response {
 }
 
 pub(super) fn versions(state: &State, call: &Call, subject: &str) -> Outcome<Response> {
-    let (only_deleted, as_negative) = (call.flag("deletedOnly"), call.flag("deletedAsNegative"));
+    let only_deleted = call.flag("deletedOnly");
+    let as_negative = call.flag("deletedAsNegative");
     let with_deleted = only_deleted || as_negative || call.flag("deleted");
     if !state.has_subject(subject, with_deleted) {
         return Err(subject_not_found(subject));

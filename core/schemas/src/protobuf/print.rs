@@ -86,7 +86,7 @@ impl Printer {
         let mut order = Vec::new();
         let mut members: BTreeMap<usize, String> = BTreeMap::new();
         for field in &message.field {
-            let oneof = field.oneof_index.filter(|_| !field.proto3_optional()).map(|index| index as usize);
+            let oneof = if field.proto3_optional() { None } else { field.oneof_index.map(|index| index as usize) };
             let text = self.field(field, oneof.is_some(), &mut nested);
             match oneof {
                 Some(index) => {

@@ -266,7 +266,7 @@ impl Test<'_> {
             saved_run: text.clone(),
         };
         let faults = first.world.measurements().unwrap_or_default().faults.len();
-        let mut report = failure_text(outcome, Some(&recording).filter(|_| outcome.verdict != Verdict::Vacuous));
+        let mut report = failure_text(outcome, (outcome.verdict != Verdict::Vacuous).then_some(&recording));
         if !outcome.failed_expectation() && outcome.verdict != Verdict::Vacuous {
             report += "This is a bug in tidelog, not in the application. Please report it with the page.\n";
         }

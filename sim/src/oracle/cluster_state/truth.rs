@@ -117,7 +117,10 @@ impl<'a> Truth<'a> {
     pub(super) fn mistakes_of(&self, host: &Host) -> Vec<(NodeId, Mistake, String)> {
         let Some(broker) = host.process.as_ref().map(|process| process.broker.inspect()) else { return Vec::new() };
         let has_fencing = broker.image().is_some_and(|image| image.level() >= FeatureLevel::BROKER_STATE);
-        let Some(metadata) = broker.metadata().filter(|_| has_fencing) else { return Vec::new() };
+        if !has_fencing {
+            return Vec::new();
+        }
+        let Some(metadata) = broker.metadata() else { return Vec::new() };
         let reporter = host.config.node;
         let mut mistakes = self.broker_mistakes(&metadata);
         mistakes.extend(self.readiness_mistake(reporter).map(|mistake| (reporter, mistake)));

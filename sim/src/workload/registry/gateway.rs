@@ -55,7 +55,8 @@ impl Gateway {
                 let text = format!("the registries are unreachable for {} ms", (self.outage_until - cx.now) / 1_000);
                 cx.shared.servers.lines.push((Some("registry_outage"), text));
             }
-            let (target, body) = (request.path(), request.body());
+            let target = request.path();
+            let body = request.body();
             let http = Request {
                 method: request.method(),
                 target: &target,

@@ -174,7 +174,8 @@ impl ScalingOperator {
 
     fn change_partition(&mut self, view: &ClusterView) -> Option<Operation> {
         // Repeated changes of one partition overlap, and bring it back to brokers that it has left.
-        let latest = self.latest.take().filter(|_| self.rng.per_mille(500));
+        let latest = self.latest.take();
+        let latest = if latest.is_some() && self.rng.per_mille(500) { latest } else { None };
         let topic = match &latest {
             Some(latest) => latest.topic.clone(),
             None if self.rng.per_mille(300) => self.rng.pick(&self.plain_topics)?.clone(),

@@ -204,8 +204,8 @@ impl Callers {
             }
             Purpose::Pull { topic, is_final, user } => {
                 cx.shared.count_work("sql_pull_answered", 1);
-                let expected =
-                    cx.shared.servers.sql.tables.as_mut().filter(|_| is_final).and_then(|it| it.remove(&topic));
+                let tables = cx.shared.servers.sql.tables.as_mut();
+                let expected = if is_final { tables.and_then(|it| it.remove(&topic)) } else { None };
                 if let Some(difference) = expected.and_then(|expected| difference(&lines, &expected)) {
                     let sentence = format!("{name} answered a pull query on {topic} with {difference}.");
                     Self::report("sql-pull-wrong", "the last committed value of each key", sentence, cx);

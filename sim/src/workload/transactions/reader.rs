@@ -206,7 +206,8 @@ pub(super) struct FinalReader {
 impl FinalReader {
     pub(super) fn new(spec: TransactionSpec, has_grown: bool, mut config: Config) -> Self {
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
-        let (scan, last_failure) = (Scan::new(checked_partitions(&spec, has_grown)), "no call has failed".to_owned());
+        let scan = Scan::new(checked_partitions(&spec, has_grown));
+        let last_failure = "no call has failed".to_owned();
         Self { spec, config, pending: PendingCalls::default(), scan, last_failure, finished: false }
     }
 

@@ -65,7 +65,8 @@ impl World {
         if !self.disk_faults.is_due(kind, self.now, faults_end) || !(is_discard || self.may_lose_data(broker_index)) {
             return None;
         }
-        let (host, rng) = (&mut self.hosts[broker_index as usize], &mut self.disk_faults.rng);
+        let host = &mut self.hosts[broker_index as usize];
+        let rng = &mut self.disk_faults.rng;
         // A broker halts if it cannot read what it needs to start.
         let may_fail = work.group.is_some() && work.purpose != "recovery";
         let (error, text) = if is_discard || (may_fail && rng.per_mille(IO_ERRORS)) {

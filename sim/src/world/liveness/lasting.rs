@@ -93,7 +93,8 @@ impl World {
     /// Advances the check, and returns whether it is over. Called at every progress check.
     pub(in crate::world) fn poll_lasting_fault(&mut self) -> bool {
         let stage = self.liveness.lasting.stage;
-        let Some(fault) = self.scenario.variations.lasting_fault.filter(|_| stage != Stage::Done) else {
+        let fault = if stage == Stage::Done { None } else { self.scenario.variations.lasting_fault };
+        let Some(fault) = fault else {
             self.shared.lasting_fault.is_over = true;
             return true;
         };
@@ -262,7 +263,8 @@ impl World {
             self.start_probe(true, |probe| probe.writing(&writable, lasts));
         } else if has_quorum {
             let session = host::options(&self.scenario).broker_session_timeout.0;
-            let (node, strict_partition) = (victim as i32 + 1, strict_partition.map(|it| it as i32));
+            let node = victim as i32 + 1;
+            let strict_partition = strict_partition.map(|it| it as i32);
             self.start_probe(!kind.ends_process(), |probe| probe.administering(node, strict_partition, session));
         }
         Stage::Lasting

@@ -29,7 +29,7 @@ impl Addresses {
         self.direct.retain(|(owner, _), _| *owner != node);
         let is_current = host.options.membership.joins || !host.member || host.corrupted;
         for other in hosts.iter().filter(|other| is_current || host.config.voters.contains(&other.config.node)) {
-            let port = address_of(other).filter(|_| is_current).map_or(PEER_PORT, |address| address.port);
+            let port = if is_current { address_of(other).map_or(PEER_PORT, |address| address.port) } else { PEER_PORT };
             self.direct.insert((node, other.config.node), port);
         }
     }

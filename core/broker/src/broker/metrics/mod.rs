@@ -262,7 +262,8 @@ impl Broker {
 
     fn read_replication(&self, image: &Image, partition: &PartitionInfo, metrics: &mut Metrics) {
         let view = self.view();
-        let (group, leader) = (partition.group, view.leader(partition.group).map(|leader| leader.node));
+        let group = partition.group;
+        let leader = view.leader(partition.group).map(|leader| leader.node);
         metrics.offline += u64::from(leader.is_none());
         if let Some(running) = image.move_of(group) {
             let reports = &self.cluster.moves.reports;

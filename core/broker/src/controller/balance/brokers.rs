@@ -146,7 +146,8 @@ impl Brokers {
 
     /// Returns whether a broker may start to receive a partition of `bytes` now.
     pub(super) fn has_turn(&self, node: NodeId, bytes: u64) -> bool {
-        let (Some(policy), broker) = (self.limits, &self.all[&node]) else { return true };
+        let broker = &self.all[&node];
+        let Some(policy) = self.limits else { return true };
         let is_small = broker.incoming_bytes.saturating_add(bytes) <= SMALL_MOVES_BYTES;
         let moves_max = if is_small { SMALL_MOVES_MAX.max(policy.moves_max) } else { policy.moves_max };
         broker.disk.is_some() && broker.incoming_moves < moves_max

@@ -237,7 +237,9 @@ impl<'a> Planner<'a> {
     fn even_out_replicas(&mut self, kind: TopicKind) {
         let mut placement = None;
         let mut exhausted = BTreeSet::new();
-        while let Some((from, to)) = self.most_uneven_pair(kind, &exhausted).filter(|_| !self.is_full()) {
+        while let Some((from, to)) = self.most_uneven_pair(kind, &exhausted)
+            && !self.is_full()
+        {
             let placement = placement.get_or_insert_with(|| self.placement(kind));
             let before = self.plan.changes.len();
             if let Some((topic, partition)) = self.candidate(placement, from, to) {

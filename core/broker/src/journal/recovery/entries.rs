@@ -47,7 +47,10 @@ pub(super) struct LiveEntries {
 ///
 /// Every group counts as busy, because the shares are not stored and copying would delay the start.
 fn locate_large(group: RaftGroupId, entries: &[Entry], file: FileId, content: &Bytes, bulk: &mut Bulk) {
-    let Some(bytes_min) = bulk.large_bytes_min(true).filter(|_| file.is_bulk()) else { return };
+    if !file.is_bulk() {
+        return;
+    }
+    let Some(bytes_min) = bulk.large_bytes_min(true) else { return };
     for Entry { index, term, data, .. } in entries.iter().filter(|entry| entry.data.len() as u64 >= bytes_min) {
         assert!(content.as_ptr_range().contains(&data.as_ptr()), "decoding a frame does not copy its entries");
         let at = (data.as_ptr().addr() - content.as_ptr().addr()) as u64;

@@ -203,7 +203,9 @@ impl Writer {
         let waiting_bytes = self.queued_bytes;
         let too_long = files.iter().position(|slot| self.is_oversized(slot.len));
         // A large append that is queued may need the file.
-        if let Some(nth) = too_long.filter(|_| waiting_bytes < required / 2) {
+        if let Some(nth) = too_long
+            && waiting_bytes < required / 2
+        {
             self.shorten(files[nth], if nth < SPARES { required } else { self.next_len() });
         }
     }

@@ -96,7 +96,8 @@ impl Replicas {
         };
         let (index, index_term, conf) =
             (replica.checkpoint_index, replica.checkpoint_term, replica.checkpoint_conf.clone());
-        let (first_base, outdated_since) = (replica.machine.log.first_base(), None);
+        let first_base = replica.machine.log.first_base();
+        let outdated_since = None;
         let lease =
             Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0, first_base, outdated_since };
         replica.transfer.leases.insert(to, lease);

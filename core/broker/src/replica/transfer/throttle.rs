@@ -181,7 +181,8 @@ impl Replicas {
     /// the newer snapshot still has.
     pub(crate) fn renew_outdated_leases(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let (first_base, now) = (replica.machine.log.first_base(), cx.now.mono);
+        let first_base = replica.machine.log.first_base();
+        let now = cx.now.mono;
         let mut outdated = Vec::new();
         for (to, lease) in replica.transfer.leases.iter_mut().filter(|(_, lease)| lease.first_base < first_base) {
             if now.since(*lease.outdated_since.get_or_insert(now)) >= OUTDATED_LEASE_MAX && !lease.repairs_files {

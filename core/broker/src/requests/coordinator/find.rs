@@ -183,7 +183,8 @@ impl Finds {
             }
         };
         let replicas = replication_factor(replicas, image);
-        let (exists, registered) = (image.topic_named(name).is_some(), image.replica_hosts().count());
+        let exists = image.topic_named(name).is_some();
+        let registered = image.replica_hosts().count();
         let under_replicated = cx.planted(Mutant::OffsetsTopicThin);
         let is_possible = image.level() >= required_level(kind).0 && (registered >= replicas || under_replicated);
         if exists || !is_possible || !self.creating.insert(create_waiter(kind)) {

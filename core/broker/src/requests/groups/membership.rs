@@ -40,7 +40,9 @@ pub(super) fn is_single_leave(caller: &Caller) -> bool {
 /// Returns a member id that starts with `name`. It is unique because an origin is never issued twice.
 pub(super) fn new_member_id(cx: &mut Cx<'_>, name: &str) -> String {
     let origin = cx.ids.next_origin();
-    let (boot, high, low) = (origin.boot as u32, (origin.sequence >> 48) as u16, origin.sequence & 0xffff_ffff_ffff);
+    let boot = origin.boot as u32;
+    let high = (origin.sequence >> 48) as u16;
+    let low = origin.sequence & 0xffff_ffff_ffff;
     format!("{name}-{:08x}-{:04x}-{:04x}-{high:04x}-{low:012x}", origin.node.0, boot >> 16, boot & 0xffff)
 }
 

@@ -345,7 +345,9 @@ impl GroupCoordinator {
         let all_types = [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter();
         let types: Vec<GroupType> = all_types.filter(|kind| wanted(&request.types_filter, kind.name())).collect();
         for partition in leadership.confirmed().skip(*complete) {
-            if let Some(table) = cx.view.groups(partition).filter(|_| !types.is_empty()) {
+            if let Some(table) = cx.view.groups(partition)
+                && !types.is_empty()
+            {
                 let mut last: Option<&String> = None;
                 for name in self.names_after(partition, table, after.as_deref()) {
                     if budget.is_spent() {

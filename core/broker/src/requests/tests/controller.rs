@@ -41,7 +41,8 @@ fn metadata_creates_a_topic_once() {
         let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..MetadataRequest::default() };
         harness.send(ApiKey::Metadata, 5, RequestBody::Metadata(request), Vec::new())
     };
-    let (first, second) = (send(), send());
+    let first = send();
+    let second = send();
     assert_eq!((first.responses.len(), first.actions.len()), (1, 1));
     assert_eq!((second.responses.len(), second.actions.len()), (1, 0));
 }
@@ -86,7 +87,8 @@ fn feature_level_is_raised_only_if_every_broker_supports_it() {
         let request = UpdateFeaturesRequest { timeout_ms: 1_000, feature_updates: vec![update], validate_only: false };
         harness.send(ApiKey::UpdateFeatures, version, RequestBody::UpdateFeatures(request), Vec::new())
     };
-    let (first, newest) = (Some(FeatureLevel::FIRST), Some(FeatureLevel::NEWEST));
+    let first = Some(FeatureLevel::FIRST);
+    let newest = Some(FeatureLevel::NEWEST);
     for (known, feature, level) in
         [(None, FEATURE, 1), (first, FEATURE, 1), (newest, "other", 1), (newest, FEATURE, 99)]
     {

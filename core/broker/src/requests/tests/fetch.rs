@@ -78,7 +78,8 @@ fn slow_clients_cannot_exhaust_fetch_memory() {
     let max = Settings::simulation().fetch_bytes;
     assert!(all.iter().sum::<u64>() <= max, "the sum of {all:?} exceeds {max}");
     assert!(all.iter().all(|bytes| *bytes > 0), "every fetch must get some bytes: {all:?}");
-    let (first, last) = (all[0], all[19]);
+    let first = all[0];
+    let last = all[19];
     harness.flushed(ConnId(2)).assert_empty();
     harness.with(|requests, _| requests.closed(ConnId(3))).assert_empty();
     harness.connect(22);
@@ -167,7 +168,8 @@ fn each_out_of_range_partition_is_read_only_twice() {
     let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted; 50], ..FetchTopic::default() }];
     let request = FetchRequest { max_wait_ms: 500, min_bytes: 1, topics, ..FetchRequest::default() };
     let mut output = harness.send(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
-    let (mut reads, mut barriers) = (0, Vec::new());
+    let mut reads = 0;
+    let mut barriers = Vec::new();
     while output.responses.is_empty() {
         let mut next = Vec::new();
         for action in output.actions.drain(..) {

@@ -67,7 +67,8 @@ impl Harness {
         let directory = DirectoryId([1; 16]);
         let mut image = Image::new(ClusterId([7; 16]));
         for id in 1..=brokers {
-            let (node, directory) = (NodeId(id.into()), DirectoryId([id; 16]));
+            let node = NodeId(id.into());
+            let directory = DirectoryId([id; 16]);
             let register = RegisterBroker { node, host: "a".into(), port: 9092, rack: None, directory, boot: 1 };
             image.apply(Index(id.into()), Command::RegisterBroker(register)).expect("the broker registers");
         }
@@ -137,7 +138,8 @@ impl Harness {
     }
 
     fn with(&mut self, work: impl FnOnce(&mut Requests, &mut Cx<'_>)) -> Output {
-        let (mut actions, mut out) = (Vec::new(), Effects::default());
+        let mut actions = Vec::new();
+        let mut out = Effects::default();
         let mut cx = Cx {
             buckets: &mut Default::default(),
             now: self.now,

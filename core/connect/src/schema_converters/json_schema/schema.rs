@@ -165,7 +165,10 @@ impl<'a> Mapper<'a> {
             ("array", connect_type) => {
                 // The items of a tuple have different types.
                 let items = node.get("items").filter(|it| matches!(it.json, Json::Object(_)));
-                let Some(items) = items.filter(|_| node.get("prefixItems").is_none()) else { return Ok(any_json()) };
+                let Some(items) = items else { return Ok(any_json()) };
+                if node.get("prefixItems").is_some() {
+                    return Ok(any_json());
+                }
                 let entry = |part| items.get("properties")?.get(part);
                 match (connect_type, entry("key"), entry("value")) {
                     (Some("map"), Some(key), Some(value)) => {

@@ -273,7 +273,10 @@ impl Phases {
             self.lasting = Some(LastingCheck::begin(fault, limit, &self.setup, workers, cx));
             return Phase::WorkerFault(None);
         }
-        let Some(victim) = victim.filter(|_| spec.failover) else { return self.start_delivery(cx) };
+        if !spec.failover {
+            return self.start_delivery(cx);
+        }
+        let Some(victim) = victim else { return self.start_delivery(cx) };
         cx.recorder.connect_event(
             ConnectEvent::new(true, format!("liveness check: {} is killed", worker_name(victim))).on(victim),
         );

@@ -95,7 +95,8 @@ mod tests {
             [Delivery::ExactlyOnce, Delivery::InOrder, Delivery::AtLeastOnce]
                 .map(|delivery| first_extra(&log("abc"), &log(copy), delivery).map(|(rule, _)| rule))
         };
-        let (repeated, foreign) = (Some("mirror-repeated"), Some("mirror-extra"));
+        let repeated = Some("mirror-repeated");
+        let foreign = Some("mirror-extra");
         assert_eq!(extra("abcd"), [None; 3]);
         assert_eq!(extra("aabc"), [repeated, None, None]);
         assert_eq!(extra("acbc"), [foreign, foreign, None]);

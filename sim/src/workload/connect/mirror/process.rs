@@ -274,7 +274,8 @@ impl Process {
     fn step_connector(&mut self, key: u64, input: ConnectorInput, cx: &mut WorkloadContext<'_>) {
         let Some(connector) = self.connectors.get_mut(&key) else { return };
         let output = connector.machine.step(cx.clocks, input);
-        let (task, attempt) = (connector.task, connector.attempt);
+        let task = connector.task;
+        let attempt = connector.attempt;
         match output.wake_at {
             Some(at) => self.alarms.insert(Owner::Task(key), cx.when(at)),
             None => self.alarms.remove(&Owner::Task(key)),

@@ -125,11 +125,11 @@ impl Setup {
         tidelog_mirror::register(config.registry_mut()).expect("the class names are distinct");
         let request_timeout = Duration::from_secs(2);
         let client = client::Config { mutants: self.mutants, request_timeout, ..config.client(rng.next_u64()) };
-        let connectors = CONNECTORS.iter().filter(|_| self.spec.workers == 0).map(|name| {
+        let connectors = CONNECTORS.iter().map(|name| {
             let lines: Vec<_> = self.connector(name, rng).iter().map(|(key, value)| format!("{key}={value}")).collect();
             (config.read_connector(&read(&lines)).expect("the connector config is valid").0, TargetState::Started)
         });
-        let connectors: Vec<_> = connectors.collect();
+        let connectors: Vec<_> = if self.spec.workers == 0 { connectors.collect() } else { Vec::new() };
         Worker::new(&config, &connectors, offsets_file, &client, name)
             .expect("the worker can read its own offsets file")
     }

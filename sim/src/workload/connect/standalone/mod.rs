@@ -208,7 +208,7 @@ impl Worker {
                 break;
             }
         }
-        let audit = self.sinks.shared.next_poll(cx.now).filter(|_| !self.arrived && self.machine.is_some());
+        let audit = if !self.arrived && self.machine.is_some() { self.sinks.shared.next_poll(cx.now) } else { None };
         if audit.is_some() && self.sinks.shared.await_audit(cx) {
             self.stop_if_complete(cx);
         }
@@ -392,7 +392,7 @@ impl Worker {
                     if let (Some(failed), false) = (task.failed.take(), std::mem::take(&mut task.skips_backoff)) {
                         cx.recorder.rows().began(cx.now - failed, least);
                     }
-                    let system = self.source.system.filter(|_| task.id.connector == "source");
+                    let system = if task.id.connector == "source" { self.source.system } else { None };
                     let code = match system {
                         Some(system) => ConnectorImpl::Model(upstream::Reader::new(system)),
                         None => ConnectorImpl::Real(task.builtin.start()),
@@ -496,7 +496,8 @@ impl Worker {
         let full = self.rng.per_mille(self.spec.full) && !self.draining;
         let task = &mut self.tasks[nth];
         let Some(mut connector) = task.connector.take_if(|_| task.attempt == attempt) else { return };
-        let (inbox, mut outbox) = (std::mem::take(&mut task.inbox), Vec::new());
+        let inbox = std::mem::take(&mut task.inbox);
+        let mut outbox = Vec::new();
         if self.draining {
             self.sinks.server.failure_rate = 0;
         }

@@ -32,7 +32,8 @@ impl SharedSink {
 
     /// Returns the class and the settings of the connector, if the worker has it.
     pub(super) fn settings(&self) -> Option<String> {
-        let (topics, more) = (self.topics.join(","), SHARED_SINK_SETTINGS.join("\n"));
+        let topics = self.topics.join(",");
+        let more = SHARED_SINK_SETTINGS.join("\n");
         (!topics.is_empty()).then(|| format!("FileStreamSink\nfile={NAME}\ntopics={topics}\n{more}"))
     }
 

@@ -71,7 +71,8 @@ impl Source {
         for _ in 0..count {
             let pad = if rng.per_mille(30) { rng.between(500, 5_000) } else { rng.between(0, 60) };
             let refused = self.has_refused_lines && rng.per_mille(30);
-            let (nth, mark) = (cx.recorder.rows().count(), if refused { "!" } else { "" });
+            let nth = cx.recorder.rows().count();
+            let mark = if refused { "!" } else { "" };
             let line = format!("{nth}{mark}{}", ".".repeat(pad as usize));
             cx.recorder.rows().written(line.as_bytes(), refused);
             cx.shared.count_work("source_lines_written", 1);

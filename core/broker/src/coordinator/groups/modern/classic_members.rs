@@ -73,7 +73,8 @@ impl Group {
         let is_allowed =
             self.state.kind() == GroupType::Consumer && (env.config.may_upgrade || env.config.may_downgrade);
         let is_shared = join.protocols.iter().any(|(name, _)| self.state.all_classic_members_support(name));
-        let first = join.protocols.first().filter(|_| is_allowed && is_shared && join.protocol_type == CONSUMER);
+        let is_consistent = is_allowed && is_shared && join.protocol_type == CONSUMER;
+        let first = if is_consistent { join.protocols.first() } else { None };
         let (protocol, metadata) = first.ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let subscription = Subscription::parse(metadata).ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let owned = resolve(env.image, &subscription.owned);
@@ -135,7 +136,7 @@ impl Group {
         let (classic, current) = self.classic_member(id)?;
         let (protocol_type, protocol) = &sync.protocol;
         let named = classic.protocols.iter().find(|(name, _)| protocol.as_ref().is_none_or(|it| it == name));
-        let named = named.filter(|_| protocol_type.as_ref().is_none_or(|it| it == CONSUMER));
+        let named = if protocol_type.as_ref().is_none_or(|it| it == CONSUMER) { named } else { None };
         let (protocol, metadata) = named.ok_or(ErrorCode::InconsistentGroupProtocol)?;
         // A member that has partitions to revoke needs its assignment first, and then rejoins by itself.
         if current.epoch != self.state.target_epoch() && current.progress != Progress::Unrevoked {
@@ -184,7 +185,7 @@ impl Group {
         let mut results = Vec::new();
         for identity in members {
             let holder = identity.instance.as_deref().and_then(|instance| self.state.id_of_instance(instance));
-            let id = holder.filter(|_| identity.member.is_empty()).unwrap_or(&identity.member);
+            let id = if identity.member.is_empty() { holder.unwrap_or(&identity.member) } else { &identity.member };
             let error = match self.validate_identity(env, id, identity.instance.as_deref()) {
                 Ok(()) => {
                     ids.push(id.clone());

@@ -43,7 +43,8 @@ impl Heartbeat {
             return None;
         }
         // A join states the whole subscription, also if it takes over from a static member with another one.
-        let base = old.filter(|_| self.epoch != JOIN_EPOCH).cloned().unwrap_or_default();
+        let base = if self.epoch == JOIN_EPOCH { None } else { old.cloned() };
+        let base = base.unwrap_or_default();
         let member = Member {
             instance: self.instance.clone().or_else(|| old?.instance.clone()),
             rack: self.rack.clone().or(base.rack),
@@ -166,7 +167,8 @@ impl Group {
     pub(super) fn validate_update(&self, env: &Env<'_>, update: &Update, out: &mut Output) -> Result<(), Rejection> {
         let old_id = update.replaces.as_ref().unwrap_or(&update.id);
         let old = self.state.members().get(old_id);
-        let Some(member) = update.member.as_ref().or(old.map(Arc::as_ref).filter(|_| *old_id != update.id)) else {
+        let replaced = if *old_id == update.id { None } else { old.map(Arc::as_ref) };
+        let Some(member) = update.member.as_ref().or(replaced) else {
             return Ok(());
         };
         let mut exceeds = |limit, message: String| {
