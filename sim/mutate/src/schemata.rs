@@ -147,7 +147,7 @@ fn manifest(original: &str) -> String {
 
 fn sources(src: &Path) -> Result<Vec<Source>, String> {
     let mut sources = Vec::new();
-    let mut tests = BTreeSet::new();
+    let mut tests: BTreeSet<PathBuf> = BTreeSet::new();
     for module_name in MODULES {
         let module = src.join(format!("{module_name}.rs"));
         let paths = if module.exists() { vec![module] } else { files(&src.join(module_name))? };
@@ -155,12 +155,13 @@ fn sources(src: &Path) -> Result<Vec<Source>, String> {
             let text = read(&path)?;
             let found = sites::find(&text).map_err(|error| format!("{}: {error}", path.display()))?;
             let parent = path.parent().unwrap_or(src);
-            tests.extend(found.tests.iter().map(|module| parent.join(format!("{module}.rs"))));
+            tests.extend(found.tests.iter().map(|module| parent.join(module)));
             let file = path.strip_prefix(src).unwrap_or(&path).display().to_string();
             sources.push(Source { file, text, sites: found.sites, spans: Vec::new() });
         }
     }
-    sources.retain(|source| !tests.contains(&src.join(&source.file)));
+    // A test module is a file or a directory.
+    sources.retain(|source| !src.join(&source.file).with_extension("").ancestors().any(|path| tests.contains(path)));
     Ok(sources)
 }
 
@@ -305,6 +306,7 @@ mod tests {
         let modules: BTreeSet<&str> = mutations.iter().map(|mutation| mutation.name.module()).collect();
         assert_eq!(modules, MODULES.into());
         assert!(!mutations.iter().any(|mutation| mutation.name.file.ends_with("tests.rs")));
+        assert!(!mutations.iter().any(|mutation| mutation.name.file.contains("/tests/")));
 
         let mut cargo = tidelog_testkit::Command::new(env!("CARGO"));
         cargo.args(["metadata", "--offline", "--no-deps", "--format-version", "1"]);
