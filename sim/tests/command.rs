@@ -182,7 +182,7 @@ mod planted {
         assert_eq!(code, 2);
         let command = replay_line(&stdout);
         let (first, rest) = command.split_once(" -- ").expect("arguments");
-        assert_eq!(first, "cargo run --release -p tidelog-sim --features mutants");
+        assert_eq!(first.replace(" --release", ""), "cargo run --bin tidelog-sim --features mutants");
         let words: Vec<&str> = rest.split(' ').collect();
         let (code, stdout, _) = run_command(&words);
         assert_eq!((code, &replay_line(&stdout)), (2, &command));

@@ -117,10 +117,7 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
 /// Appends to `problem` the cargo invocation that runs `command` with planted bugs.
 #[cfg(not(feature = "mutants"))]
 pub(crate) fn needs_feature(problem: &str, command: &str) -> String {
-    format!(
-        "{problem}. Enable the `mutants` feature: cargo run --release -p tidelog-sim --features mutants -- \
-             {command}"
-    )
+    format!("{problem}. Enable the `mutants` feature: {} {command}", super::report::cargo_run(true))
 }
 
 /// The options that restrict what a seed generates.

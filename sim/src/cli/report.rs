@@ -39,8 +39,7 @@ impl Commands {
     }
 
     fn command(&self, verb: &str) -> String {
-        let features = if self.needs_mutants { " --features mutants" } else { "" };
-        let program = self.program.clone().unwrap_or(format!("cargo run --release -p tidelog-sim{features} --"));
+        let program = self.program.clone().unwrap_or_else(|| cargo_run(self.needs_mutants));
         format!("{program} {verb} {}", self.arguments)
     }
 
@@ -51,6 +50,13 @@ impl Commands {
     pub(crate) fn show(&self) -> String {
         self.command("show") + " -o failure.html"
     }
+}
+
+/// Returns the command with which cargo runs the simulator. It has this program's profile, and so needs no new build.
+pub(crate) fn cargo_run(has_mutants: bool) -> String {
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let features = if has_mutants { " --features mutants" } else { "" };
+    format!("cargo run{profile} --bin tidelog-sim{features} --")
 }
 
 /// Returns this program as the user has typed it, quoted for a shell.
@@ -389,17 +395,18 @@ mod tests {
     #[test]
     fn replay_command_is_quoted_for_the_shell() {
         let plant = Plant { mutant: Some("lost-vote".to_owned()) };
+        let cargo = if cfg!(debug_assertions) { "cargo run" } else { "cargo run --release" };
         assert_eq!(
             Commands::of_seed(31, &Plant::default()).replay(),
-            "cargo run --release -p tidelog-sim -- replay 0x1f"
+            format!("{cargo} --bin tidelog-sim -- replay 0x1f")
         );
         assert_eq!(
             Commands::of_file("my run's", &plant).replay(),
-            r"cargo run --release -p tidelog-sim --features mutants -- replay 'my run'\''s' --mutant lost-vote"
+            format!(r"{cargo} --bin tidelog-sim --features mutants -- replay 'my run'\''s' --mutant lost-vote")
         );
         assert_eq!(
             Commands::of_file("runs/a-1.txt", &Plant::default()).replay(),
-            "cargo run --release -p tidelog-sim -- replay runs/a-1.txt"
+            format!("{cargo} --bin tidelog-sim -- replay runs/a-1.txt")
         );
     }
 }
