@@ -154,7 +154,7 @@ fn a_failure_says_cause_and_cure() {
     cluster.ok(&["topic", "create", "t", "--partitions", "1"], "");
     let cases: [(&[&str], &str, &str); 5] = [
         (&["topic", "create", "t"], "exists", "tidelog topic delete"),
-        (&["topic", "delete", "u"], "topic u", "tidelog topic list"),
+        (&["topic", "delete", "u"], "topic u", "; list the topics with `tidelog topic list`"),
         (&["consume", "u"], "no such topic", "tidelog topic create"),
         (&["consume", "t", "--offset", "9", "--exit-at-end"], "ends at offset 0", "--from-beginning"),
         (&["produce", "t", "--partition", "7"], "no partition 7", "--partition"),

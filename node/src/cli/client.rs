@@ -239,6 +239,9 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
         // The message has the cause and the next step.
         _ if message.contains(Unreachable::PREFIX) || message.contains("not Kafka's protocol") => "",
         _ if error == ErrorCode::KafkaStorageError || message.contains("KAFKA_STORAGE_ERROR") => FULL_DISK_HINT,
+        ErrorCode::UnknownTopicOrPartition if action.starts_with("delete") => {
+            "; list the topics with `tidelog topic list`"
+        }
         ErrorCode::UnknownTopicOrPartition => {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
         }
@@ -299,7 +302,7 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
         ErrorCode::OffsetOutOfRange if action.starts_with("delete records") => {
             "; --before cannot exceed the end offset, which `tidelog topic describe TOPIC --sizes` shows"
         }
-        ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset",
+        ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset, or choose a --partition",
         ErrorCode::InvalidTimestamp => {
             "; the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms limit how far a \
              timestamp may be from the broker's clock"

@@ -130,7 +130,8 @@ pub(super) fn run(ProfileCommandArgs { command, json }: ProfileCommandArgs) -> R
         }
         ProfileCommand::Show { name } => show(&profiles, &or_selected(&profiles, name)?, json),
         ProfileCommand::Set { properties, target } => {
-            let properties = values::assignments(&properties, values::client_property)?;
+            let properties = values::assignments(&properties, values::client_property)
+                .map_err(|problem| format!("{problem}. To change another profile, pass --profile NAME"))?;
             change(&profiles, target, json, |text| with_properties(text, &properties))
         }
         ProfileCommand::Unset { keys, target } => change(&profiles, target, json, |text| {

@@ -156,12 +156,14 @@ pub(super) fn property_name(key: &str) -> Result<String, String> {
 }
 
 /// Parses the arguments of a `set` command: any number of `KEY=VALUE`, or `KEY VALUE` as in rpk.
+///
+/// `NAME KEY=VALUE` is not the second form: the user has probably named the object to change.
 pub(super) fn assignments(
     words: &[String],
     parse: fn(&str) -> Result<(String, String), String>,
 ) -> Result<Vec<(String, String)>, String> {
     match words {
-        [key, value] if !key.contains('=') => Ok(vec![parse(&format!("{key}={value}"))?]),
+        [key, value] if !key.contains('=') && !value.contains('=') => Ok(vec![parse(&format!("{key}={value}"))?]),
         _ => words.iter().map(|word| parse(word)).collect(),
     }
 }

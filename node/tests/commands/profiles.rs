@@ -88,6 +88,7 @@ fn profiles_select_the_cluster_in_the_documented_order() {
             .expect("the directory exists");
         assert_eq!(user.prints("topic ls"), "orders\n");
         user.prints("profile set client.id you");
+        user.fails("profile set good client.id=other", "--profile NAME");
         let text = fs::read_to_string(user.file("edited")).expect("the profile is UTF-8");
         assert_eq!(text, format!("bootstrap.servers = {address} \n# My laptop\nclient.id=you\n"));
     }
