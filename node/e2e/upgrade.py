@@ -4,8 +4,11 @@ Replaces the brokers one at a time, rolls all of them back, upgrades them again,
 restarts them once more. Producers and a consumer group of the previous release run throughout, and a topic is created
 after every restart. The test fails if an acknowledged record is lost or duplicated, or if a broker misses a topic.
 
-A RELEASE is either the path of a tidelog binary or a git revision, which is built in target/upgrade. SMOKE_KEEP=1
-keeps the logs and the data.
+With --secured, brokers use mutual TLS, and clients use TLS, SCRAM and ACLs. A user and an ACL are created after every
+restart. The test then also fails if a broker misses one of them, accepts a wrong password, or ignores the ACLs.
+
+A RELEASE is either the path of a tidelog binary or a git revision, which is built in target/upgrade. PREVIOUS_TIDELOG
+may name the default. SMOKE_KEEP=1 keeps the logs and the data.
 """
 
 import argparse
@@ -13,10 +16,25 @@ import json
 import os
 import subprocess
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from harness import ROOT, TIMEOUT, Broker, Cluster, Program, http_request, run, start_all, stop_all, wait_while_running
+from harness import (
+    ROOT,
+    TIMEOUT,
+    Broker,
+    Cluster,
+    Program,
+    attempt,
+    http_request,
+    run,
+    scratch_directory,
+    start_all,
+    stop_all,
+    wait_while_running,
+    write_properties,
+)
 
 PREVIOUS_RELEASE = "7605460"
 PARTITIONS = 3
@@ -42,8 +60,14 @@ def binary_of(release: str) -> Path:
         archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
         subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
         build = ["cargo", "build", "--quiet", "--locked", "--release", "--target-dir", "target", "-p", "tidelog"]
-        subprocess.run(build, cwd=source, env={**os.environ, "TIDELOG_COMMIT": commit}, check=True)
+        # The load is light, so a short build matters more than a fast broker.
+        profile = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "1", "CARGO_PROFILE_RELEASE_DEBUG": "false"}
+        subprocess.run(build, cwd=source, env={**os.environ, **profile, "TIDELOG_COMMIT": commit}, check=True)
     return binary
+
+
+def previous_binary() -> Path:
+    return binary_of(os.environ.get("PREVIOUS_TIDELOG") or PREVIOUS_RELEASE)
 
 
 def is_in_service(broker: Broker) -> bool:
@@ -56,10 +80,12 @@ def is_in_service(broker: Broker) -> bool:
 class UpgradedCluster(Cluster):
     """Three brokers that may run different releases, and the commands of the release `client`."""
 
-    def __init__(self, client: Path) -> None:
-        super().__init__()
+    def __init__(self, client: Path, broker: Callable[[], Broker] = Broker) -> None:
+        super().__init__(broker=broker)
         self.client = client
         self.client_flags = [f"--bootstrap-server={self.bootstrap}", f"--timeout={TIMEOUT}", "--json"]
+        #: The flags of the producers and the consumer group.
+        self.load_flags = list(self.client_flags)
         self.topics: list[str] = []
 
     def start_with(self, binary: Path, brokers: list[Broker]) -> None:
@@ -89,12 +115,80 @@ class UpgradedCluster(Cluster):
 
         wait_while_running(replicated, f"all replicas of {topic} to be in sync")
 
+    def check_access(self, topic: str) -> None:
+        """Checks which clients can read a topic. Without security, all can."""
+
+
+class SecuredCluster(UpgradedCluster):
+    """Each topic has a stored user of the same name, which has ACLs for that topic only. `admin` is a super user."""
+
+    def __init__(self, client: Path) -> None:
+        self.secrets = scratch_directory()
+        run(client, "cert", "--dir", self.secrets, "broker")
+        settings = {
+            "ssl.keystore.location": self.secrets / "broker.pem",
+            "ssl.truststore.location": self.secrets / "ca.crt",
+            "tidelog.peer.tls": "required",
+            "tidelog.peer.principals": "User:CN=broker",
+            "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+            "tidelog.bootstrap.user": "admin",
+            "tidelog.bootstrap.password.file": self.password_file("admin"),
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        }
+        super().__init__(client, lambda: Broker(listeners=["SASL_SSL"], settings=settings))
+        self.client_flags.append(self.login("admin"))
+        self.load_flags.append(self.login("load"))
+
+    def password_file(self, user: str) -> Path:
+        file = self.secrets / f"{user}.password"
+        file.write_text(f"{user}-secret")
+        return file
+
+    def login(self, user: str, password: str = "") -> str:
+        """Returns the flag with which a command logs in."""
+        password = password or f"{user}-secret"
+        settings = {
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": self.secrets / "ca.crt",
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.username": user,
+            "sasl.password": password,
+        }
+        return f"--command-config={write_properties(self.secrets / f'{user}-{password}.properties', settings)}"
+
+    def create_topic(self, name: str, partitions: int = 1) -> None:
+        super().create_topic(name, partitions)
+        self.run("user", "create", name, f"--password-file={self.password_file(name)}")
+        resources = [f"--topic={name}", f"--group={name}"]
+        self.run("acl", "add", f"--allow-principal=User:{name}", "--producer", "--consumer", *resources)
+        self.check_access(name)
+
+    def check_access(self, topic: str) -> None:
+        for broker in self.brokers:
+            self.check_access_through(broker, topic)
+
+    def check_access_through(self, broker: Broker, topic: str) -> None:
+        def listed(login: str) -> subprocess.CompletedProcess[str]:
+            return attempt(self.client, "topic", "list", "--json", f"--bootstrap-server={broker.address}", login)
+
+        # A broker may apply a new user or ACL later than the controller. ACLs hide all other topics from the user.
+        def shows_only_the_topic() -> bool:
+            return [it["topic"] for it in json_lines(listed(self.login(topic)).stdout)] == [topic]
+
+        wait_while_running(shows_only_the_topic, f"{broker} to show the user {topic} only its topic")
+        refusal = listed(self.login(topic, "wrong"))
+        assert refusal.returncode != 0 and "authentication" in refusal.stderr.lower(), refusal
+        if topic != "load":
+            flags = [f"--bootstrap-server={broker.address}", self.login(topic)]
+            refusal = attempt(self.client, "produce", "load", *flags, stdin="forbidden\n")
+            assert refusal.returncode != 0 and "authoriz" in refusal.stderr.lower(), refusal
+
 
 class Client(Program):
     """A client command that keeps running, and whose output goes to a file."""
 
     def __init__(self, cluster: UpgradedCluster, *args: str) -> None:
-        super().__init__(cluster.client, *args, *cluster.client_flags)
+        super().__init__(cluster.client, *args, *cluster.load_flags)
         self.output = self.directory / "stdout"
         with self.output.open("wb") as stdout:
             self.input = self.spawn(stdin=subprocess.PIPE, stdout=stdout).stdin
@@ -146,8 +240,8 @@ def record_set(records: list[Any]) -> set[tuple[int, int, str]]:
     return {(record["partition"], record["offset"], record["value"]) for record in records}
 
 
-def run_test(new: Path, previous: Path, created_by: Path | None, rate: int) -> None:
-    cluster = UpgradedCluster(client=previous)
+def run_test(cluster: UpgradedCluster, new: Path, created_by: Path | None, rate: int) -> None:
+    previous = cluster.client
     cluster.start_with(created_by or previous, cluster.brokers)
     cluster.create_topic("load", PARTITIONS)
     if created_by:
@@ -188,6 +282,7 @@ def run_test(new: Path, previous: Path, created_by: Path | None, rate: int) -> N
     stop_all([consumer])
     for topic in cluster.topics:
         cluster.wait_until_replicated(topic)
+        cluster.check_access(topic)
     stop_all(cluster.brokers)
     print(f"ok: {len(stored)} acknowledged records and {len(cluster.topics)} topics survived")
 
@@ -195,9 +290,8 @@ def run_test(new: Path, previous: Path, created_by: Path | None, rate: int) -> N
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="the tidelog binary to upgrade to")
-    parser.add_argument(
-        "--previous", metavar="RELEASE", default=PREVIOUS_RELEASE, help="upgrade from this (default: %(default)s)"
-    )
+    parser.add_argument("--previous", metavar="RELEASE", help=f"upgrade from this (default: {PREVIOUS_RELEASE})")
+    parser.add_argument("--secured", action="store_true", help="use TLS, SASL and ACLs, which need 0.2.0 or later")
     parser.add_argument(
         "--created-by",
         metavar="RELEASE",
@@ -205,9 +299,10 @@ def main() -> None:
     )
     parser.add_argument("--rate", type=int, default=200, help="records per second and partition (default: %(default)s)")
     args = parser.parse_args()
-    previous = binary_of(args.previous)
+    previous = binary_of(args.previous) if args.previous else previous_binary()
     created_by = binary_of(args.created_by) if args.created_by else None
-    run_test(args.binary.resolve(), previous, created_by, args.rate)
+    cluster = SecuredCluster(previous) if args.secured else UpgradedCluster(previous)
+    run_test(cluster, args.binary.resolve(), created_by, args.rate)
 
 
 if __name__ == "__main__":

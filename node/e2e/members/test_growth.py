@@ -2,13 +2,12 @@
 
 import collections
 import contextlib
-import os
 from pathlib import Path
 
 import pytest
 from harness import TIDELOG, Broker, Certificates, Settings
 from harness.observer import COMMITTED, Observer
-from upgrade import PREVIOUS_RELEASE, binary_of
+from upgrade import previous_binary
 
 from .load import COORDINATORS, SETTINGS, CopyLoop, moves, replicas, status
 
@@ -36,7 +35,7 @@ def test_founder_leaves(case: str) -> None:
     """In the last case, the previous release creates the cluster. PREVIOUS_TIDELOG may name its binary."""
     size = 4 if case == "small" else 5
     settings = {**SETTINGS, **({} if case == "small" else secured())}
-    creator = binary_of(os.environ.get("PREVIOUS_TIDELOG", PREVIOUS_RELEASE)) if case == "upgraded" else Path(TIDELOG)
+    creator = previous_binary() if case == "upgraded" else Path(TIDELOG)
     founder = Broker("--rack=rack1", settings=settings, program=creator)
     with contextlib.ExitStack() as stack:
         stack.enter_context(founder)
