@@ -135,6 +135,12 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }}.
 
+      - alert: TidelogDeliveryLimitReached
+        expr: sum by (job) (increase(tidelog_share_delivery_limit_reached_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A share group of cluster {{ $labels.job }} has given up on records.
+
   - name: tidelog-security
     rules:
       - alert: TidelogCertificateExpiresSoon

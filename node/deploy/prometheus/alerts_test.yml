@@ -245,6 +245,20 @@ tests:
           - exp_labels: { severity: warning, job: tidelog, group: billing, topic: orders }
             exp_annotations: { summary: Group billing is 250000 records behind in orders. }
 
+  - name: a share group gives up on three records
+    interval: 1m
+    input_series:
+      - series: tidelog_share_delivery_limit_reached_total{job="tidelog",instance="a"}
+        values: 0x4 3x35
+    alert_rule_test:
+      - { alertname: TidelogDeliveryLimitReached, eval_time: 4m }
+      - alertname: TidelogDeliveryLimitReached
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: A share group of cluster tidelog has given up on records. }
+      - { alertname: TidelogDeliveryLimitReached, eval_time: 25m }
+
   - name: two certificates expire after 30 minutes, and broker b renews its own in time
     interval: 1m
     input_series:
