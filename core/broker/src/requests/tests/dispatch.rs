@@ -3,11 +3,11 @@
 use super::{Harness, proposed};
 use crate::kafka::ErrorCode;
 use crate::log::Read;
-use crate::requests::{Action, Key, Outcome, Waiter};
+use crate::requests::{Action, Key, Kind, Outcome, Waiter};
 
 #[test]
 fn waiter_round_trips_through_a_token() {
-    for (kind, slot) in [(super::Kind::AddVoter, u32::MAX), (super::Kind::Nothing, 0), (super::Kind::Fetch, 7)] {
+    for (kind, slot) in [(Kind::AddVoter, u32::MAX), (Kind::Nothing, 0), (Kind::Fetch, 7)] {
         let waiter = Waiter { kind, key: Key(u64::MAX - 3), slot };
         assert_eq!(Waiter::from(crate::raft::Token::from(waiter)), waiter);
     }
