@@ -114,10 +114,17 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
     ))
 }
 
+/// Returns the command with which cargo runs the simulator. It has this program's profile, and so needs no new build.
+pub(crate) fn cargo_run(has_mutants: bool) -> String {
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let features = if has_mutants { " --features mutants" } else { "" };
+    format!("cargo run{profile} --bin tidelog-sim{features} --")
+}
+
 /// Appends to `problem` the cargo invocation that runs `command` with planted bugs.
 #[cfg(not(feature = "mutants"))]
 pub(crate) fn needs_feature(problem: &str, command: &str) -> String {
-    format!("{problem}. Enable the `mutants` feature: {} {command}", super::report::cargo_run(true))
+    format!("{problem}. Enable the `mutants` feature: {} {command}", cargo_run(true))
 }
 
 /// The options that restrict what a seed generates.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidelog_sim::{Outcome, Recording, Scenario, Shape, Verdict};
 pub(crate) use tidelog_sim::{failure_sentence as sentence, failure_text as failure, shell_word};
 
-use super::args::Plant;
+use super::args::{Plant, cargo_run};
 
 /// The shell commands that replay and show one run.
 #[derive(Clone, Debug)]
@@ -50,13 +50,6 @@ impl Commands {
     pub(crate) fn show(&self) -> String {
         self.command("show") + " -o failure.html"
     }
-}
-
-/// Returns the command with which cargo runs the simulator. It has this program's profile, and so needs no new build.
-pub(crate) fn cargo_run(has_mutants: bool) -> String {
-    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
-    let features = if has_mutants { " --features mutants" } else { "" };
-    format!("cargo run{profile} --bin tidelog-sim{features} --")
 }
 
 /// Returns this program as the user has typed it, quoted for a shell.

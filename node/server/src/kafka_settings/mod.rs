@@ -95,8 +95,7 @@ impl KafkaSettings {
     /// # Errors
     ///
     /// Returns a message for the user about all settings that are invalid or unsupported. That includes security
-    /// settings and a second client listener, which [`Options`] cannot express. `cli::run`
-    /// honours them.
+    /// settings and a second client listener, which [`Options`] cannot express. `tidelog::cli::run` honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
         self.check_is_combined()?;
         let mut errors = ConfigErrors::default();
