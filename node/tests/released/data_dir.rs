@@ -34,6 +34,10 @@ struct Expected {
     /// The transactional ids whose transactions were open when the broker was killed.
     #[serde(default)]
     open_transactions: Vec<String>,
+    /// Whether the archive's feature level lets a leader expire idle producers without a write. It does so right after
+    /// the start once the archive is a day old, so only the open transactions show that producer state was read.
+    #[serde(skip)]
+    expires_idle_producers: bool,
 }
 
 #[derive(Deserialize)]
@@ -126,10 +130,15 @@ impl Expected {
         let topics = vec![TopicRequest { name: "idempotent".to_owned(), partition_indexes: vec![0] }];
         let request = RequestBody::DescribeProducers(DescribeProducersRequest { topics });
         let ResponseBody::DescribeProducers(response) = client.call(0, &request) else { panic!("wrong response type") };
-        let producers = response.topics[0].partitions[0].active_producers.iter().map(
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!(partition.error_code, 0, "{response:?}");
+        let producers = partition.active_producers.iter().map(
             |state| json!({"id": state.producer_id, "epoch": state.producer_epoch, "last_sequence": state.last_sequence}),
         );
-        assert_eq!(producers.collect::<Vec<_>>(), self.producers);
+        let have_expired = self.expires_idle_producers && partition.active_producers.is_empty();
+        if !have_expired {
+            assert_eq!(producers.collect::<Vec<_>>(), self.producers);
+        }
 
         let request = RequestBody::InitProducerId(InitProducerIdRequest::default());
         let ResponseBody::InitProducerId(response) = client.call(0, &request) else { panic!("wrong response type") };
@@ -243,6 +252,7 @@ fn verify_logins(directory: &Scratch, flags: &str) {
 #[test]
 fn data_of_7605460_is_complete() {
     let (directory, mut expected) = unpack("7605460");
+    expected.expires_idle_producers = true;
     let flags = format!("{BROKER_FLAGS} {AUTHORIZER_FLAGS}");
     verify_across_restart(&directory, &mut expected, &flags);
     verify_standalone_worker(&directory, &flags);
