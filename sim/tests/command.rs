@@ -119,8 +119,8 @@ fn json_output_counts_passed_and_failed_seeds() {
 #[test]
 fn build_without_planted_bugs_names_the_feature() {
     let stderr = usage_error(&["run", "--mutant", "ack-before-sync", "--seeds", "1"]);
-    assert!(stderr.contains("-p tidelog-sim --features mutants -- run --mutant ack-before-sync"), "{stderr}");
-    assert!(usage_error(&["mutants", "--list"]).contains("-p tidelog-sim --features mutants -- mutants"));
+    assert!(stderr.contains("--bin tidelog-sim --features mutants -- run --mutant ack-before-sync"), "{stderr}");
+    assert!(usage_error(&["mutants", "--list"]).contains("--bin tidelog-sim --features mutants -- mutants"));
 }
 
 #[cfg(feature = "mutants")]
