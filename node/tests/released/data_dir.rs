@@ -34,10 +34,6 @@ struct Expected {
     /// The transactional ids whose transactions were open when the broker was killed.
     #[serde(default)]
     open_transactions: Vec<String>,
-    /// Whether the archive's feature level lets a leader expire idle producers without a write. It does so right after
-    /// the start once the archive is a day old, so only the open transactions show that producer state was read.
-    #[serde(skip)]
-    expires_idle_producers: bool,
 }
 
 #[derive(Deserialize)]
@@ -124,22 +120,8 @@ impl Expected {
         }
     }
 
-    /// Must run before the next write to the topic, which expires producers that have been idle for a day.
-    fn verify_producers(&self, broker: &BrokerProcess) {
+    fn verify_new_producer_id(&self, broker: &BrokerProcess) {
         let mut client = Client::connect(broker.address);
-        let topics = vec![TopicRequest { name: "idempotent".to_owned(), partition_indexes: vec![0] }];
-        let request = RequestBody::DescribeProducers(DescribeProducersRequest { topics });
-        let ResponseBody::DescribeProducers(response) = client.call(0, &request) else { panic!("wrong response type") };
-        let partition = &response.topics[0].partitions[0];
-        assert_eq!(partition.error_code, 0, "{response:?}");
-        let producers = partition.active_producers.iter().map(
-            |state| json!({"id": state.producer_id, "epoch": state.producer_epoch, "last_sequence": state.last_sequence}),
-        );
-        let have_expired = self.expires_idle_producers && partition.active_producers.is_empty();
-        if !have_expired {
-            assert_eq!(producers.collect::<Vec<_>>(), self.producers);
-        }
-
         let request = RequestBody::InitProducerId(InitProducerIdRequest::default());
         let ResponseBody::InitProducerId(response) = client.call(0, &request) else { panic!("wrong response type") };
         let is_new = self.producers.iter().all(|producer| number(&producer["id"]) < response.producer_id);
@@ -181,12 +163,39 @@ impl Topic {
     }
 }
 
+/// Verifies the stored producers, which have been idle for more than a day.
+///
+/// A leader may expire them at its first retention check of their partition. With the default interval, it checks one
+/// partition per tick, so a request right after the start usually comes first. If not, a new copy of the data is tried.
+fn verify_producers(release: &str, flags: &str) {
+    eventually(|| {
+        let (directory, expected) = unpack(release);
+        let broker = BrokerProcess::spawn(directory.path(), flags).ready();
+        let mut client = Client::connect(broker.address);
+        let topics = vec![TopicRequest { name: "idempotent".to_owned(), partition_indexes: vec![0] }];
+        let request = RequestBody::DescribeProducers(DescribeProducersRequest { topics });
+        let states = eventually(|| {
+            let ResponseBody::DescribeProducers(mut response) = client.call(0, &request) else { panic!("another API") };
+            let partition = response.topics[0].partitions.remove(0);
+            if partition.error_code == 0 { Ok(partition.active_producers) } else { Err(format!("{partition:?}")) }
+        });
+        if states.is_empty() {
+            return Err("the partition has no producers".to_owned());
+        }
+        let producers = states.iter().map(
+            |state| json!({"id": state.producer_id, "epoch": state.producer_epoch, "last_sequence": state.last_sequence}),
+        );
+        assert_eq!(producers.collect::<Vec<_>>(), expected.producers);
+        Ok(())
+    });
+}
+
 /// Verifies the stored state, raises the feature level, writes more, kills the broker, and verifies everything again.
 fn verify_across_restart(directory: &Scratch, expected: &mut Expected, flags: &str) {
     let broker = BrokerProcess::spawn(directory.path(), flags).ready();
     expected.abort_transactions(&broker);
     expected.verify(&broker);
-    expected.verify_producers(&broker);
+    expected.verify_new_producer_id(&broker);
     broker.json("cluster upgrade");
     expected.append(&broker);
     drop(broker);
@@ -251,8 +260,8 @@ fn verify_logins(directory: &Scratch, flags: &str) {
 
 #[test]
 fn data_of_7605460_is_complete() {
+    verify_producers("7605460", AUTHORIZER_FLAGS);
     let (directory, mut expected) = unpack("7605460");
-    expected.expires_idle_producers = true;
     let flags = format!("{BROKER_FLAGS} {AUTHORIZER_FLAGS}");
     verify_across_restart(&directory, &mut expected, &flags);
     verify_standalone_worker(&directory, &flags);
@@ -262,6 +271,7 @@ fn data_of_7605460_is_complete() {
 
 #[test]
 fn data_of_4388416_is_complete() {
+    verify_producers("4388416", "");
     let (directory, mut expected) = unpack("4388416");
     verify_across_restart(&directory, &mut expected, BROKER_FLAGS);
     verify_standalone_worker(&directory, BROKER_FLAGS);
@@ -269,6 +279,7 @@ fn data_of_4388416_is_complete() {
 
 #[test]
 fn data_of_469b715_is_complete() {
+    verify_producers("469b715", "");
     let (directory, mut expected) = unpack("469b715");
     verify_across_restart(&directory, &mut expected, BROKER_FLAGS);
 }
