@@ -16,7 +16,11 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// Fails unless a response with a status of 2xx arrives.
 pub fn request(address: SocketAddr, method: &str, path: &str, body: &str) -> io::Result<String> {
     let kind = if body.starts_with('{') { "application/json" } else { "application/x-www-form-urlencoded" };
-    let request = Request::builder().method(method).uri(format!("http://{address}{path}")).header("Content-Type", kind);
+    let mut request = Request::builder().method(method).uri(format!("http://{address}{path}"));
+    // Kafka's worker checks the content type even of a request without a body.
+    if method != "GET" {
+        request = request.header("Content-Type", kind);
+    }
     let request = request.body(body.as_bytes()).map_err(io::Error::other)?;
     let client = Client::new(Proxies::default(), &Tls::default(), TIMEOUT, TIMEOUT);
     let response = client.exchange(request, true, |mut response| {
