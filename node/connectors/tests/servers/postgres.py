@@ -40,7 +40,8 @@ class Postgres(Server):
         self.numbers = itertools.count()
         self.settings: dict[str, object] = {
             "port": self.port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "",
-            "wal_level": "logical", "max_replication_slots": 100, "max_wal_senders": 40,
+            # All tests of a run share one server, and more than 100 of them leave a slot behind.
+            "wal_level": "logical", "max_replication_slots": 1000, "max_wal_senders": 40,
             # A killed server would leave shared memory segments behind.
             "dynamic_shared_memory_type": "mmap",
         }
