@@ -1,9 +1,10 @@
 //! Reads a table in the order of its key, with a short transaction for each chunk.
 
-use tidelog_postgres_client::{Connection, Message, data_row, quote_identifier, quote_literal};
+use tidelog_postgres_client::{Connection, Message, data_row, quote_identifier};
 use tidelog_sdk::Result;
 
 use super::catalog::Catalog;
+use super::key_column::KeyColumn;
 use super::session::{self, now_nanos};
 use super::snapshot::{self, used_columns};
 use super::tables::TableRow;
@@ -68,7 +69,7 @@ impl<'a> ChunkReader<'a> {
             connection.query("SET LOCAL enable_sort = off")?;
         }
         let used = used_columns(&table);
-        session::send_statement(connection, &query(source, &used, &cursor, self.limit))?;
+        session::send_statement(connection, &query(source, &definition, &used, &cursor, self.limit))?;
         let indexes: Vec<usize> = used.into_iter().map(|(index, _)| index).collect();
         let now_nanos = now_nanos();
         let micros = now_nanos / 1000;
@@ -135,11 +136,21 @@ fn key_columns(source: Source<'_>) -> Vec<String> {
 }
 
 /// Selects the `used` columns, and then those of the key.
-fn query(source: Source<'_>, used: &[(usize, String)], cursor: &Cursor, limit: usize) -> String {
+fn query(
+    source: Source<'_>,
+    definition: &Definition,
+    used: &[(usize, String)],
+    cursor: &Cursor,
+    limit: usize,
+) -> String {
     let key = key_columns(source).join(", ");
-    let literals = |values: &[String]| values.iter().map(|text| quote_literal(text)).collect::<Vec<_>>().join(", ");
-    let mut conditions = vec![format!("({key}) <= ({})", literals(&cursor.last))];
-    conditions.extend(cursor.after.as_ref().map(|after| format!("({key}) > ({})", literals(after))));
+    let parts: Vec<KeyColumn> = source.target.key.iter().map(|name| KeyColumn::new(definition, name)).collect();
+    let operands = parts.iter().map(KeyColumn::operand).collect::<Vec<_>>().join(", ");
+    let values = |texts: &[String]| {
+        parts.iter().zip(texts).map(|(column, text)| column.value(text)).collect::<Vec<_>>().join(", ")
+    };
+    let mut conditions = vec![format!("({operands}) <= ({})", values(&cursor.last))];
+    conditions.extend(cursor.after.as_ref().map(|after| format!("({operands}) > ({})", values(after))));
     let condition = snapshot::condition(source.target, source.request.filter.as_deref());
     let columns = used.iter().map(|(_, name)| name.as_str()).chain([key.as_str()]).collect::<Vec<_>>().join(", ");
     let table = source.table.sql();

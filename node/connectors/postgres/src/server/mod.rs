@@ -6,6 +6,7 @@ mod catalog;
 mod chunks;
 mod coverage;
 mod guard;
+mod key_column;
 mod link;
 mod monitor;
 mod origin;

@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_postgres_client::{quote_identifier, quote_literal};
-
+use super::key_column::KeyColumn;
 use crate::events::Definition;
 use crate::pgoutput::{Cell, Change};
 use crate::state::Request;
@@ -27,7 +26,7 @@ pub(super) struct Overlaps {
 #[derive(Default)]
 struct Keys {
     indexes: Vec<usize>,
-    columns: String,
+    columns: Vec<KeyColumn>,
     inserted: BTreeSet<String>,
     inserted_bytes: usize,
     shared: String,
@@ -40,8 +39,7 @@ impl Overlaps {
         match definition {
             Some(definition) => {
                 let keys = self.tables.entry(oid).or_default();
-                let names = definition.key_names().map(|name| quote_identifier(name));
-                keys.columns = names.collect::<Vec<_>>().join(", ");
+                keys.columns = definition.key_names().map(|name| KeyColumn::new(definition, name)).collect();
                 keys.indexes.clone_from(&definition.key);
             }
             None => _ = self.tables.remove(&oid),
@@ -96,7 +94,8 @@ impl Overlaps {
                 continue;
             }
             let is_partial = !needs_whole_table && waiting().count() < REQUESTS_MAX;
-            let filter = is_partial.then(|| format!("({}) IN ({shared})", keys.columns));
+            let operands = keys.columns.iter().map(KeyColumn::operand).collect::<Vec<_>>().join(", ");
+            let filter = is_partial.then(|| format!("({operands}) IN ({shared})"));
             requests.push(Request { oid, filter, ..Request::default() });
         }
     }
@@ -105,12 +104,14 @@ impl Overlaps {
 impl Keys {
     /// Returns a row's key, unless a part of it is null or missing.
     fn literal(&self, row: &[Cell<'_>], old: Option<&[Cell<'_>]>) -> Option<String> {
-        let value = |index: &usize| match (row.get(*index)?, old.and_then(|old| old.get(*index))) {
-            (Cell::Text(text), _) | (Cell::Unchanged, Some(Cell::Text(text))) => {
-                Some(quote_literal(str::from_utf8(text).ok()?))
-            }
-            _ => None,
-        };
-        Some(format!("({})", self.indexes.iter().map(value).collect::<Option<Vec<_>>>()?.join(", ")))
+        let value =
+            |(index, column): (&usize, &KeyColumn)| match (row.get(*index)?, old.and_then(|old| old.get(*index))) {
+                (Cell::Text(text), _) | (Cell::Unchanged, Some(Cell::Text(text))) => {
+                    Some(column.value(str::from_utf8(text).ok()?))
+                }
+                _ => None,
+            };
+        let values = self.indexes.iter().zip(&self.columns).map(value).collect::<Option<Vec<_>>>()?;
+        Some(format!("({})", values.join(", ")))
     }
 }

@@ -4,9 +4,10 @@
 //! values from the old row. The table may already have newer values, in which case later changes in the stream do too.
 
 use tidelog_connectors_common::status;
-use tidelog_postgres_client::{Connection, quote_identifier, quote_literal};
+use tidelog_postgres_client::{Connection, quote_identifier};
 use tidelog_sdk::Result;
 
+use super::key_column::KeyColumn;
 use super::visibility::Visibility;
 use crate::events::{Decoder, Definition};
 use crate::pgoutput::{Cell, Change};
@@ -41,7 +42,8 @@ fn query(table: &Definition, omitted: &[usize], old: &[Cell<'_>], new: &[Cell<'_
     let column = |index: &usize| quote_identifier(&table.columns[*index].name);
     let condition = |index: &usize| match (new[*index], old[*index]) {
         (Cell::Text(text), _) | (Cell::Unchanged, Cell::Text(text)) => {
-            Some(format!("{} = {}", column(index), quote_literal(str::from_utf8(text).ok()?)))
+            let key = KeyColumn::new(table, &table.columns[*index].name);
+            Some(format!("{} = {}", key.operand(), key.value(str::from_utf8(text).ok()?)))
         }
         _ => None,
     };
