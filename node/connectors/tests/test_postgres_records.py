@@ -132,6 +132,31 @@ def test_change_of_the_key_reads_large_values_from_the_table(capture, reselects)
     assert capture.values(4)[3]["after"] == {"id": "it's", "name": name}
 
 
+@pytest.mark.quick
+def test_change_of_the_key_waits_for_the_privilege_to_read_large_values(capture):
+    user = f"reader_{capture.database}"
+    capture.sql(ITEMS, "ALTER TABLE items ALTER name SET STORAGE EXTERNAL", "CREATE PUBLICATION shop FOR TABLE items")
+    capture.sql(f"CREATE USER {user} REPLICATION PASSWORD '0ther'", "INSERT INTO items VALUES (1, repeat('x', 9000))")
+    login = {"database.user": user, "database.password": "0ther"}
+    capture.start({**login, "snapshot.mode": "no_data", "publication.name": "shop"})
+    capture.sql("UPDATE items SET id = 2")
+    trace = capture.worker.wait_for_state("shop", "FAILED")["trace"]
+    assert "permission denied for table items" in trace and "tidelog.reselect.on.key.change=false" in trace
+    capture.sql(f"GRANT SELECT ON items TO {user}")
+    capture.worker.request("POST", "/connectors/shop/tasks/0/restart")
+    assert capture.values(3)[2]["after"] == {"id": 2, "name": "x" * 9000}
+
+
+@pytest.mark.parametrize("removal", ["DROP TABLE items", "ALTER TABLE items DROP name"])
+def test_change_of_the_key_is_sent_although_its_large_values_were_dropped(capture, removal):
+    capture.sql(ITEMS, "ALTER TABLE items ALTER name SET STORAGE EXTERNAL")
+    capture.sql("INSERT INTO items VALUES (1, repeat('x', 9000))")
+    capture.start({"snapshot.mode": "no_data"})
+    capture.sql(f"UPDATE items SET id = 2; {removal}")
+    assert capture.values(3)[2]["after"] == {"id": 2, "name": "__debezium_unavailable_value"}
+    capture.wait_for_warning("cannot read the large values")
+
+
 def test_unchanged_large_value_never_becomes_null(capture):
     capture.sql("CREATE TABLE items (id int PRIMARY KEY, f bool[])", "ALTER TABLE items ALTER f SET STORAGE EXTERNAL")
     capture.sql("INSERT INTO items VALUES (1, array_fill(true, '{9000}'))")

@@ -1,8 +1,8 @@
 //! Writes the two sides of a comparison between a column of a key and the text of a value.
 //!
-//! PostgreSQL cannot compare a plain literal with a composite type, a domain over an enum, or a type such as `regclass`.
-//! A `CASE` gives both sides the column's underlying type without naming it. The planner removes the `CASE`, so the
-//! comparison still uses the key's index.
+//! PostgreSQL cannot compare a plain literal with a composite type, a domain over an enum, or a type such as
+//! `regclass`. A `CASE` gives both sides the column's underlying type without naming it. The planner removes the
+//! `CASE`, so the comparison still uses the key's index.
 
 use tidelog_postgres_client::{quote_identifier, quote_literal};
 

@@ -5,14 +5,19 @@
 
 use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, quote_identifier};
-use tidelog_sdk::Result;
+use tidelog_sdk::{Error, Result};
 
 use super::key_column::KeyColumn;
 use super::visibility::Visibility;
 use crate::events::{Decoder, Definition};
 use crate::pgoutput::{Cell, Change};
 
+/// The SQLSTATEs of an undefined table and an undefined column.
+const UNDEFINED_NAMES: [&str; 2] = ["42P01", "42703"];
+
 /// Returns the omitted values that the table still has, each with the index of its column.
+///
+/// Fails if the server refuses the query, for example for a missing privilege, so that a restart can read the values.
 pub(super) fn read(
     visibility: &mut Visibility,
     connection: &mut Connection,
@@ -30,7 +35,16 @@ pub(super) fn read(
         // A later change in the stream moves or deletes the row.
         Ok(Err(_)) => tidelog_sdk::warn(format!("{problem}: the new key no longer identifies a row")),
         Err(error) if error.is_retriable() => return Err(error.into()),
-        Err(error) => status::report(format!("{problem}: {error}")),
+        // The table or a column has been dropped or renamed since the update, so a restart would not help.
+        Err(error) if error.code().is_some_and(|code| UNDEFINED_NAMES.contains(&code)) => {
+            status::report(format!("{problem}: {error}"));
+        }
+        Err(error) => {
+            return Err(Error::config(format!(
+                "{problem}: {error}. Let the user select the row and restart the task, or set \
+                 tidelog.reselect.on.key.change=false to send a placeholder for these values"
+            )));
+        }
     }
     Ok(Vec::new())
 }
