@@ -178,7 +178,7 @@ def test_large_values(page: Page, node: Node) -> None:
     shows(page, "offsets left")
     page.unroute_all(behavior="ignoreErrors")
     page.reload()
-    shows(page, "4 messages searched, none left")
+    shows(page, "4 messages searched (3 not JSON, so without fields), none left")
     page.locator(".message").click()
     shows(page, '"id": 9007199254740993')
 
