@@ -102,6 +102,13 @@ fn long_option_at_a_great_depth_is_refused_before_it_is_printed() {
 }
 
 #[test]
+fn closing_brackets_in_place_of_values_do_not_overflow_the_stack() {
+    for unit in ["[-]", "{a:}b:", "{[[]]:1}"] {
+        assert_invalid(Protobuf, &format!("option (o) = {{a:{}}};", unit.repeat(50_000)), "the option (o) is invalid");
+    }
+}
+
+#[test]
 fn encoding_counts_the_steps_that_take_no_bytes() {
     let many = |item: &dyn Fn(usize) -> String, separator| (1..=100).map(item).collect::<Vec<_>>().join(separator);
     let nulls = many(&|n| format!(r#"{{"name":"f{n}","type":"null","default":null}}"#), ",");

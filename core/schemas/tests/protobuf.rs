@@ -132,6 +132,31 @@ fn invalid_schemas_are_refused() {
 }
 
 #[test]
+fn option_whose_value_is_not_a_message_is_refused() {
+    for (value, problem) in [
+        ("{ b: -[ , 2.15] }", "'-[' is neither a name nor a value"),
+        ("{ a: 1,, b: 2 }", "',' is neither a name nor a value"),
+        ("{ b: 1, a: c. }", "'c.' is neither a name nor a value"),
+        ("[{ 'a': 1 }]", "'\"a\"' is neither a name nor a value"),
+        ("{ a: }", "a value is missing"),
+    ] {
+        assert_invalid(Protobuf, &format!("option (o) = {value};"), &format!("the option (o) is invalid: {problem}"));
+    }
+}
+
+#[test]
+fn names_and_numbers_in_an_option_are_kept() {
+    for field in ["a: p.E.ONE", "a.b: -inf", "(p.a).b: -1.5", "(.p.a): true", "[p.a]: 1", "[example.com/p.M]: _a"] {
+        let schema = parse(Protobuf, &format!("option (o) = {{ {field} }};"));
+        let stored = format!("option (o) = {{\n  {field}\n}};\n");
+        assert_eq!(schema.text().trim_start(), stored);
+        assert_eq!(schema.normalized().trim_start(), stored);
+    }
+    let commented = parse(Protobuf, "option (o) = { // one\n a: /* two */ 1; b < c: 'x' \"y\" > };");
+    assert_eq!(commented.text(), parse(Protobuf, "option (o) = { a: 1, b: { c: 'xy' } };").text());
+}
+
+#[test]
 fn compatibility_names_the_field_and_the_rule() {
     for (reader, writer, expected) in [
         ("int64 b = 1; string c = 2;", "bool a = 1; int32 gone = 3;", ""),

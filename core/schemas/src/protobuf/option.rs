@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use prost_reflect::prost_types::UninterpretedOption;
 
 use super::dialect::LIST_FIELD;
+use crate::error::{SchemaError, excerpt, invalid};
 
 #[derive(Clone, Debug)]
 pub(super) enum OptionValue {
@@ -18,13 +19,17 @@ pub(super) enum OptionValue {
 /// The parts of an option's name, and its value.
 pub(super) type Setting = (Vec<String>, OptionValue);
 
-pub(super) fn setting(option: &UninterpretedOption) -> Setting {
-    let name = option.name.iter().map(|part| match part.is_extension {
+fn name_parts(option: &UninterpretedOption) -> Vec<String> {
+    let parts = option.name.iter().map(|part| match part.is_extension {
         true => format!("({})", part.name_part),
         false => part.name_part.clone(),
     });
+    parts.collect()
+}
+
+pub(super) fn setting(option: &UninterpretedOption) -> Setting {
     let value = if let Some(text) = &option.aggregate_value {
-        Tokens(text).message().without_list_wrapper()
+        Tokens::new(text).message().without_list_wrapper()
     } else if let Some(bytes) = &option.string_value {
         OptionValue::Scalar(quote(bytes))
     } else {
@@ -32,7 +37,30 @@ pub(super) fn setting(option: &UninterpretedOption) -> Setting {
         let number = integer.map(|it| it.to_string()).or(option.double_value.map(|it| format!("{it:?}")));
         OptionValue::Scalar(number.unwrap_or_else(|| option.identifier_value().to_owned()))
     };
-    (name.collect(), value)
+    (name_parts(option), value)
+}
+
+/// Rejects a value in braces that is not a message. `protox-parse` accepts any tokens there.
+pub(super) fn validate(option: &UninterpretedOption) -> Result<(), SchemaError> {
+    let mut tokens = Tokens::new(option.aggregate_value());
+    tokens.message();
+    let problem = match tokens.invalid_word.as_deref() {
+        None => return Ok(()),
+        Some("" | "-") => "a value is missing".to_owned(),
+        Some(word) => format!("'{}' is neither a name nor a value", excerpt(word)),
+    };
+    Err(invalid(format!("the option {} is invalid: {problem}", excerpt(name_parts(option).join(".")))))
+}
+
+/// Returns whether a text is a number, or a name such as `a`, `a.b`, `(a).b` or `[host/a.b]`.
+fn is_word(text: &str) -> bool {
+    let text = text.strip_prefix('-').unwrap_or(text);
+    let is_identifier = |part: &str| {
+        let part = part.trim_start_matches('(').trim_end_matches(')');
+        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    let name = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    text.parse::<f64>().is_ok() || name.trim_start_matches(['(', '.']).split(['.', '/']).all(is_identifier)
 }
 
 /// Sorts options by name, and gathers `(a).b = 1, (a).c = 2` into `(a) = { b: 1, c: 2 }`.
@@ -145,32 +173,58 @@ pub(super) fn quote(bytes: &[u8]) -> String {
 
 /// The rest of a message in the text format, as `protox-parse` passes it on: with one space between tokens, and with
 /// only the escapes of [`u8::escape_ascii`] in strings. Its depth has been limited.
-struct Tokens<'a>(&'a str);
+struct Tokens<'a> {
+    rest: &'a str,
+    invalid_word: Option<String>,
+}
 
-impl Tokens<'_> {
-    fn take(&mut self, characters: &[char]) -> bool {
-        self.0 = self.0.trim_start();
-        self.0.strip_prefix(characters).map(|rest| self.0 = rest).is_some()
+impl<'a> Tokens<'a> {
+    fn new(text: &'a str) -> Self {
+        Self { rest: text, invalid_word: None }
     }
 
+    /// Stops reading at an invalid word. It could be a closing bracket, and reading on would exceed the depth limit.
+    fn checked(&mut self, word: String) -> String {
+        if !is_word(&word) {
+            self.rest = "";
+            self.invalid_word.get_or_insert_with(|| word.clone());
+        }
+        word
+    }
+
+    fn take(&mut self, characters: &[char]) -> bool {
+        self.rest = self.rest.trim_start();
+        self.rest.strip_prefix(characters).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn token(&mut self) -> &str {
+        let text = self.rest.trim_start();
+        let (token, rest) = text.split_once(' ').unwrap_or((text, ""));
+        self.rest = rest;
+        token
+    }
+
+    /// Reads a number or a name. As in Confluent's parser, a name may have dots and parentheses.
     fn word(&mut self) -> String {
-        let text = self.0.trim_start();
-        let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
-        self.0 = rest;
-        word.to_owned()
+        let mut word = self.token().to_owned();
+        while !self.rest.is_empty() && (word.ends_with(['.', '(']) || self.rest.starts_with(['.', ')'])) {
+            word += self.token();
+        }
+        word
     }
 
     /// Reads fields up to a closing bracket.
     fn message(&mut self) -> OptionValue {
         let mut fields = Vec::new();
-        while !self.take(&['}', '>']) && !self.0.is_empty() {
+        while !self.take(&['}', '>']) && !self.rest.is_empty() {
             let name = if self.take(&['[']) {
-                let (name, rest) = self.0.split_once(']').unwrap_or((self.0, ""));
-                self.0 = rest;
+                let (name, rest) = self.rest.split_once(']').unwrap_or((self.rest, ""));
+                self.rest = rest;
                 format!("[{}]", name.replace(' ', ""))
             } else {
                 self.word()
             };
+            let name = self.checked(name);
             self.take(&[':']);
             fields.push((name, self.value()));
             self.take(&[',', ';']);
@@ -184,15 +238,16 @@ impl Tokens<'_> {
         }
         if self.take(&['[']) {
             let mut items = Vec::new();
-            while !self.take(&[']']) && !self.0.is_empty() {
+            while !self.take(&[']']) && !self.rest.is_empty() {
                 items.push(self.value());
                 self.take(&[',']);
             }
             return OptionValue::List(items);
         }
-        if !self.0.starts_with('"') {
+        if !self.rest.starts_with('"') {
             let sign = if self.take(&['-']) { "-" } else { "" };
-            return OptionValue::Scalar(format!("{sign}{}", self.word()));
+            let word = format!("{sign}{}", self.word());
+            return OptionValue::Scalar(self.checked(word));
         }
         let mut bytes = Vec::new();
         while self.take(&['"']) {
@@ -203,10 +258,10 @@ impl Tokens<'_> {
 
     fn string(&mut self, out: &mut Vec<u8>) {
         loop {
-            let (byte, length) = match self.0.as_bytes() {
+            let (byte, length) = match self.rest.as_bytes() {
                 [] | [b'"', ..] => break,
                 [b'\\', b'x', ..] => {
-                    (self.0.get(2..4).and_then(|hex| u8::from_str_radix(hex, 16).ok()).unwrap_or(0), 4)
+                    (self.rest.get(2..4).and_then(|hex| u8::from_str_radix(hex, 16).ok()).unwrap_or(0), 4)
                 }
                 [b'\\', b'n', ..] => (b'\n', 2),
                 [b'\\', b'r', ..] => (b'\r', 2),
@@ -215,8 +270,8 @@ impl Tokens<'_> {
                 [byte, ..] => (*byte, 1),
             };
             out.push(byte);
-            self.0 = self.0.get(length..).unwrap_or_default();
+            self.rest = self.rest.get(length..).unwrap_or_default();
         }
-        self.0 = self.0.get(1..).unwrap_or_default();
+        self.rest = self.rest.get(1..).unwrap_or_default();
     }
 }

@@ -45,7 +45,6 @@ impl ProtobufSchema {
     fn from_text(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
         let source = source::parse(text)?;
         let file = Linker::new(dependencies)?.finish(&source)?;
-        // The parser passes on almost anything as the value of an option.
         let printed = print::file(&source, false);
         if printed.is_empty() {
             return Err(invalid("the schema defines nothing"));

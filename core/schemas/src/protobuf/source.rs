@@ -5,6 +5,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::dialect::{self, Rewritten};
+use super::option;
 use crate::error::{SchemaError, excerpt, invalid, validate_name_length};
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_DEPTH_MAX};
 
@@ -37,8 +38,12 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
     file.enum_type.iter().flat_map(enum_names).chain(services).try_for_each(validate_name_length)?;
     let mut indentation = 0;
     let mut is_too_deep = package.matches('.').count() > SCHEMA_DEPTH_MAX;
+    let mut invalid_option = None;
     for_each_option_list(&mut file, &mut |_, options| {
         options.iter_mut().for_each(dialect::restore_default);
+        if invalid_option.is_none() {
+            invalid_option = options.iter().try_for_each(option::validate).err();
+        }
         is_too_deep |= options.iter().any(|option| option.name.len() > SCHEMA_DEPTH_MAX);
         // In the normal form, each part of an option's name is a level around its value.
         indentation +=
@@ -48,7 +53,7 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
         return Err(SchemaError::TooDeep);
     }
     validate_indentation(indentation)?;
-    Ok(file)
+    invalid_option.map_or(Ok(file), Err)
 }
 
 fn validate_indentation(indentation: usize) -> Result<(), SchemaError> {
