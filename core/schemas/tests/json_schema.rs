@@ -97,3 +97,13 @@ fn values_are_validated_against_the_schema_and_its_references() {
     assert!(encode(&schema, r#"{"price":-1}"#).unwrap_err().starts_with("price: -1 is less than"));
     assert_eq!(verdict(&with(1), &schema), "#/properties/price/minimum MINIMUM_INCREASED");
 }
+
+#[test]
+fn divisor_that_is_not_positive_is_reported_in_a_referenced_schema_too() {
+    for divisor in ["0", "-2"] {
+        let step = format!(r#"{{"multipleOf":{divisor}}}"#);
+        let schema = try_parse(Json, r#"{"$ref":"step.json"}"#, &[("step.json", &step)]).unwrap();
+        let error = encode(&schema, "4").unwrap_err();
+        assert!(error.contains(&format!("\"multipleOf\" is {divisor}, and must be greater than 0")), "{error}");
+    }
+}

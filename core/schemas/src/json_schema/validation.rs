@@ -32,6 +32,7 @@ impl Validation {
         if chain > VALIDATION_DEPTH_MAX {
             return Err(too_complex());
         }
+        validate_divisors(graph)?;
         let bytes = (PATTERNS_BYTES_MAX / count_patterns(graph).max(1)).min(PATTERN_BYTES_MAX);
         let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS_MAX).size_limit(bytes);
         let options = jsonschema::options_for::<Metered>().with_draft(draft_of(root));
@@ -63,6 +64,20 @@ impl Validation {
 
 fn too_complex() -> ValueError {
     ValueError::new("validating the value would take too long: simplify the schema, or split the value")
+}
+
+/// `jsonschema` checks only the root against the metaschema, and panics on such a divisor in a referenced schema.
+fn validate_divisors(graph: &Graph) -> Result<(), ValueError> {
+    for node in &graph.0 {
+        if let Shape::Number(number) = &node.shape
+            && let Some(divisor) = number.multiple_of
+            && divisor <= 0.0
+        {
+            let problem = format!("\"multipleOf\" is {}, and must be greater than 0", excerpt(divisor));
+            return Err(ValueError::new(format!("the schema is invalid: {problem}")));
+        }
+    }
+    Ok(())
 }
 
 fn depth(json: &Json) -> usize {
