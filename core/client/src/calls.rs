@@ -175,7 +175,9 @@ impl Calls {
             };
             let Some(node) = node else {
                 // An unreachable coordinator may have moved.
-                if call.coordinator.take_if(|node| net.is_failing(*node, Channel::Main)).is_some() {
+                let is_unreachable =
+                    |node: &mut Node| net.is_failing(*node, Channel::Main) || metadata.omits_broker(*node);
+                if call.coordinator.take_if(is_unreachable).is_some() {
                     call.not_before = now + self.retry_backoff;
                 }
                 continue;

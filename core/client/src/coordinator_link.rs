@@ -62,7 +62,10 @@ impl CoordinatorLink {
         } else if metadata.reach(now, net, node, channel(api), out) {
             return Some(node);
         }
-        if net.is_failing(node, channel(api)) {
+        if metadata.omits_broker(node) {
+            // The client does not connect to such a broker, so no failure would ever start another lookup.
+            self.retry_later(now, ErrorCode::CoordinatorNotAvailable);
+        } else if net.is_failing(node, channel(api)) {
             // The coordinator may have moved.
             self.coordinator = None;
         }

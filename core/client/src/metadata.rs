@@ -250,6 +250,11 @@ impl Metadata {
         self.brokers.contains_key(&node)
     }
 
+    /// Whether the latest response left out this broker, as it does with a fenced or removed one.
+    pub(super) fn omits_broker(&self, node: Node) -> bool {
+        !self.brokers.is_empty() && !self.knows_broker(node)
+    }
+
     /// Requests a refresh.
     pub(super) fn mark_stale(&mut self) {
         self.needed = true;

@@ -2,6 +2,7 @@
 
 mod compacted;
 mod consuming;
+mod coordinator_lookup;
 mod exactly_once;
 mod fake;
 pub(crate) mod hosted;
