@@ -138,6 +138,9 @@ fn option_whose_value_is_not_a_message_is_refused() {
         ("{ a: 1,, b: 2 }", "',' is neither a name nor a value"),
         ("{ b: 1, a: c. }", "'c.' is neither a name nor a value"),
         ("[{ 'a': 1 }]", "'\"a\"' is neither a name nor a value"),
+        ("{ a: (b }", "'(b' is neither a name nor a value"),
+        ("{ a: b) }", "'b)' is neither a name nor a value"),
+        ("{ a: eu-west }", "'eu-west' is neither a name nor a value"),
         ("{ a: }", "a value is missing"),
     ] {
         assert_invalid(Protobuf, &format!("option (o) = {value};"), &format!("the option (o) is invalid: {problem}"));

@@ -60,7 +60,14 @@ fn is_word(text: &str) -> bool {
         !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     };
     let name = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    text.parse::<f64>().is_ok() || name.trim_start_matches(['(', '.']).split(['.', '/']).all(is_identifier)
+    let mut parts = name.trim_start_matches(['(', '.']).split(['.', '/']);
+    text.parse::<f64>().is_ok() || (has_paired_parentheses(name) && parts.all(is_identifier))
+}
+
+/// Returns whether each opening parenthesis is closed before the next one.
+fn has_paired_parentheses(name: &str) -> bool {
+    let parentheses: Vec<&str> = name.matches(['(', ')']).collect();
+    parentheses.chunks(2).all(|pair| pair == ["(", ")"])
 }
 
 /// Sorts options by name, and gathers `(a).b = 1, (a).c = 2` into `(a) = { b: 1, c: 2 }`.
@@ -204,10 +211,14 @@ impl<'a> Tokens<'a> {
         token
     }
 
-    /// Reads a number or a name. As in Confluent's parser, a name may have dots and parentheses.
+    /// Reads a number or a name. As in Confluent's parser, a name may have dots and parentheses. A word with a hyphen
+    /// is invalid, as in `protoc`, and is read whole so that the error can name it.
     fn word(&mut self) -> String {
         let mut word = self.token().to_owned();
-        while !self.rest.is_empty() && (word.ends_with(['.', '(']) || self.rest.starts_with(['.', ')'])) {
+        if word == "-" {
+            return word;
+        }
+        while !self.rest.is_empty() && (word.ends_with(['.', '(', '-']) || self.rest.starts_with(['.', ')', '-'])) {
             word += self.token();
         }
         word
