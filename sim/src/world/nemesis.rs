@@ -231,7 +231,9 @@ impl World {
         // A broker that has not joined the cluster is not registered, so it holds no replicas.
         let few = |topic: &TopicSpec| topic.replication < 3 || topic.min_insync > 2;
         let few = self.scenario.topics.iter().any(few) || self.shared.has_few_replicas() || !has_redundancy(self);
-        if self.hosts[broker_index as usize].member && (few || self.scenario.voters < 3) {
+        // A move may leave two replicas before the leader has noticed that one of them is lost.
+        let may_become_few = self.scenario.variations.scaling.is_some_and(|spec| spec.few_replicas);
+        if self.hosts[broker_index as usize].member && (few || may_become_few || self.scenario.voters < 3) {
             return;
         }
         self.replace_disk(fault, broker_index, down);
