@@ -108,6 +108,11 @@ pub(crate) trait Program: std::fmt::Debug {
     fn ready(&self) -> bool {
         true
     }
+    /// Whether the program is reducing a backlog, with progress that the history does not show.
+    fn is_catching_up(&self, now: u64) -> bool {
+        let _ = now;
+        false
+    }
     /// Describes what the program is waiting for, as a phrase that follows "waits for".
     fn waiting_for(&self) -> String;
 }

@@ -224,6 +224,9 @@ pub(crate) struct SharedState {
     pub(super) convergence: BTreeMap<u32, Convergence>,
     /// The passwords with which the clients log in.
     pub(crate) passwords: Passwords,
+    /// The end of the latest throttle time of those clients, in microseconds. A client waits that long even if its
+    /// quota is removed (KIP-219), so no timeout for progress starts earlier.
+    pub(crate) throttled_until: u64,
     pub(super) resources: Resources,
     /// The readers of shared topics, each by a name that can follow "the".
     pub(super) readers: BTreeMap<String, Reception>,

@@ -147,10 +147,11 @@ impl Program for Auditor {
         if let Some(operation) = read.next() {
             return self.pending.begin((), operation, cx);
         }
+        let throttled_until = cx.shared.throttled_until;
         let reception = cx.shared.reader(reader);
         reception.compared_at = cx.now;
         let problem = compare(reception, &read.logs);
-        let is_overdue = cx.now > reception.progressed_at + PROGRESS_TIMEOUT;
+        let is_overdue = cx.now > reception.progressed_at.max(throttled_until) + PROGRESS_TIMEOUT;
         reception.is_audited = is_overdue || problem.as_ref().is_none_or(|(rule, ..)| *rule == "aborted-read");
         cx.wake = Some(cx.now + if reception.is_audited { 1 } else { READ_PAUSE });
         if reception.is_audited {

@@ -403,6 +403,7 @@ impl World {
                     let request = (NodeId(broker_index + 1), conn, id);
                     self.if_recording(|scope| scope.response(request, sent, bytes.len()));
                     self.observe_response(broker_index, conn, id, &response);
+                    self.record_throttle(broker_index, incarnation, conn, &response.body);
                     self.respond(broker_index, incarnation, at, conn, bytes);
                 }
                 Effect::Close { conn, reason } => {

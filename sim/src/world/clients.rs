@@ -486,7 +486,7 @@ impl World {
         }
     }
 
-    fn wire_of(&mut self, broker_index: u32, incarnation: u64, conn: ConnId) -> Option<u64> {
+    pub(super) fn wire_of(&mut self, broker_index: u32, incarnation: u64, conn: ConnId) -> Option<u64> {
         self.hosts[broker_index as usize].alive(incarnation)?.connections.get(&conn).copied()
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tidelog_core::client;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, RequestId};
+use tidelog_core::kafka::ResponseBody;
 use tidelog_core::rng::Rng;
 use tidelog_core::sasl::{Mechanism, Nonces, Outcome, ServerConfig, ServerSession, Step, Verdict};
 use tidelog_core::security::{Identity, Login, Secret};
@@ -56,6 +57,25 @@ impl World {
                 client::Input::Authenticate { conn, login: Box::new(client::Login::new(it, nonce(&mut state.rng))) }
             }
             None => client::Input::Connected { conn },
+        }
+    }
+
+    /// Records the throttle time of a response to a client with an account. The other clients test that the removal
+    /// of a quota ends the broker's pause, so they get no additional time.
+    pub(super) fn record_throttle(&mut self, broker_index: u32, incarnation: u64, conn: ConnId, body: &ResponseBody) {
+        let millis = match body {
+            ResponseBody::Produce(response) => response.throttle_time_ms,
+            ResponseBody::Fetch(response) => response.throttle_time_ms,
+            ResponseBody::ShareFetch(response) => response.throttle_time_ms,
+            _ => 0,
+        };
+        if millis > 0
+            && let Some(id) = self.wire_of(broker_index, incarnation, conn)
+            && let Some(wire) = self.wires.get(&id)
+            && self.clients[wire.client as usize].user.is_some()
+        {
+            let until = self.now + u64::from(millis.unsigned_abs()) * 1_000;
+            self.shared.throttled_until = self.shared.throttled_until.max(until);
         }
     }
 

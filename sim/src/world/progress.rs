@@ -19,6 +19,8 @@ use crate::workload;
 pub(super) const POLL_INTERVAL: u64 = 250_000;
 /// Time allowed for the final consumers to read every partition, in microseconds.
 const READ_TIMEOUT: u64 = 30 * SECOND;
+/// The longest throttle time that a broker returns, in microseconds.
+const THROTTLE_MAX: u64 = 300 * SECOND;
 /// Time allowed after the final reads for brokers to respond to pending requests, in microseconds.
 const CLOSING_TIME: u64 = 4 * SECOND;
 
@@ -58,7 +60,7 @@ impl World {
                 self.phase = Phase::Closing { until: self.now + CLOSING_TIME };
             }
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
-                if self.now >= deadline && !self.is_still_reading(deadline) =>
+                if self.now >= deadline && !self.is_still_reading(deadline) && !self.was_just_throttled(deadline) =>
             {
                 self.report_stuck(stuck);
                 self.phase = Phase::Done;
@@ -110,14 +112,21 @@ impl World {
         self.oracles.findings.push(Verdict::Liveness, DetailedViolation::new("stuck", text + ".", details));
     }
 
-    /// Whether to extend the deadline because consumers still make progress, as one with a small fetch size and a long
-    /// backlog does.
+    /// Whether to extend the deadline because consumers or sinks still make progress, as one with a small fetch size
+    /// and a long backlog does.
     fn is_still_reading(&mut self, deadline: u64) -> bool {
         let polled = self.record.records_polled();
         if polled > self.read_progress.0 {
             self.read_progress = (polled, self.now);
         }
-        self.now < self.read_progress.1 + SECOND && self.now < deadline + 4 * READ_TIMEOUT
+        let is_catching_up = self.clients.iter().any(|client| client.program.is_catching_up(self.now));
+        (self.now < self.read_progress.1 + SECOND || is_catching_up) && self.now < deadline + 4 * READ_TIMEOUT
+    }
+
+    /// Whether to extend the deadline because a client has had too little time since its throttle time ended.
+    fn was_just_throttled(&self, deadline: u64) -> bool {
+        let until = self.shared.throttled_until;
+        until > 0 && self.now < until.min(deadline + THROTTLE_MAX) + self.scenario.settle
     }
 
     /// Checks that no connection is still muted after all writes have finished.

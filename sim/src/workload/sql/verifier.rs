@@ -91,12 +91,13 @@ impl Verifier {
         let count = logs.values().map(|log| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != count);
         let (_, since) = *self.progress.get_or_insert((count, cx.now));
+        let deadline = since.max(cx.shared.throttled_until) + PROGRESS_TIMEOUT;
         let shared = &mut cx.shared.servers.sql;
         let violations: Vec<_> = self.setup.cases.iter().flat_map(|case| check(case, logs, shared)).collect();
         // A table may still change while the results only happen to be right, so they must also stay the same.
-        if cx.now < since + if violations.is_empty() { PAUSE } else { PROGRESS_TIMEOUT } {
+        if cx.now < if violations.is_empty() { since + PAUSE } else { deadline } {
             self.last_problem = violations.first().map_or("they may still change", |it| &it.sentence).to_owned();
-            cx.wake = Some(cx.now + PAUSE.max((cx.now - since) / 3));
+            cx.wake = Some(cx.now + ((cx.now - since) / 3).clamp(PAUSE, PROGRESS_TIMEOUT / 3));
             return;
         }
         let tables = self.setup.cases.iter().filter(|case| is_table(case)).map(Case::output_topic);

@@ -175,9 +175,10 @@ impl Verifier {
         self.progress.take_if(|(before, _)| *before != copied);
         let (_, since) = *self.progress.get_or_insert((copied, cx.now));
         if let Some(Problem { rule, partition, message, expected }) = self.check(logs) {
-            if cx.now < since + PROGRESS_TIMEOUT && !["mirror-extra", "mirror-repeated"].contains(&rule) {
+            let deadline = since.max(cx.shared.throttled_until) + PROGRESS_TIMEOUT;
+            if cx.now < deadline && !["mirror-extra", "mirror-repeated"].contains(&rule) {
                 self.last_problem = message;
-                cx.wake = Some(cx.now + PAUSE.max((cx.now - since) / 2));
+                cx.wake = Some(cx.now + ((cx.now - since) / 2).clamp(PAUSE, PROGRESS_TIMEOUT / 2));
                 return;
             }
             let details = Details::new(expected, &message)

@@ -507,6 +507,7 @@ impl Worker {
             ConnectorImpl::Real(connector) => connector.step(&mut SimulatedIo(disk, server), inbox, &mut outbox),
             ConnectorImpl::Model(reader) => reader.step(&mut self.source.lines(self.draining), inbox, &mut outbox),
         };
+        self.sinks.observe_growth(cx.now);
         if self.setup.converter.is_some() {
             converters::vary_schemas(&mut outbox);
         }
@@ -610,6 +611,11 @@ impl Program for Worker {
 
     fn idle(&self) -> bool {
         self.draining && self.halted
+    }
+
+    /// After the last line has arrived, the source needs one more flush interval to commit it.
+    fn is_catching_up(&self, now: u64) -> bool {
+        now < self.sinks.grown_at() + self.spec.flush_ms * 1_000 + SECOND
     }
 
     fn waiting_for(&self) -> String {

@@ -40,6 +40,10 @@ impl Server {
         Self { lines: BTreeMap::new(), failure_rate, needs_retry: false, rng }
     }
 
+    pub(super) fn line_count(&self) -> usize {
+        self.lines.len()
+    }
+
     /// Returns the stored lines as the content of a file.
     pub(super) fn text(&self) -> Vec<u8> {
         self.lines.values().flat_map(|line| [line.as_slice(), b"\n"]).collect::<Vec<_>>().concat()

@@ -20,6 +20,9 @@ pub(super) struct Sinks {
     is_ordered: bool,
     /// When the first line that the sink lacks was last looked up.
     missing_checked_at: u64,
+    /// The size of the main sink's output, in lines or bytes, and when it last grew.
+    size: usize,
+    grown_at: u64,
 }
 
 impl Sinks {
@@ -33,6 +36,8 @@ impl Sinks {
             // Records that were in flight may overtake one that was denied, until the task sends them all again.
             is_ordered: spec.partitions == 1 && scenario.variations.logins.is_none(),
             missing_checked_at: 0,
+            size: 0,
+            grown_at: 0,
         }
     }
 
@@ -54,6 +59,17 @@ impl Sinks {
     /// Returns the lines that the main sink has received.
     pub(super) fn output(&self) -> Vec<u8> {
         if self.uses_server { self.server.text() } else { self.file.bytes.clone() }
+    }
+
+    pub(super) fn observe_growth(&mut self, now: u64) {
+        let size = if self.uses_server { self.server.line_count() } else { self.file.bytes.len() };
+        if size > std::mem::replace(&mut self.size, size) {
+            self.grown_at = now;
+        }
+    }
+
+    pub(super) fn grown_at(&self) -> u64 {
+        self.grown_at
     }
 
     /// Returns whether all lines have arrived, and if so reports them to the checker.
