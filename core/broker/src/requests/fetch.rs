@@ -63,6 +63,8 @@ struct Part {
     /// Leadership was confirmed after the offset was found to be out of range.
     confirmed: bool,
     records: Vec<Bytes>,
+    /// The high watermark when the latest read was issued.
+    read_watermark: Offset,
     /// The aborted transactions that overlap `records`, in a `read_committed` fetch.
     aborted: Vec<AbortedTxn>,
     diverging: Option<EpochEndOffset>,
@@ -231,7 +233,9 @@ impl Fetches {
                 part.group.and_then(|group| Some((group, part.choose_replica(cx, group, &fetch.rack)?)))
             {
                 part.state = State::Requested;
-                let below = cx.view.partition(group).map(|partition| partition.bound(fetch.isolation_level));
+                let partition = cx.view.partition(group);
+                part.read_watermark = partition.map_or(Offset(0), |partition| partition.next_offset);
+                let below = partition.map(|partition| partition.bound(fetch.isolation_level));
                 cx.actions.push(Action::Read {
                     group,
                     below: below.unwrap_or(Offset(0)),
@@ -472,6 +476,7 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
             error,
             confirmed: false,
             records: Vec::new(),
+            read_watermark: Offset(0),
             aborted: Vec::new(),
             diverging: None,
             redirect: None,
@@ -578,6 +583,13 @@ impl Fetch {
                 // The topic was deleted while the fetch waited for other partitions.
                 true if part.by_id => (ErrorCode::UnknownTopicId, Vec::new()),
                 true => (ErrorCode::UnknownTopicOrPartition, Vec::new()),
+                // The partition moved away and back while the fetch waited, so the read was of an earlier replica.
+                false
+                    if part.error == ErrorCode::None
+                        && partition.is_some_and(|it| it.next_offset < part.read_watermark) =>
+                {
+                    (ErrorCode::NotLeaderOrFollower, Vec::new())
+                }
                 // The records were deleted while the fetch waited.
                 false
                     if part.error == ErrorCode::None

@@ -131,6 +131,18 @@ fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
 }
 
 #[test]
+fn fetch_from_a_replaced_replica_returns_no_records_above_the_high_watermark() {
+    let mut harness = Harness::new();
+    let Action::Read { waiter, .. } = harness.fetch_bytes(50, 500, 100, 1_000).action() else {
+        panic!("expected a read")
+    };
+    let records = vec![Bytes::from_static(b"records")];
+    harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).assert_empty();
+    harness.partition().next_offset = Offset(50);
+    assert_eq!(harness.advance(500).fetched(), (ErrorCode::NotLeaderOrFollower.code(), 0));
+}
+
+#[test]
 fn offset_out_of_range_requires_confirmed_leadership() {
     for (is_leader, error) in [(true, ErrorCode::OffsetOutOfRange), (false, ErrorCode::NotLeaderOrFollower)] {
         let mut harness = Harness::new();
