@@ -69,7 +69,12 @@ pub(crate) fn choose(members: &[Member<'_>], goal: Goal) -> Vec<NodeId> {
         // An even number tolerates no more failures than the odd number below it.
         eligible => eligible.saturating_sub(1) | 1,
     };
+    let expects_successor = spare.iter().any(|member| member.health == Health::Unavailable);
     spare.retain(|member| member.health == Health::Available);
+    // Fewer voters would tolerate fewer failures, so a draining voter waits for a successor that is behind or restarts.
+    if expects_successor && spare.is_empty() && voters.len() < count.min(current.len()) {
+        return current;
+    }
 
     while !spare.is_empty()
         && let Some(lost) = voters.iter().position(|voter| voter.health == Health::Lost)
@@ -160,6 +165,9 @@ mod tests {
             ("v v vx u", &[1, 2, 3]),
             ("vdr v v -", &[1, 2, 3]),
             ("vd v v -", &[2, 3, 4]),
+            ("vd v v u", &[1, 2, 3]),
+            ("vdu v v u", &[1, 2, 3]),
+            ("vd v v x", &[2, 3]),
             ("v v vdru -", &[1, 2, 4]),
             ("v v vd", &[1]),
             ("vd -", &[2]),

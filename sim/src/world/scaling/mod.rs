@@ -96,8 +96,11 @@ impl ScalingRun {
     }
 
     pub(super) fn on_membership_change(&mut self, change: &MembershipChange) {
-        if let MembershipChange::Removed { directory, .. } = change {
-            self.removed.insert(*directory);
+        match change {
+            MembershipChange::Removed { directory, .. } => _ = self.removed.insert(*directory),
+            // The metadata lists a third voter again before that voter has caught up.
+            MembershipChange::VotersChanged { voters } if voters.len() < 3 => self.repaired_disks = None,
+            _ => {}
         }
     }
 
@@ -210,7 +213,8 @@ impl ScalingRun {
         shared.view = Some(ClusterView::of(placement.image, |group| placement.has_leader(group)));
         let missing = placement.missing_replica();
         let is_recovering = self.spec.recoveries && placement.image.moves().len() > 0;
-        if missing.is_none() && !is_recovering {
+        let voters = placement.image.controllers().values().filter(|member| member.voter).count();
+        if missing.is_none() && !is_recovering && voters >= 3 {
             self.repaired_disks = Some(replaced_disks(&world.hosts));
         }
         let returning = self.absent.iter().find(|(_, absence)| **absence != Absence::Retired);
