@@ -1,16 +1,23 @@
 //! A restart replays the journal a few entries at a time, so it needs little more memory than the broker ran with.
 
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::id::{ConnId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
 use crate::support::test_cluster::TestCluster;
+use crate::topics::changes_under_load::delete_records;
 
 const RECORDS: i64 = 300;
 
 /// A cluster whose journals hold 300 KB of entries that no checkpoint covers, ten times the budget for entries.
 fn filled(nodes: u32) -> TestCluster {
+    filled_with(nodes, |_, _, _| {})
+}
+
+/// Like [`filled`], and calls `after_write` with a connection to the leader and the offset of each record.
+fn filled_with(nodes: u32, after_write: impl Fn(&mut TestCluster, ConnId, i64)) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     cluster.settings.checkpoint_bytes = u64::MAX;
     cluster.settings.journal_files_target = 20;
@@ -25,6 +32,7 @@ fn filled(nodes: u32) -> TestCluster {
     for number in 0..RECORDS {
         let response = cluster.produce(leader, conn, "t", batch(None, &[&format!("{number:01000}")], 1));
         assert_eq!((response.error_code, response.base_offset), (0, number));
+        after_write(&mut cluster, conn, number);
     }
     cluster.pass(Duration::from_secs(1));
     cluster
@@ -90,4 +98,21 @@ fn restart_on_a_full_disk_serves_the_replayed_records_from_memory() {
     let fetched = cluster.fetch(NodeId(1), conn, "t", 0, 0);
     assert_eq!((fetched.error_code, fetched.high_watermark), (0, RECORDS));
     assert_eq!(cluster.no_room, [(NodeId(1), false)], "the full disk does not block the start");
+}
+
+#[test]
+fn replay_does_not_wait_for_the_write_of_deleted_records() {
+    let node = NodeId(1);
+    let mut cluster = filled_with(1, |cluster, conn, offset| {
+        // Without a state file there is no checkpoint, so the deletions stay in the journal.
+        cluster.slow =
+            |command| matches!(command, DiskCommand::Allocate { file, .. } if file.kind() == FileKind::State);
+        assert_eq!(delete_records(cluster, node, conn, offset + 1), (offset + 1, 0));
+    });
+    assert_eq!(cluster.partition(node).checkpoint.0, 0);
+    let stopped = cluster.stop(node);
+    cluster.slow = |_| false;
+    cluster.start_again(node, stopped);
+    cluster.ready();
+    assert_eq!(cluster.partition(node).next_offset.0, RECORDS);
 }

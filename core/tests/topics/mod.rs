@@ -2,5 +2,5 @@
 
 mod alter_requests;
 pub(crate) mod broker_configs;
-mod changes_under_load;
+pub(crate) mod changes_under_load;
 mod config_limits;

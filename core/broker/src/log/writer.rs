@@ -58,8 +58,7 @@ impl Log {
     pub fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         match &mut self.condition {
             Condition::Usable | Condition::Full => {
-                self.drop_expired_segments();
-                self.skip_mapped_batches();
+                self.skip_needless_writes();
                 // Compaction comes first, so that a new output segment is truncated and indexed in the same call.
                 self.poll_compaction(ids, out);
                 self.poll_trim(out);
@@ -191,9 +190,16 @@ impl Log {
         Done::Failed(error)
     }
 
+    /// Passes over the unwritten batches that are already deleted or in bulk files. No disk command is issued for them,
+    /// so a caller that waits for the log's writes must call this first.
+    pub(crate) fn skip_needless_writes(&mut self) {
+        self.drop_expired_segments();
+        self.skip_mapped_batches();
+    }
+
     /// Counts the next batches as written if they are in bulk files. The segment's file must exist even if it stays
     /// empty.
-    pub(crate) fn skip_mapped_batches(&mut self) {
+    fn skip_mapped_batches(&mut self) {
         while !self.writing && self.unwritten_bytes > 0 {
             let at = self.position_of(self.written).expect("unwritten batches belong to a segment");
             let segment = &mut self.segments[at];

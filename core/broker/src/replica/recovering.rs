@@ -173,8 +173,7 @@ impl Replicas {
         }
         while let Some(group) = backlog.groups.first() {
             if let Some(log) = self.recovering.get_mut(group).map(|recovering| &mut recovering.machine.log) {
-                // Batches in bulk files need no write, so the replay must not wait for one.
-                log.skip_mapped_batches();
+                log.skip_needless_writes();
                 if log.unwritten_bytes() > 0 && !log.is_full() {
                     return false;
                 }
