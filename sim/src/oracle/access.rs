@@ -53,6 +53,8 @@ struct Session {
     muted_until: Instant,
     /// The index that the broker had applied when the mute began.
     muted_at: Index,
+    /// Whether a write has timed out. The batches that were pipelined behind it may then get that error at once.
+    has_timed_out: bool,
     pending: BTreeMap<RequestId, Pending>,
 }
 
@@ -336,9 +338,13 @@ impl AccessOracle {
                 }
                 let mut partitions = it.responses.iter().flat_map(|topic| &topic.partition_responses);
                 let timed_out = partitions.any(|it| it.error_code == ErrorCode::RequestTimedOut.code());
-                require(!timed_out || pending.throttled_write != Some(now), "over-quota", "a delayed write", || {
-                    format!("rejects a write of {user}, who has a quota, as timed out when it arrives")
-                })?;
+                let is_first_timeout = timed_out && !std::mem::replace(&mut session.has_timed_out, true);
+                require(
+                    !is_first_timeout || pending.throttled_write != Some(now),
+                    "over-quota",
+                    "a delayed write",
+                    || format!("rejects a write of {user}, who has a quota, as timed out when it arrives"),
+                )?;
             }
             (ResponseBody::Fetch(it), [model]) if pending.is_first => {
                 let records = it.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
