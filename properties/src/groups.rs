@@ -16,6 +16,7 @@ use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_core::kafka::messages::{JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, SyncGroupRequest};
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
+use crate::commit_results::error_codes;
 use crate::details::list;
 use crate::fields::{Groups as Partitions, Topic};
 use crate::violation::{Violation, Violations, without_details};
@@ -332,8 +333,8 @@ impl ConsumerGroups {
                 self.assigned(&request, &response.assignment);
             }
             (RequestBody::OffsetCommit(request), ResponseBody::OffsetCommit(response)) => {
-                let errors = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
-                if errors.clone().any(|code| code == 0) {
+                let errors = error_codes(&request.topics, response);
+                if errors.contains(&0) {
                     self.check_fencing(
                         at,
                         &request.group_id,

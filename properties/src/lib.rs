@@ -66,6 +66,7 @@
 
 pub mod access;
 pub mod client;
+mod commit_results;
 pub mod connect;
 pub mod details;
 pub mod fields;

@@ -14,9 +14,11 @@ use tidelog_core::client::decode_assignment;
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_core::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic, OffsetCommitRequest,
+    OffsetCommitRequestTopic,
 };
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 
+use crate::commit_results::error_codes;
 use crate::fields::{Groups as Partitions, Topic};
 use crate::violation::Violations;
 use crate::{DetailedViolation, Details, Stamp, Subject};
@@ -114,8 +116,9 @@ enum Pending {
     Heartbeat,
     Join,
     Sync,
-    /// For each partition of the commit: the grant to another member that must make it fail, if there is one.
-    Commit(Vec<Option<(RaftGroupId, Grant)>>),
+    /// For each partition of the commit: the grant to another member that must make it fail, if there is one. The
+    /// topics of the request follow.
+    Commit(Vec<Option<(RaftGroupId, Grant)>>, Vec<OffsetCommitRequestTopic>),
 }
 
 /// The checker of partition ownership. See the [module documentation](self).
@@ -196,7 +199,8 @@ impl Ownership {
             }
             RequestBody::OffsetCommit(it) => {
                 if let Some(fences) = self.fences(it, partitions) {
-                    self.pending.insert(key, (it.group_id.clone(), it.member_id.clone(), Pending::Commit(fences)));
+                    let pending = Pending::Commit(fences, it.topics.clone());
+                    self.pending.insert(key, (it.group_id.clone(), it.member_id.clone(), pending));
                 }
                 return;
             }
@@ -277,9 +281,9 @@ impl Ownership {
                 }
                 self.assign(key, (&name, &id), &assigned);
             }
-            (Pending::Commit(fences), ResponseBody::OffsetCommit(it)) => {
-                let results = fences.into_iter().zip(it.topics.iter().flat_map(|topic| &topic.partitions));
-                for (partition, grant) in results.filter(|(_, it)| it.error_code == 0).filter_map(|(fence, _)| fence) {
+            (Pending::Commit(fences, requested), ResponseBody::OffsetCommit(it)) => {
+                let results = fences.into_iter().zip(error_codes(&requested, it));
+                for (partition, grant) in results.filter(|(_, code)| *code == 0).filter_map(|(fence, _)| fence) {
                     self.violations.add("fenced-commit", name.clone(), || fenced(&name, &id, partition, &grant, now));
                 }
             }

@@ -1,0 +1,56 @@
+//! Matches the results of an OffsetCommit response to its request. A broker may list the topics in another order.
+
+use tidelog_core::id::TopicId;
+use tidelog_core::kafka::messages::{OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponseTopic};
+
+/// Returns the error codes in the order of the requested partitions. If the response does not name them all, the codes
+/// keep its own order.
+pub(crate) fn error_codes(requested: &[OffsetCommitRequestTopic], response: &OffsetCommitResponse) -> Vec<i16> {
+    let results = || response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let mut unmatched: Vec<_> = results().collect();
+    let mut codes = Vec::new();
+    for topic in requested {
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            match unmatched.iter().position(|(of, it)| is_same_topic(topic, of) && it.partition_index == index) {
+                Some(at) => codes.push(unmatched.remove(at).1.error_code),
+                None => return results().map(|(_, it)| it.error_code).collect(),
+            }
+        }
+    }
+    codes
+}
+
+fn is_same_topic(requested: &OffsetCommitRequestTopic, result: &OffsetCommitResponseTopic) -> bool {
+    if requested.topic_id == TopicId::ZERO {
+        requested.name == result.name
+    } else {
+        requested.topic_id == result.topic_id
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_core::kafka::messages::{OffsetCommitRequestPartition, OffsetCommitResponsePartition};
+
+    use super::*;
+
+    #[test]
+    fn results_are_matched_by_topic_name_or_id() {
+        let by_name = [("a", TopicId::ZERO), ("b", TopicId::ZERO)];
+        let by_id = [("", TopicId([1; 16])), ("", TopicId([2; 16]))];
+        for topics in [by_name, by_id] {
+            let requested = topics.map(|(name, topic_id)| OffsetCommitRequestTopic {
+                name: name.to_owned(),
+                topic_id,
+                partitions: vec![OffsetCommitRequestPartition::default()],
+            });
+            let results = topics.into_iter().zip([3, 0]).map(|((name, topic_id), error_code)| {
+                let partitions = vec![OffsetCommitResponsePartition { partition_index: 0, error_code }];
+                OffsetCommitResponseTopic { name: name.to_owned(), topic_id, partitions }
+            });
+            let response = OffsetCommitResponse { throttle_time_ms: 0, topics: results.rev().collect() };
+            assert_eq!(error_codes(&requested, &response), [3, 0]);
+        }
+    }
+}
