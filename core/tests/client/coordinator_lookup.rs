@@ -1,8 +1,5 @@
 //! A client looks up its coordinator again when the metadata no longer lists that broker.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use tidelog_core::client::{ConsumerGroupConfig, GroupConfig, Operation};
 use tidelog_core::kafka::ApiKey;
 use tidelog_core::time::Duration;
@@ -17,21 +14,21 @@ fn assert_reaches_new_coordinator(operation: Operation, api: ApiKey) {
     cluster.brokers.remove(&2);
     cluster.topic("t", 1);
     let mut world = World::new(config(), cluster);
-    let requests = Rc::new(RefCell::new(Vec::new()));
-    let received = Rc::clone(&requests);
-    world.script = Box::new(move |_, node, request| {
-        received.borrow_mut().push((node, request.header.api_key));
+    world.script = Box::new(move |cluster, node, request| {
+        cluster.recorded.push((request.header.api_key, request.header.api_version));
+        assert!(request.header.api_key != api || node == 3, "broker {node} is not the coordinator");
         if request.header.api_key == api { Deed::Ignore } else { Deed::Answer }
     });
     world.call(operation);
     world.call(Operation::Poll { max_records: 1, max_wait: Duration::from_secs(10) });
     world.run_for(Duration::from_secs(1));
-    let lookups = requests.borrow().iter().filter(|(_, key)| *key == ApiKey::FindCoordinator).count();
+    let count = |world: &World, api| world.cluster.recorded.iter().filter(|(key, _)| *key == api).count();
+    let lookups = count(&world, ApiKey::FindCoordinator);
     assert!((1..=21).contains(&lookups), "{lookups} lookups in one second, with a backoff of 50 ms");
 
     world.cluster.coordinator = 3;
     world.run_for(Duration::from_secs(1));
-    assert!(requests.borrow().contains(&(3, api)), "the new coordinator received no {api:?} request");
+    assert!(count(&world, api) > 0, "the new coordinator received no {api:?} request");
 }
 
 #[test]
