@@ -129,6 +129,11 @@ impl ScalingOperator {
             return Some(Operation::Nodes(NodeOperation::CancelDecommission(node.id)));
         }
         if let Some(node) = view.nodes.iter().find(|node| is_dead(node) && !node.is_draining) {
+            // The topics of a SQL query copy the replica count of its output, which is higher during a move.
+            if let Some(partition) = view.partitions.iter().find(|it| it.target.len() > self.replicas_max) {
+                let others = partition.target.iter().copied().filter(|id| *id != node.id.0.cast_signed());
+                return Some(reassign(partition, Reassignment::Brokers(others.take(self.replicas_max).collect())));
+            }
             return Some(Operation::Nodes(NodeOperation::Decommission(node.id)));
         }
         let is_stranded = |partition: &&PartitionView| {
