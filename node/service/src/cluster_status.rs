@@ -46,12 +46,17 @@ pub fn may_have_new_replicas(topics: &[Topic]) -> bool {
     partition_counts(topics).1 > 0
 }
 
+/// Returns the brokers that a running move adds to a partition.
+fn new_replicas<'a>(moves: &'a Moves, topic: &str, partition: i32) -> &'a [i32] {
+    let found = moves.running.binary_search_by(|it| (it.topic.as_str(), it.partition).cmp(&(topic, partition)));
+    found.map_or(&[][..], |at| &moves.running[at].adding)
+}
+
 /// Leaves out the replicas that a move is still filling, so that they do not count as out of sync.
 pub fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
     for topic in topics {
         for Partition { partition, replicas, in_sync, .. } in &mut topic.partitions {
-            let found = moves.running.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic.name, *partition)));
-            let adding = found.map_or(&[][..], |at| &moves.running[at].adding);
+            let adding = new_replicas(moves, &topic.name, *partition);
             replicas.retain(|broker| in_sync.contains(broker) || !adding.contains(broker));
         }
     }
@@ -135,19 +140,21 @@ impl ClusterState {
         let held = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
         let mut held = held.filter(|(_, partition)| partition.replicas.contains(&node.id));
         let blocked = held.find_map(|(topic, partition)| {
-            Some(format!("; {topic}-{} {}", partition.partition, self.move_obstacle(partition)?))
+            Some(format!("; {topic}-{} {}", partition.partition, self.move_obstacle(topic, partition)?))
         });
         Some(format!("{} replica(s) to move{}", node.draining_replicas, blocked.unwrap_or_default()))
     }
 
     /// Returns why no replica of a partition can move, if the state of the nodes shows a reason.
-    fn move_obstacle(&self, partition: &Partition) -> Option<&'static str> {
+    fn move_obstacle(&self, topic: &str, partition: &Partition) -> Option<&'static str> {
         if partition.leader.is_none() {
             return Some("has no leader: start its brokers, or see `tidelog partition recover`");
         }
         let is_usable = |it: &&NodeDescription| it.is_broker() && it.is_running && !it.is_draining && !it.is_disk_full;
-        // During a move, the replicas include the new one, which is not in sync yet.
-        let has_target = self.nodes.iter().filter(is_usable).any(|it| !partition.in_sync.contains(&it.id));
+        // The new replica of a move is in sync before the old one is removed.
+        let adding = new_replicas(&self.moves, topic, partition.partition);
+        let is_target = |it: &NodeDescription| adding.contains(&it.id) || !partition.in_sync.contains(&it.id);
+        let has_target = self.nodes.iter().filter(is_usable).any(is_target);
         (!has_target).then_some("needs another running broker with free disk space")
     }
 }

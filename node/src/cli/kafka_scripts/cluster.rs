@@ -22,7 +22,8 @@ struct Flags {
 }
 
 pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
-    let flags: Flags = script.parse("cluster", &[])?;
+    let flags: Flags =
+        script.parse("cluster", &[("--id", "to unregister a node, use `tidelog cluster decommission`")])?;
     if flags.action != "cluster-id" {
         return Err(format!("{} does not support {}: use `tidelog cluster`", script.name, flags.action).into());
     }
