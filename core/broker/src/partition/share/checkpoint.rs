@@ -100,7 +100,7 @@ fn decode_group(wire: WireGroup) -> Option<(Arc<str>, (StateEpoch, ShareRecords)
             Some(position) => Some(locks.get(usize::try_from(position).ok()?)?.clone()),
             None => None,
         };
-        records.insert(range, Unfinished { deliveries, lock });
+        records.restore(range, Unfinished { deliveries, lock });
     }
     Some((wire.group.into(), (wire.epoch?.into(), records)))
 }

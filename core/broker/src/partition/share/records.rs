@@ -135,8 +135,15 @@ impl ShareRecords {
         taken
     }
 
+    /// Stores a range of a checkpoint. It is not merged with its neighbour, so that the state equals that of a replica
+    /// that has applied every entry.
+    pub(super) fn restore(&mut self, range: OffsetRange, state: Unfinished) {
+        self.unfinished += range.len();
+        self.ranges.insert(range.start, (range.end, state));
+    }
+
     /// Stores a range in which no offset is unfinished.
-    pub(super) fn insert(&mut self, range: OffsetRange, state: Unfinished) {
+    fn insert(&mut self, range: OffsetRange, state: Unfinished) {
         self.unfinished += range.len();
         match self.ranges.range_mut(..range.start).next_back() {
             Some((_, (end, previous))) if *end == range.start && *previous == state => *end = range.end,

@@ -206,6 +206,7 @@ proptest! {
                 prop_assert_eq!(effects, expected, "{:?}", operation);
             }
             let restored = ShareState::decode(state.encode()).unwrap();
+            prop_assert_eq!(&restored, &state);
             let lag = model.records.iter().filter(|record| **record != Record::Finished).count() as u64;
             for records in [&state, &restored].map(|state| state.records("g").unwrap()) {
                 prop_assert_eq!(&expand(records), &model.records);
@@ -268,4 +269,20 @@ fn unfinished_record_takes_at_most_64_bytes_of_a_checkpoint() {
         change(&mut state, "g", OperationKind::Acquire { lock, steps }).expect("the records are available");
     }
     assert!(state.encode().len() <= 64 * 1_000, "{}", state.encode().len());
+}
+
+#[test]
+fn checkpoint_keeps_adjacent_ranges_with_the_same_state_apart() {
+    let mut state = ShareState::default();
+    for kind in [
+        OperationKind::Initialize { epoch: epoch(1, 1), start: Offset(0) },
+        OperationKind::Acquire { lock: lock(1, "a"), steps: vec![(range(0, 2), Step::Deliver)] },
+        OperationKind::Acquire { lock: lock(2, "b"), steps: vec![(range(2, 4), Step::Deliver)] },
+        OperationKind::Release { member: "b".into() },
+        OperationKind::Release { member: "a".into() },
+    ] {
+        assert_eq!(change(&mut state, "g", kind), Ok(()));
+    }
+    assert_eq!(state.records("g").map(|records| records.ranges().len()), Some(2));
+    assert_eq!(ShareState::decode(state.encode()).expect("the checkpoint decodes"), state);
 }
