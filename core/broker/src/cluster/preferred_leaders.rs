@@ -181,6 +181,10 @@ impl PreferredLeaders {
             ready |= waited;
             changing |= waited && (replica.raft.is_transferring_leadership() || !replica.raft.check_is_idle());
         }
+        // The tick may have tried a Raft group in a move, whose entry an update later in the step has replaced.
+        changing |= waits.iter().any(|(group, replica, since)| {
+            now.since(*since) >= delay && self.preferred.get(group).is_none_or(|it| it.replica != *replica)
+        });
         assert!(!ready || changing || self.transferring.is_some(), "a transfer starts once its delay has passed");
     }
 }
