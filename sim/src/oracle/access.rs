@@ -55,6 +55,8 @@ struct Session {
     muted_at: Index,
     /// Whether a write has timed out. The batches that were pipelined behind it may then get that error at once.
     has_timed_out: bool,
+    /// Whether the latest request was a write with `acks=0`. It has no response, but can hold up the next one.
+    ends_with_acks_zero: bool,
     pending: BTreeMap<RequestId, Pending>,
 }
 
@@ -276,10 +278,10 @@ impl AccessOracle {
             forbid(forbidden_changes::in_mirrored_acls(acls))?;
             self.proposed.insert(broker.inspect().next_origin(), request.body.clone());
         }
-        if !matches!(&request.body, RequestBody::Produce(it) if it.acks == 0) {
-            session
-                .pending
-                .insert(id, Pending { errors, applied, is_first: session.pending.is_empty(), throttled_write });
+        let is_first = session.pending.is_empty() && !session.ends_with_acks_zero;
+        session.ends_with_acks_zero = matches!(&request.body, RequestBody::Produce(it) if it.acks == 0);
+        if !session.ends_with_acks_zero {
+            session.pending.insert(id, Pending { errors, applied, is_first, throttled_write });
         }
         if let RequestBody::Produce(produce) = &request.body {
             let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
