@@ -1,4 +1,4 @@
-"""Plugins that the previous release creates and packs, each with a copy of its SDK, run in today's worker."""
+"""Plugins that releases create and pack, each with a copy of its SDK, run in today's worker."""
 
 import json
 import subprocess
@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 from harness import TIDELOG, Broker, Worker, run, wait_until
-from upgrade import previous_binary
+from upgrade import RELEASE_0_2, binary_of, previous_binary
 
 BUILD_TIMEOUT = 1800
 
 
-def install(language: str, direction: str, directory: Path) -> Any:
+def install(release: Path, language: str, direction: str, directory: Path) -> Any:
     """Installs a project of `plugin new` in `plugins`, and returns its manifest with `${tmp}` replaced."""
     name = f"{language}-{direction}"
     for arguments in (["new", name, f"--{language}", f"--{direction}"], ["pack", name, "--output", f"{name}-archive"]):
         # Cargo needs the caller's proxy variables, which `run` drops.
-        subprocess.run([previous_binary(), "plugin", *arguments], cwd=directory, check=True, timeout=BUILD_TIMEOUT)
+        subprocess.run([release, "plugin", *arguments], cwd=directory, check=True, timeout=BUILD_TIMEOUT)
     [archive] = (directory / f"{name}-archive").iterdir()
     run(TIDELOG, "plugin", "install", archive, "--plugin-dir", directory / "plugins")
     [installed] = (directory / "plugins" / name).glob("*/plugin.json")
@@ -36,9 +36,11 @@ def lines_in(path: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("language", ["python", "rust"])
-def test_source_and_sink_copy_records(language: str, tmp_path: Path) -> None:
-    source = install(language, "source", tmp_path)
-    sink = install(language, "sink", tmp_path)
+@pytest.mark.parametrize("release", ["previous", RELEASE_0_2])
+def test_source_and_sink_copy_records(release: str, language: str, tmp_path: Path) -> None:
+    binary = previous_binary() if release == "previous" else binary_of(release)
+    source = install(binary, language, "source", tmp_path)
+    sink = install(binary, language, "sink", tmp_path)
     inputs = source["tests"][0]["files"]
     for name, text in inputs.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)

@@ -36,7 +36,9 @@ from harness import (
     write_properties,
 )
 
-PREVIOUS_RELEASE = "7605460"
+PREVIOUS_RELEASE = "2329cae"
+#: The last release whose clusters have fixed members and no balancer.
+RELEASE_0_2 = "7605460"
 PARTITIONS = 3
 # The first feature level with consumer groups.
 GROUPS_LEVEL = 3

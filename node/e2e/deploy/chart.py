@@ -23,7 +23,9 @@ from .processes import DEPLOY, expect_failure
 
 CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
-PREVIOUS_RELEASE = "7605460"
+PREVIOUS_RELEASE = "2329cae"
+#: Its chart has no value `founders`.
+RELEASE_0_2 = "7605460"
 REST_SERVICES = {"schemaRegistry": {"enabled": True}, "restProxy": {"enabled": True}}
 Object = dict[str, Any]
 
@@ -166,27 +168,28 @@ def scale_down_check(release: str, *chart: str) -> list[str]:
     return [word.replace(mount["mountPath"], "certs") for word in container["command"]]
 
 
-def check_scaling() -> None:
-    """Upgrades a release of the previous chart, and scales it from three brokers to five and back."""
-    create_tls_secret("scaled")
-    values = ["--set=tls.secretName=scaled,tls.principal=User:CN=scaled"]
+def check_scaling(commit: str) -> None:
+    """Upgrades a release of the chart at this commit, and scales it from three brokers to five and back."""
+    release = f"scaled-{commit}"
+    create_tls_secret(release)
+    values = [f"--set=tls.secretName={release},tls.principal=User:CN={release}"]
     chart = [*CHART, *values]
-    run("git", "-C", ROOT, "archive", f"--output={Path.cwd()}/previous.tar", f"{PREVIOUS_RELEASE}:node/deploy/helm")
-    run("tar", "--extract", "--file=previous.tar", "--one-top-level")
-    run("helm", "install", "scaled", "./previous", *chart[1:])
-    admin = client("scaled", "admin", "security.protocol=SSL")
-    with started(containers_of("scaled", 3)):
+    run("git", "-C", ROOT, "archive", f"--output={Path.cwd()}/{commit}.tar", f"{commit}:node/deploy/helm")
+    run("tar", "--extract", f"--file={commit}.tar", "--one-top-level")
+    run("helm", "install", release, f"./{commit}", *chart[1:])
+    admin = client(release, "admin", "security.protocol=SSL")
+    with started(containers_of(release, 3)):
         write_records(3, *admin)
 
-    run("helm", "upgrade", "scaled", *CHART, "--reuse-values")
+    run("helm", "upgrade", release, *CHART, "--reuse-values")
     # Without a kubelet no pod becomes ready, so the rolling update does not advance by itself.
-    run("kubectl", "delete", "pod", "scaled-1", "scaled-2", "scaled-3")
-    containers_of("scaled", 3)
-    template = get("statefulset", "scaled")["spec"]["template"]
-    run("helm", "upgrade", "scaled", *chart, "--set=brokers=5")
-    assert get("statefulset", "scaled")["spec"]["template"] == template, "Scaling would restart the pods"
-    containers = containers_of("scaled", 5)
-    check = scale_down_check("scaled", *chart)
+    run("kubectl", "delete", "pod", *(f"{release}-{node}" for node in (1, 2, 3)))
+    containers_of(release, 3)
+    template = get("statefulset", release)["spec"]["template"]
+    run("helm", "upgrade", release, *chart, "--set=brokers=5")
+    assert get("statefulset", release)["spec"]["template"] == template, "Scaling would restart the pods"
+    containers = containers_of(release, 5)
+    check = scale_down_check(release, *chart)
     expect_failure("No remaining broker is ready", *check)
 
     def members() -> list[int]:
@@ -200,8 +203,8 @@ def check_scaling() -> None:
                 run("tidelog", "cluster", "decommission", node, *admin)
             wait_until(lambda: members() == [1, 2, 3], "the removal of brokers 4 and 5")
         run(*check)
-        run("helm", "upgrade", "scaled", *chart, "--no-hooks")
-        assert get("statefulset", "scaled")["spec"]["template"] == template, "Scaling would restart the pods"
+        run("helm", "upgrade", release, *chart, "--no-hooks")
+        assert get("statefulset", release)["spec"]["template"] == template, "Scaling would restart the pods"
         read_records(3, *admin)
 
 
@@ -271,7 +274,8 @@ if __name__ == "__main__":
     with control_plane():
         check_invalid_values()
         check_founders_are_fixed()
-        check_scaling()
+        check_scaling(PREVIOUS_RELEASE)
+        check_scaling(RELEASE_0_2)
         check_external_listener()
         check_plaintext()
         check_sasl()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from harness import TIDELOG, Broker, Certificates, Settings
 from harness.observer import COMMITTED, Observer
-from upgrade import previous_binary
+from upgrade import RELEASE_0_2, binary_of, previous_binary
 
 from .load import COORDINATORS, SETTINGS, CopyLoop, moves, replicas, status
 
@@ -30,12 +30,14 @@ def is_balanced(node: Broker, size: int) -> bool:
     return len(held) == size and max(held.values()) - min(held.values()) <= 1 and has_grown and not moves(node)
 
 
-@pytest.mark.parametrize("case", ["small", "secured", "upgraded"])
+@pytest.mark.parametrize("case", ["small", "secured", "upgraded", "upgraded_from_0_2"])
 def test_founder_leaves(case: str) -> None:
-    """In the last case, the previous release creates the cluster. PREVIOUS_TIDELOG may name its binary."""
+    """In the last two cases, a release creates the cluster. PREVIOUS_TIDELOG may name the previous one's binary."""
     size = 4 if case == "small" else 5
     settings = {**SETTINGS, **({} if case == "small" else secured())}
-    creator = previous_binary() if case == "upgraded" else Path(TIDELOG)
+    creator = Path(TIDELOG)
+    if case.startswith("upgraded"):
+        creator = previous_binary() if case == "upgraded" else binary_of(RELEASE_0_2)
     founder = Broker("--rack=rack1", settings=settings, program=creator)
     with contextlib.ExitStack() as stack:
         stack.enter_context(founder)
