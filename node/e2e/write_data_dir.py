@@ -2,12 +2,14 @@
 """Writes a data directory with a released tidelog, for node/tests/released/data_dir.rs.
 
     .ci/e2e node/e2e/write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
+    .ci/e2e node/e2e/write_data_dir.py path/to/tidelog node/tests/released/COMMIT-cluster.tar.gz --cluster
 
 The archive holds the data directory, the files of the connectors, and expected.json. The expected records come from the
 producers' acknowledgements, not from reading the log back. The broker runs twice: the first run ends with checkpoints
-and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal.
+and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal. With --cluster,
+the archive holds the cluster of stored_cluster.py instead, which needs release 0.3.0 or later.
 
-Needs GNU tar, fallocate, and 1 GB of temporary disk space. Never regenerate an existing archive with a later version.
+Needs GNU tar, fallocate, and 4 GB of temporary disk space. Never regenerate an existing archive with a later version.
 """
 
 import json
@@ -20,7 +22,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
-from harness import Broker, Program, attempt, free_address, run, stop_all, wait_until
+from harness import Broker, Program, attempt, free_address, run, scratch_directory, stop_all, wait_until
+from stored_cluster import ClusterWriter
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 # The year 2001: a version that loses `retention.ms=-1` deletes these records at once.
@@ -66,6 +69,8 @@ class Writer:
         self.full_featured = attempt(binary, "group", "--help").returncode == 0
         # Release 0.2.0 added transactions, users, ACLs, quotas, bulk files and distributed workers.
         self.has_transactions = attempt(binary, "txn", "--help").returncode == 0
+        # Release 0.3.0 also writes the small batches of a busy partition to bulk files.
+        self.has_busy_partitions = attempt(binary, "partition", "--help").returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
@@ -237,12 +242,18 @@ class Writer:
             self.transact(f"{outcome}-{run}", outcome, offset)
         self.produce("ledger", sample_records(2))
 
-    def write_bulk_files(self, run: int) -> None:
-        """A broker starts to use bulk files after 4 MiB of large batches."""
-        marker = b"bulk batch of run %d. " % run
-        self.produce("bulk", [Record(0, b"%d" % n, marker * 6500) for n in range(40)], batch=1)
-        self.produce("bulk", sample_records(2))
-        assert any(marker in path.read_bytes() for path in Path("data").glob("bulk-*")), "no batch is in a bulk file"
+    def write_bulk_files(self, topic: str, batch_bytes: int, count: int) -> None:
+        """A broker uses bulk files only after enough large batches, so this writes `count` until they arrive there."""
+        marker = f"batch of {topic}".encode()
+
+        def is_in_bulk_file() -> bool:
+            self.produce(topic, [Record(0, marker, b"." * batch_bytes)] * count, batch=1)
+            return any(marker in path.read_bytes() for path in Path("data").glob("bulk-*"))
+
+        self.create(topic)
+        wait_until(is_in_bulk_file, f"a batch of {topic} in a bulk file")
+        self.produce(topic, sample_records(2))
+        self.delete_records(topic, self.topics[topic]["records"][-5]["offset"])
 
     def write_security(self, run: int) -> None:
         """Creates the user `reader-RUN` with the password `current`, who may read only the topic `orders`."""
@@ -306,10 +317,12 @@ class Writer:
         for path in *files, Path("worker.properties"):
             path.unlink()
 
-    def use_features_of_0_2(self, run: int) -> None:
+    def use_newer_features(self, run: int) -> None:
         self.write_security(run)
         self.run_distributed_worker(run)
-        self.write_bulk_files(run)
+        self.write_bulk_files(f"bulk-{run}", 140_000, 40)
+        if self.has_busy_partitions:
+            self.write_bulk_files(f"busy-{run}", 50_000, 400)
         self.write_transactions(run)
 
     def force_checkpoints(self) -> None:
@@ -347,11 +360,9 @@ class Writer:
             del self.groups["deleted"]
             self.run_connectors()
         if self.has_transactions:
-            for topic in "ledger", "bulk":
-                self.create(topic)
+            self.create("ledger")
             self.run("topic", "create", "connect-lines", "--config=retention.ms=-1")
-            self.use_features_of_0_2(1)
-            self.delete_records("bulk", 35)
+            self.use_newer_features(1)
         self.force_checkpoints()
         stop_all([self.broker])
         assert len(list(Path("data").glob("state-*"))) >= 10, "too few checkpoints: write more padding"
@@ -370,8 +381,7 @@ class Writer:
             self.commit("billing", {0: 35, 2: 6})
         listings = {}
         if self.has_transactions:
-            self.use_features_of_0_2(2)
-            self.delete_records("bulk", 37)
+            self.use_newer_features(2)
             listings = {command: self.json_lines(command) for command in ("user list", "acl list", "quota list")}
             assert len(self.json_lines("txn list --state=Ongoing")) == len(self.open_transactions)
         for entry in self.topics.values():
@@ -390,15 +400,23 @@ class Writer:
 
 
 def main() -> None:
-    if len(sys.argv) != 3:
+    if len(sys.argv) < 3 or sys.argv[3:] not in ([], ["--cluster"]):
         sys.exit(__doc__)
-    binary, archive = (Path(arg).resolve() for arg in sys.argv[1:])
-    writer = Writer(binary)
-    os.chdir(writer.broker.directory)
-    writer.first_run()
-    writer.second_run()
-    writer.broker.log_path.unlink()
-    for path in Path("data").iterdir():
+    binary, archive = (Path(arg).resolve() for arg in sys.argv[1:3])
+    if sys.argv[3:]:
+        os.chdir(scratch_directory())
+        cluster = ClusterWriter(binary)
+        cluster.write()
+    else:
+        writer = Writer(binary)
+        os.chdir(writer.broker.directory)
+        writer.first_run()
+        writer.second_run()
+        writer.broker.log_path.unlink()
+    for path in Path().rglob("*"):
+        if path.name == "ballast":
+            # Its random bytes only reserve space, and would not compress.
+            path.write_bytes(bytes(path.stat().st_size))
         if path.stat().st_size > 2**20:
             run("fallocate", "--dig-holes", path)
     options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]

@@ -3,21 +3,21 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::Path;
 use std::{fs, thread};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_core::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_testkit::{Command, Scratch, eventually, free_address};
+use tidelog_testkit::{Scratch, eventually, free_address};
 
-use super::process::{AUTHORIZER_FLAGS, BrokerProcess};
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess, unpack};
 use crate::common::Client;
 
 /// Committed offsets must not expire as the archives age. Retention and compaction run often, so that they get the
 /// chance to delete records if a topic's configuration was misread.
-const BROKER_FLAGS: &str = "--config=offsets.retention.minutes=52560000 --config=log.retention.check.interval.ms=100";
+pub(super) const BROKER_FLAGS: &str =
+    "--config=offsets.retention.minutes=52560000 --config=log.retention.check.interval.ms=100";
 
 /// The archive's `expected.json`.
 #[derive(Deserialize)]
@@ -46,15 +46,6 @@ struct Topic {
     /// The offsets of the records in aborted and open transactions. Such a topic has one partition.
     #[serde(default)]
     uncommitted: Vec<i64>,
-}
-
-fn unpack(release: &str) -> (Scratch, Expected) {
-    let scratch = Scratch::new();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}.tar.gz"));
-    let output = Command::new("tar").arg("-xzf").arg(archive).current_dir(scratch.path()).output();
-    assert!(output.status.success(), "{output:?}");
-    let expected = fs::read(scratch.join("expected.json")).expect("the archive has this file");
-    (scratch, serde_json::from_slice(&expected).expect("valid JSON"))
 }
 
 fn text(value: &Value) -> String {
@@ -169,7 +160,7 @@ impl Topic {
 /// partition per tick, so a request right after the start usually comes first. If not, a new copy of the data is tried.
 fn verify_producers(release: &str, flags: &str) {
     eventually(|| {
-        let (directory, expected) = unpack(release);
+        let (directory, expected) = unpack::<Expected>(release);
         let broker = BrokerProcess::spawn(directory.path(), flags).ready();
         let mut client = Client::connect(broker.address);
         let topics = vec![TopicRequest { name: "idempotent".to_owned(), partition_indexes: vec![0] }];
@@ -258,15 +249,25 @@ fn verify_logins(directory: &Scratch, flags: &str) {
     }
 }
 
-#[test]
-fn data_of_7605460_is_complete() {
-    verify_producers("7605460", AUTHORIZER_FLAGS);
-    let (directory, mut expected) = unpack("7605460");
+/// Verifies the archive of a release from 0.2.0 on.
+fn verify_with_security(release: &str) {
+    verify_producers(release, AUTHORIZER_FLAGS);
+    let (directory, mut expected) = unpack(release);
     let flags = format!("{BROKER_FLAGS} {AUTHORIZER_FLAGS}");
     verify_across_restart(&directory, &mut expected, &flags);
     verify_standalone_worker(&directory, &flags);
     verify_distributed_worker(&directory, &flags);
     verify_logins(&directory, &flags);
+}
+
+#[test]
+fn data_of_2329cae_is_complete() {
+    verify_with_security("2329cae");
+}
+
+#[test]
+fn data_of_7605460_is_complete() {
+    verify_with_security("7605460");
 }
 
 #[test]
@@ -286,7 +287,7 @@ fn data_of_469b715_is_complete() {
 
 #[test]
 fn refusals_due_to_the_feature_level_name_cluster_upgrade() {
-    let (directory, _) = unpack("469b715");
+    let (directory, _) = unpack::<Expected>("469b715");
     let broker = BrokerProcess::spawn(directory.path(), BROKER_FLAGS).ready();
     let commands = [
         "consume orders --group=readers --from-beginning --exit-at-end",

@@ -2,13 +2,28 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
 
 use serde_json::Value;
-use tidelog_testkit::{Scratch, eventually, exchange, free_address};
+use tidelog_testkit::{Scratch, eventually, free_address};
 
 use super::process::{AUTHORIZER_FLAGS, BrokerProcess, binary};
 use super::snapshot::{assert_flags, assert_version, check_keys, content_lines, steps};
+
+/// The input files of the steps.
+const FILES: [(&str, &str); 12] = [
+    ("source.txt", "one\ntwo\n"),
+    ("sink.properties", "name=sink\nconnector.class=FileStreamSink\nfile=sink.txt\ntopics=lines\n"),
+    ("changed.properties", "name=sink\nconnector.class=FileStreamSink\nfile=other.txt\ntopics=lines\n"),
+    ("invalid.properties", "name=invalid\nconnector.class=FileStreamSink\n"),
+    ("declared.properties", "topic=declared\npartitions=1\n"),
+    ("redeclared.properties", "topic=declared\npartitions=2\nretention.ms=-1\n"),
+    ("password.txt", "secret"),
+    ("number.avsc", r#""int""#),
+    ("text.avsc", r#""string""#),
+    ("subject.properties", "subject=declared\nschema.file=number.avsc\n"),
+    ("group.properties", "group=declared\nshare.auto.offset.reset=earliest\n"),
+    ("stream.sql", "CREATE STREAM declared (n INT) WITH (KAFKA_TOPIC='declared', VALUE_FORMAT='JSON', PARTITIONS=1);"),
+];
 
 #[test]
 fn released_flags_are_accepted() {
@@ -20,48 +35,52 @@ fn version_names_the_commit() {
     assert_version(env!("CARGO_BIN_EXE_tidelog"), "tidelog");
 }
 
-/// Sends `METHOD PATH STATUS [BODY]` and returns the response body if the response has that status.
-fn http(address: SocketAddr, request: &str) -> Result<String, String> {
-    let mut parts = request.splitn(4, ' ');
-    let [method, path, status, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
-    let headers = format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
-    let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let response = exchange(address, &request).map_err(|error| error.to_string())?;
-    match response.split_once("\r\n\r\n") {
-        Some((head, body)) if head.split(' ').nth(1) == Some(status) => Ok(body.to_owned()),
-        _ => Err(format!("unexpected response: {response}")),
+/// Runs the steps of a snapshot against a new broker.
+fn assert_outputs(flags: &str, snapshot: &str) {
+    let scratch = Scratch::new();
+    for (name, content) in FILES {
+        fs::write(scratch.join(name), content).expect("the directory is writable");
+    }
+    let broker = BrokerProcess::spawn(scratch.path(), &format!("{AUTHORIZER_FLAGS} {flags}")).ready();
+    assert_steps(&broker, snapshot);
+}
+
+fn assert_steps(broker: &BrokerProcess, snapshot: &str) {
+    let cluster = broker.json("cluster status").remove(0)["cluster"].take();
+    for (step, keys) in steps(snapshot) {
+        let step = step.replace("{cluster}", cluster.as_str().expect("the cluster has an id"));
+        // Some keys appear only after a connector or a query has made progress.
+        eventually(|| {
+            let output = broker.step(&step);
+            output.and_then(|output| check_keys(&output, &keys)).map_err(|error| format!("{step}: {error}"))
+        });
     }
 }
 
 #[test]
 fn released_json_keys_and_routes_exist() {
+    assert_outputs("--connect worker.properties", include_str!("outputs.txt"));
+}
+
+#[test]
+fn released_json_keys_and_routes_of_services_exist() {
+    assert_outputs("--schema-registry --rest-proxy --sql", include_str!("outputs-services.txt"));
+}
+
+#[test]
+fn released_json_keys_of_membership_commands_exist() {
     let scratch = Scratch::new();
-    for (name, content) in [
-        ("source.txt", "one\ntwo\n"),
-        ("sink.properties", "name=sink\nconnector.class=FileStreamSink\nfile=sink.txt\ntopics=lines\n"),
-        ("changed.properties", "name=sink\nconnector.class=FileStreamSink\nfile=other.txt\ntopics=lines\n"),
-        ("invalid.properties", "name=invalid\nconnector.class=FileStreamSink\n"),
-        ("declared.properties", "topic=declared\npartitions=1\n"),
-        ("redeclared.properties", "topic=declared\npartitions=2\nretention.ms=-1\n"),
-        ("password.txt", "secret"),
-    ] {
-        fs::write(scratch.join(name), content).expect("the directory is writable");
-    }
-    let admin = free_address();
-    let flags = format!("{AUTHORIZER_FLAGS} --admin-listen={admin} --connect worker.properties");
-    let broker = BrokerProcess::spawn(scratch.path(), &flags).ready();
-    for (step, keys) in steps(include_str!("outputs.txt")) {
-        // Some keys appear only after a connector has made progress.
-        eventually(|| {
-            let output = match step.split_once(' ') {
-                Some(("tidelog", command)) => broker.run(command),
-                Some(("admin", request)) => http(admin, request),
-                Some(("connect", request)) => http(broker.rest_address, request),
-                _ => panic!("unknown kind of step: {step}"),
-            };
-            output.and_then(|output| check_keys(&output, &keys)).map_err(|error| format!("{step}: {error}"))
-        });
-    }
+    let voters = format!("1@{},2@{},3@{}", free_address(), free_address(), free_address());
+    let spawn = |node: usize| {
+        let directory = scratch.join(&node.to_string());
+        fs::create_dir(&directory).expect("the directory is writable");
+        BrokerProcess::spawn(&directory, &format!("--node-id={node} --cluster={voters}"))
+    };
+    let [first, _second, third] = [1, 2, 3].map(spawn).map(BrokerProcess::ready);
+    let (before, after) = include_str!("outputs-cluster.txt").split_once("# Node 3 is killed.").expect("two parts");
+    assert_steps(&first, before);
+    drop(third);
+    assert_steps(&first, after);
 }
 
 /// Not a step of `outputs.txt`, because it needs a cluster in which a broker has lost its disk.

@@ -1,5 +1,6 @@
 //! Programs that were written against a release must keep working.
 
+mod cluster_data;
 mod data_dir;
 mod interface;
 mod process;

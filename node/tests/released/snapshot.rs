@@ -34,10 +34,26 @@ pub(crate) fn assert_flags(binary: &str, snapshot: &str) {
             continue;
         }
         let subcommand: Vec<&str> = command.split(' ').skip(1).collect();
+        // Only the flags that the help does not show need a process of their own.
+        let help = Command::new(binary).args(&subcommand).arg("--help").output();
+        let shown: BTreeSet<String> = String::from_utf8_lossy(&help.stdout).lines().flat_map(shown_flags).collect();
         let flags = common_flags.split_whitespace().chain(flags.split_whitespace());
+        let flags = flags.filter(|flag| !shown.contains(*flag));
         missing.extend(flags.filter(|flag| !accepts(&subcommand, flag)).map(|flag| format!("{command} {flag}")));
     }
     assert!(missing.is_empty(), "released flags are no longer accepted: {missing:#?}");
+}
+
+/// Returns `-b=` and `--brokers=` for the line `  -b, --brokers <HOST>  Connect to ...` of a help text.
+fn shown_flags(line: &str) -> Vec<String> {
+    // Descriptions are indented further.
+    if !line.starts_with("  -") && !line.starts_with("      --") {
+        return Vec::new();
+    }
+    let entry = line.trim_start().split("  ").next().unwrap_or_default();
+    let suffix = if entry.contains(" <") { "=" } else { "" };
+    let names = entry.split(", ").filter_map(|part| part.split(' ').next()).filter(|name| name.starts_with('-'));
+    names.map(|name| format!("{name}{suffix}")).collect()
 }
 
 /// Asserts that `--version` prints the name, the package version and the commit.
@@ -63,9 +79,10 @@ pub(crate) fn steps(snapshot: &str) -> Vec<(&str, Vec<&str>)> {
 }
 
 /// Checks that the output has all these keys, written as paths like `partitions[].leader`. The output is a sequence of
-/// JSON values or, with metric names for keys, Prometheus text.
+/// JSON values, Prometheus text with metric names for keys, or CSV with column names for keys.
 pub(crate) fn check_keys(output: &str, keys: &[&str]) -> Result<(), String> {
     let mut found: BTreeSet<String> = output.lines().flat_map(metric_keys).collect();
+    found.extend(output.lines().take(1).flat_map(|header| header.split(',')).map(str::to_owned));
     for value in serde_json::Deserializer::from_str(output).into_iter().map_while(Result::ok) {
         collect_keys(&value, "", &mut found);
     }
