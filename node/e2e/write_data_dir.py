@@ -419,7 +419,7 @@ def main() -> None:
             path.write_bytes(bytes(path.stat().st_size))
         if path.stat().st_size > 2**20:
             run("fallocate", "--dig-holes", path)
-    options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
+    options = ["--sparse", "--hole-detection=raw", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
     run("tar", *options, "-I", "gzip -9n", "-cf", archive, ".")
     print(f"wrote {archive} ({archive.stat().st_size} bytes)")
 
