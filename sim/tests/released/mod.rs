@@ -4,8 +4,9 @@
 mod snapshot;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use tidelog_sim::lab::{Experiment, SavedRun};
 use tidelog_testkit::Command;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_tidelog-sim");
@@ -32,6 +33,8 @@ fn assert_outputs(directory: &str, snapshot: &str) {
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory).expect("the target directory is writable");
     fs::write(directory.join("lost-write.jsonl"), include_str!("lost-write.jsonl")).expect("the directory is writable");
+    fs::write(directory.join("lab.toml"), include_str!("labs/2329cae-defaults.toml"))
+        .expect("the directory is writable");
     for (step, keys) in snapshot::steps(snapshot) {
         let output = match step.split_once(' ') {
             Some(("tidelog-sim", args)) => {
@@ -58,14 +61,44 @@ fn released_json_keys_for_planted_bugs_exist() {
     assert_outputs("released-keys-planted", include_str!("outputs-planted.txt"));
 }
 
+/// Returns the paths and the contents of the files with this extension in a directory beside this file.
+fn files(directory: &str, extension: &str) -> Vec<(PathBuf, String)> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(directory);
+    let mut files = Vec::new();
+    for path in fs::read_dir(directory).expect("the directory exists").flatten().map(|entry| entry.path()) {
+        if path.extension() == Some(extension.as_ref()) {
+            let text = fs::read_to_string(&path).expect("the file is text");
+            files.push((path, text));
+        }
+    }
+    assert!(!files.is_empty());
+    files
+}
+
 /// Unlike the runs in `sim/seeds`, these are never saved again. Parsing rejects unknown fields and faults.
 #[test]
 fn runs_that_releases_saved_are_accepted() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/runs");
-    let paths: Vec<_> = fs::read_dir(directory).expect("the directory exists").flatten().map(|it| it.path()).collect();
-    assert!(!paths.is_empty());
-    for path in paths {
-        let text = fs::read_to_string(&path).expect("a saved run is text");
-        assert_eq!(tidelog_sim::failure::parse(&text).err(), None, "{}", path.display());
+    for (path, text) in files("runs", "txt") {
+        if SavedRun::is_lab_run(&text) {
+            SavedRun::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        } else {
+            assert_eq!(tidelog_sim::failure::parse(&text).err(), None, "{}", path.display());
+        }
+    }
+}
+
+/// `NAME.settings` has the effective settings, including the defaults, that the release gave to the last point of
+/// `NAME.toml`. A later release may have more settings.
+#[test]
+fn released_lab_files_keep_their_settings() {
+    for (path, text) in files("labs", "toml") {
+        let experiment = Experiment::parse(&text, &[]).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let spec = &experiment.points().last().expect("an experiment has a point").spec;
+        let mut settings: Vec<String> = spec.settings().iter().map(|(key, value)| format!("{key} = {value}")).collect();
+        settings.push(format!("{} points with {} seeds", experiment.points().len(), experiment.seeds()));
+        let released = fs::read_to_string(path.with_extension("settings")).expect("each lab file has its settings");
+        let changed: Vec<_> =
+            released.lines().filter(|line| !settings.iter().any(|it| it.trim_end() == *line)).collect();
+        assert!(changed.is_empty(), "{} no longer has these settings: {changed:#?}", path.display());
     }
 }
