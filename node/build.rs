@@ -1,7 +1,8 @@
-//! Sets `TIDELOG_VERSION` to the package version and the commit, for example `0.2.0 (1a2b3c4)`.
+//! Sets `TIDELOG_VERSION` to the package version and the commit, for example `0.2.0 (1a2b3c4)`. Also sets
+//! `TIDELOG_CARGO_PROFILE` to the directory of the profile, and `cfg(unoptimized)` at level 0.
 //!
-//! `sim/build.rs` and `jepsen/build.rs` are links to this file. Only packages with a binary use it, so a new commit
-//! does not rebuild the crates that they depend on. Uncommitted changes are not reflected.
+//! `sim/build.rs` and `jepsen/build.rs` are links to this file. A new commit rebuilds the whole package, so each
+//! keeps its large library in a crate below it. Uncommitted changes are not reflected.
 
 #![allow(clippy::disallowed_macros, clippy::disallowed_methods, reason = "cargo reads a build script's stdout")]
 
@@ -16,6 +17,15 @@ fn main() {
     let commit = env::var("TIDELOG_COMMIT").ok().or_else(packaged_commit).or_else(checked_out_commit);
     let commit = commit.as_deref().and_then(|commit| commit.get(..7)).unwrap_or("unknown commit");
     println!("cargo::rustc-env=TIDELOG_VERSION={} ({commit})", env!("CARGO_PKG_VERSION"));
+
+    // The path ends with PROFILE/build/PACKAGE/out.
+    let out = env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
+    let profile = Path::new(&out).iter().rev().skip_while(|part| *part != "build").nth(1).unwrap_or_default();
+    println!("cargo::rustc-env=TIDELOG_CARGO_PROFILE={}", profile.display());
+    println!("cargo::rustc-check-cfg=cfg(unoptimized)");
+    if env::var("OPT_LEVEL").is_ok_and(|level| level == "0") {
+        println!("cargo::rustc-cfg=unoptimized");
+    }
 }
 
 /// The commit that `cargo package` recorded.

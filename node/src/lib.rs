@@ -52,8 +52,6 @@
 
 #[cfg(not(madsim))]
 pub mod cli;
-#[cfg(all(test, not(madsim)))]
-mod reference;
 
 #[cfg(madsim)]
 #[doc(inline)]
@@ -65,11 +63,3 @@ pub use tidelog_service::{advertise, client, limits};
 #[cfg(not(madsim))]
 #[doc(inline)]
 pub use {tidelog_server::server, tidelog_worker::connect};
-
-#[cfg(not(madsim))]
-use {
-    tidelog_console as console,
-    tidelog_server::listeners,
-    tidelog_service::{cluster_status, damage, datetime, host, log_levels, record_json, text_file, tls, web},
-    tidelog_worker::plugins,
-};

@@ -31,6 +31,7 @@ mod plugin_new;
 mod portable_io;
 mod processes;
 mod recording;
+mod reference;
 mod released;
 mod rest_api;
 mod secure_clients;

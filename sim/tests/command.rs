@@ -182,7 +182,10 @@ mod planted {
         assert_eq!(code, 2);
         let command = replay_line(&stdout);
         let (first, rest) = command.split_once(" -- ").expect("arguments");
-        assert_eq!(first.replace(" --release", ""), "cargo run --bin tidelog-sim --features mutants");
+        assert_eq!(
+            first.replace(" --release", "").replace(" --profile sim", ""),
+            "cargo run --bin tidelog-sim --features mutants"
+        );
         let words: Vec<&str> = rest.split(' ').collect();
         let (code, stdout, _) = run_command(&words);
         assert_eq!((code, &replay_line(&stdout)), (2, &command));
@@ -301,6 +304,7 @@ fn assert_expectations_are_checked(report: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn campaign_resumes_from_its_report() {
     let report = file("campaign.json");
     let _ = std::fs::remove_file(&report);

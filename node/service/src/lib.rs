@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
 
 pub mod advertise;
+pub mod build_info;
 pub mod caller;
 pub mod claim;
 pub mod client;

@@ -7,7 +7,8 @@
 pub use tracing;
 
 /// The part of a module path that is replaced, and its replacement. Any other crate keeps its name.
-const PREFIXES: [(&str, &str); 7] = [
+const PREFIXES: [(&str, &str); 8] = [
+    ("tidelog_cli", "tidelog::cli"),
     ("tidelog_service", "tidelog"),
     ("tidelog_server", "tidelog"),
     ("tidelog_worker", "tidelog"),
@@ -104,6 +105,7 @@ mod tests {
             ("tidelog_service::net::acceptor", "tidelog::net::acceptor"),
             ("tidelog_worker::connect", "tidelog::connect"),
             ("tidelog_console::sessions", "tidelog::console::sessions"),
+            ("tidelog_cli::node", "tidelog::cli::node"),
             ("tidelog::cli", "tidelog::cli"),
         ] {
             assert_eq!(Target::of(module).as_str(), target);

@@ -1,1 +1,1 @@
-../../../node/src/cli/completions.rs
+../../../node/cli/src/completions.rs

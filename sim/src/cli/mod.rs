@@ -46,10 +46,20 @@ use args::{Args, Command};
 /// The exit code for usage and I/O errors.
 pub(crate) const USAGE: u8 = 1;
 
+fn report_unoptimized() {
+    if cfg!(unoptimized) {
+        let command = "cargo run --profile sim --bin tidelog-sim";
+        let _ = writeln!(std::io::stderr(), "This build is unoptimized. For many seeds, run: {command}");
+    }
+}
+
 pub(crate) fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {
+            if error.kind() == ErrorKind::DisplayVersion {
+                report_unoptimized();
+            }
             let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
             if let (Err(error), true) = (error.print().and_then(|()| std::io::stdout().flush()), is_help) {
                 out::exit_on_stdout_error(&error);
@@ -57,6 +67,15 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
+    if let Command::Run(_)
+    | Command::Fuzz(_)
+    | Command::Lab(_)
+    | Command::Serve(_)
+    | Command::Explain(_)
+    | Command::Profile(_) = args.command
+    {
+        report_unoptimized();
+    }
     // A campaign continues after a seed that hangs, and `serve` must stop the processes that it has started.
     if !matches!(args.command, Command::Fuzz(_) | Command::Serve(_)) {
         watchdog::exit_on_hang();

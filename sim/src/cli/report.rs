@@ -388,7 +388,8 @@ mod tests {
     #[test]
     fn replay_command_is_quoted_for_the_shell() {
         let plant = Plant { mutant: Some("lost-vote".to_owned()) };
-        let cargo = if cfg!(debug_assertions) { "cargo run" } else { "cargo run --release" };
+        let cargo = super::super::args::cargo_run(false).replace(" --bin tidelog-sim --", "");
+        assert!(["cargo run", "cargo run --profile sim", "cargo run --release"].contains(&cargo.as_str()), "{cargo}");
         assert_eq!(
             Commands::of_seed(31, &Plant::default()).replay(),
             format!("{cargo} --bin tidelog-sim -- replay 0x1f")

@@ -13,9 +13,10 @@ use tidelog_sim::{Outcome, StepWatch, World};
 use super::report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The CPU time that one event may take. A step of a debug build takes milliseconds.
-const EVENT_LIMIT: Duration = Duration::from_secs(5);
-const FINAL_CHECKS_LIMIT: Duration = Duration::from_secs(60);
+const SLOWDOWN: u64 = if cfg!(unoptimized) { 10 } else { 1 };
+/// The CPU time that one event may take. A step usually takes milliseconds.
+const EVENT_LIMIT: Duration = Duration::from_secs(5 * SLOWDOWN);
+const FINAL_CHECKS_LIMIT: Duration = Duration::from_secs(60 * SLOWDOWN);
 
 type Report = Box<dyn Fn(Outcome) + Send + Sync>;
 

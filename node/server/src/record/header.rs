@@ -6,10 +6,6 @@ use std::io::{self, Read, Write};
 
 use super::{FORMAT, MAGIC};
 
-/// The version and commit of this build.
-#[doc(hidden)]
-pub const VERSION: &str = env!("TIDELOG_VERSION");
-
 /// The last format without a version in its header. Its entries are the same as those of [`FORMAT`].
 const UNVERSIONED_FORMAT: u16 = 5;
 
@@ -29,10 +25,11 @@ pub struct Header {
 
 impl Header {
     pub(super) fn write(out: &mut impl Write) -> io::Result<()> {
+        let version = tidelog_service::build_info::version();
         out.write_all(MAGIC)?;
         out.write_all(&FORMAT.to_le_bytes())?;
-        out.write_all(&[u8::try_from(VERSION.len()).expect("a version is short")])?;
-        out.write_all(VERSION.as_bytes())
+        out.write_all(&[u8::try_from(version.len()).expect("a version is short")])?;
+        out.write_all(version.as_bytes())
     }
 
     /// Returns `None` if the input is not a recording.

@@ -270,6 +270,7 @@ impl Plan {
 
 /// The settings that a client in this process needs to call a worker's REST API.
 #[doc(hidden)]
+#[derive(Clone)]
 pub struct RestApi {
     #[doc(hidden)]
     pub address: SocketAddr,

@@ -1,1 +1,1 @@
-../../../../node/src/reference/commands.rs
+../../../../node/tests/reference/commands.rs

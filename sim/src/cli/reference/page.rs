@@ -1,1 +1,1 @@
-../../../../node/src/reference/page.rs
+../../../../node/tests/reference/page.rs

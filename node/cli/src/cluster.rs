@@ -1,0 +1,320 @@
+//! `tidelog cluster`: shows the cluster's status and health, changes its configs and members, and raises the feature
+//! level.
+
+mod configs;
+mod damage;
+mod health;
+mod members;
+mod recover;
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tidelog_core::client::{Operation, Partition};
+use tidelog_core::id::NodeId;
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::time::Duration;
+
+use self::configs::ConfigArgs;
+use self::damage::Damage;
+use super::client::reach::warn_of_unreachable;
+use super::client::{ClientArgs, operation_error, print_json};
+use super::error::CommandError;
+use super::output::{self, Rows};
+use super::partition::moves;
+use tidelog_service::client::Driver;
+use tidelog_service::cluster_status::{
+    BrokerState, ClusterState, awaits_admission, no_leader_hint, partition_counts, role,
+};
+
+/// Arguments of `tidelog cluster`.
+#[derive(Clone, Debug, Args)]
+pub struct ClusterArgs {
+    /// The subcommand.
+    #[command(subcommand)]
+    pub command: ClusterCommand,
+}
+
+/// Subcommands of `tidelog cluster`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Show the state of each broker, the partition counts, the controller quorum and the feature level
+    #[command(alias = "info")]
+    Status {
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Admit a broker that started with an empty data directory
+    ///
+    /// Use this after replacing a broker's disk. The broker gets new replica IDs and copies its
+    /// partitions from the other brokers.
+    Admit {
+        /// Node ID of the broker, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Raise the cluster's feature level to the newest that this version supports
+    ///
+    /// Run this after you have upgraded every broker. It cannot be undone: older versions can no longer run in the
+    /// cluster.
+    Upgrade {
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Move the replicas and the vote of a node to others, then remove it from the cluster
+    ///
+    /// The node may be running or lost. The command returns at once, and `tidelog cluster status` shows the progress. A
+    /// running node stops when it has been removed, and its data directory cannot be used again.
+    Decommission {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Keep the node, if it has not been removed yet
+        #[arg(long)]
+        cancel: bool,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a node a voter of the controller quorum, which then keeps one voter more
+    Promote {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a voter an observer of the controller quorum, which then keeps one voter less
+    Demote {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a stopped node the only voter, after a majority of the controller's voters is lost for good
+    ///
+    /// Without --accept-data-loss, this only shows what the node's copy of the metadata holds. Stop all nodes first,
+    /// and recover only one. The lost nodes must never start again with their old data directories.
+    Recover {
+        /// The data directory of the stopped node
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+        /// Accept that changes of the metadata that this node did not receive are lost, including revoked access
+        #[arg(long)]
+        accept_data_loss: bool,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Check that all nodes are up and all partitions are in sync; exit with status 1 if not
+    #[non_exhaustive]
+    Health {
+        /// Keep checking until the cluster is healthy, for up to --timeout
+        #[arg(long, alias = "exit-when-healthy")]
+        wait: bool,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Show and change the dynamic configs of all brokers or of one
+    #[command(alias = "configs")]
+    Config(ConfigArgs),
+}
+
+pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
+    match args.command {
+        ClusterCommand::Status { client } => {
+            client.run(client.config(), async |mut driver| status(&mut driver, client.json).await)
+        }
+        ClusterCommand::Health { wait, client } => health::run(&client, wait),
+        ClusterCommand::Config(args) => configs::run(args),
+        ClusterCommand::Admit { node, client } => {
+            client.run(client.config(), async |mut driver| admit(&mut driver, NodeId(node), client.json).await)
+        }
+        ClusterCommand::Decommission { node, cancel, client } => {
+            client.run(client.config(), async |mut driver| match cancel {
+                true => members::cancel_decommission(&mut driver, NodeId(node), client.json).await,
+                false => members::decommission(&mut driver, NodeId(node), client.json).await,
+            })
+        }
+        ClusterCommand::Promote { node, client } => client.run(client.config(), async |mut driver| {
+            members::set_voter(&mut driver, NodeId(node), true, client.json).await
+        }),
+        ClusterCommand::Demote { node, client } => client.run(client.config(), async |mut driver| {
+            members::set_voter(&mut driver, NodeId(node), false, client.json).await
+        }),
+        ClusterCommand::Recover { data_dir, accept_data_loss, json } => recover::run(&data_dir, accept_data_loss, json),
+        ClusterCommand::Upgrade { client } => {
+            client.run(client.config(), async |mut driver| upgrade(&mut driver, client.json).await)
+        }
+    }
+}
+
+async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
+    let state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
+    state.map_err(|(action, failure)| operation_error(action, &failure))
+}
+
+fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
+    let (partitions, under_replicated, offline) = partition_counts(&state.topics);
+    let members = state.members.iter().map(|member| {
+        json!({
+            "node": member.node,
+            "directory": member.directory.to_string(),
+            "voter": member.voter,
+            "asks": awaits_admission(member),
+            "end": member.end,
+        })
+    });
+    let brokers = state.brokers.iter().map(|BrokerState { node, address, state, silent }| {
+        json!({"node": node, "address": address, "state": state, "silent_ms": silent.map(Duration::as_millis)})
+    });
+    json!({
+        "cluster": state.id,
+        "leader": state.leader,
+        "epoch": state.epoch,
+        "committed": state.committed,
+        "feature_level": state.level.0,
+        "brokers": brokers.collect::<Vec<_>>(),
+        "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
+        "moves": moves::status_json(&state.moves),
+        "damage": damage.to_json(),
+        "controller": members.collect::<Vec<_>>(),
+        "nodes": members::to_json(state),
+        "wanted_voters": state.wanted_voters,
+        "single_replica_topics": state.single_replica_topics(),
+    })
+}
+
+/// A broker is up if the controller hears from it, which does not mean that clients can reach it.
+fn warn_of_wrong_addresses(driver: &Driver, brokers: &[BrokerState]) {
+    let address = |broker: &BrokerState| {
+        let (host, port) = broker.address.rsplit_once(':')?;
+        Some((host.to_owned(), port.parse().ok()?))
+    };
+    let up = brokers.iter().filter(|broker| broker.state == "up").filter_map(address);
+    warn_of_unreachable(&up.filter(|address| !driver.bootstrap().contains(address)).collect::<Vec<_>>());
+}
+
+async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
+    let state = fetch_state(driver).await?;
+    warn_of_wrong_addresses(driver, &state.brokers);
+    let damage = Damage::fetch(driver, &state).await;
+    let mut out = output::stdout();
+    if json {
+        print_json(&mut out, &status_json(&state, &damage))?;
+        return Ok(out.flush()?);
+    }
+    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest, .. } = &state;
+    let (partitions, under_replicated, offline) = partition_counts(topics);
+    writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
+    let mut rows = Rows::new(["BROKER", "ADDRESS", "STATE"]);
+    for BrokerState { node, address, state: health, silent } in brokers {
+        let silent = if *health == "up" { None } else { *silent };
+        let silent = silent.map_or_else(String::new, |silent| format!(", silent for {} s", silent.as_millis() / 1_000));
+        let health = format!("{health}{silent}{}", members::remarks(&state, *node));
+        rows.push(format!("broker {node}  {address}  {health}"), [node, address, &health]);
+    }
+    rows.print(&mut out)?;
+    members::write_controllers(&mut out, &state)?;
+    writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
+    damage.write(&mut out)?;
+    members::write_risks(&mut out, &state)?;
+    moves::write_status(&mut out, &state.moves)?;
+    let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
+    writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
+    for member in members {
+        let role = role(member);
+        let down = brokers.iter().find(|broker| broker.node == member.node && broker.state != "up");
+        let behind = match (member.end.map(|end| committed - end), down) {
+            (_, Some(broker)) if !awaits_admission(member) => format!("  {}", broker.state),
+            (None, _) => String::new(),
+            (Some(..=0), _) => "  up to date".to_owned(),
+            (Some(behind), _) => format!("  {behind} entries behind"),
+        };
+        writeln!(out, "  broker {} on directory {}  {role}{behind}", member.node, member.directory)?;
+    }
+    members::write_voter_count(&mut out, &state)?;
+    if leader.is_none() {
+        let hint = no_leader_hint(members);
+        writeln!(out, "{}", hint.as_ref().unwrap_or_else(|error| error))?;
+        if hint.is_err() {
+            return Ok(out.flush()?);
+        }
+    }
+    for member in members.iter().filter(|member| awaits_admission(member)) {
+        writeln!(out, "to admit broker {0}, run `tidelog cluster admit {0}`", member.node)?;
+    }
+    match level < newest {
+        true => writeln!(
+            out,
+            "feature level {level}; run `tidelog cluster upgrade` once every broker supports level {newest}"
+        )?,
+        false => writeln!(out, "feature level {level}")?,
+    }
+    Ok(out.flush()?)
+}
+
+async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), CommandError> {
+    let state = fetch_state(driver).await?;
+    let pending =
+        state.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && awaits_admission(member));
+    let Some(pending) = pending else {
+        return Err(CommandError::Failed(format!(
+            "broker {node} is not waiting for admission: only a running member whose disk was \
+             replaced needs it; `tidelog cluster status` shows the state of each broker"
+        )));
+    };
+    if state.leader.is_none()
+        && let Err(error) = no_leader_hint(&state.members)
+    {
+        return Err(CommandError::Failed(format!("cannot admit broker {node}: {error}")));
+    }
+    let operation = Operation::Admit { node, directory: pending.directory };
+    driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;
+    let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
+    let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));
+    let lost: Vec<&str> = lost.map(|topic| topic.name.as_str()).collect();
+    let mut out = output::stdout();
+    if json {
+        let directory = pending.directory.to_string();
+        print_json(
+            &mut out,
+            &json!({"node": node.0, "directory": directory, "admitted": true, "offline_topics": lost}),
+        )?;
+    } else {
+        writeln!(out, "admitted broker {node} on directory {}", pending.directory)?;
+        if !lost.is_empty() {
+            writeln!(
+                out,
+                "these topics have partitions that stay offline, because they had fewer than three replicas and one \
+                 was on the old disk: {}; see `tidelog partition recover`",
+                lost.join(", ")
+            )?;
+        }
+    }
+    Ok(out.flush()?)
+}
+
+async fn upgrade(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
+    let level = FeatureLevel::NEWEST;
+    let operation = Operation::Upgrade { level };
+    driver.run(operation).await.map_err(|failure| operation_error("raise the feature level", &failure))?;
+    let mut out = output::stdout();
+    if json {
+        print_json(&mut out, &json!({"feature_level": level.0}))?;
+    } else {
+        writeln!(out, "feature level {level} is active")?;
+    }
+    Ok(out.flush()?)
+}

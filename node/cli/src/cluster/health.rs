@@ -1,0 +1,120 @@
+//! `tidelog cluster health`: reduces the cluster's status to a list of problems and an exit status.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use tidelog_core::client::Partition;
+
+use super::damage::Damage;
+use super::fetch_state;
+use crate::client::{ClientArgs, print_json};
+use crate::error::CommandError;
+use crate::output;
+use tidelog_service::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts};
+
+const CHECK_PAUSE: Duration = Duration::from_millis(250);
+/// The most partitions that a problem names.
+const PARTITIONS_SHOWN: usize = 10;
+
+struct Health {
+    state: ClusterState,
+    problems: Vec<String>,
+}
+
+pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
+    let deadline = Instant::now() + Duration::from_secs(client.timeout.into());
+    loop {
+        // Each check connects anew, because the cluster may still be starting.
+        let health = check(client);
+        if !wait || Instant::now() >= deadline || health.as_ref().is_ok_and(|health| health.problems.is_empty()) {
+            if let Err(CommandError::Failed(message)) = &health
+                && client.json
+            {
+                let value = json!({"healthy": false, "problems": [message], "brokers": null, "partitions": null});
+                let mut out = output::stdout();
+                print_json(&mut out, &value)?;
+                out.flush()?;
+            }
+            return report(&health?, client.json);
+        }
+        std::thread::sleep(CHECK_PAUSE);
+    }
+}
+
+fn check(client: &ClientArgs) -> Result<Health, CommandError> {
+    let mut health = None;
+    client.run(client.config(), async |mut driver| {
+        let state = fetch_state(&mut driver).await?;
+        let mut problems = problems(&state);
+        problems.extend(Damage::fetch(&mut driver, &state).await.messages());
+        health = Some(Health { state, problems });
+        Ok(())
+    })?;
+    Ok(health.expect("a check that succeeds has a result"))
+}
+
+fn report(Health { state, problems }: &Health, json: bool) -> Result<(), CommandError> {
+    let (partitions, under_replicated, offline) = partition_counts(&state.topics);
+    let brokers = state.brokers.len();
+    let up = state.brokers.iter().filter(|broker| broker.state == "up").count();
+    let mut out = output::stdout();
+    if json {
+        let value = json!({
+            "healthy": problems.is_empty(),
+            "problems": problems,
+            "brokers": {"total": brokers, "up": up},
+            "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
+        });
+        print_json(&mut out, &value)?;
+    } else {
+        let verdict = if problems.is_empty() { "healthy" } else { "unhealthy" };
+        writeln!(
+            out,
+            "{verdict}: {up} of {brokers} brokers up, {} of {partitions} partitions online",
+            partitions - offline
+        )?;
+        problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
+    }
+    out.flush()?;
+    if problems.is_empty() { Ok(()) } else { Err(CommandError::Reported) }
+}
+
+fn problems(state: &ClusterState) -> Vec<String> {
+    let mut problems = Vec::new();
+    if state.leader.is_none() {
+        problems.push(no_leader_hint(&state.members).unwrap_or_else(|error| error));
+    }
+    for broker in state.brokers.iter().filter(|broker| broker.state != "up") {
+        problems.push(format!("broker {} is {}", broker.node, broker.state));
+    }
+    for node in &state.nodes {
+        // A member that has never registered is not among the brokers.
+        if !node.is_running && state.brokers.iter().all(|broker| broker.node != node.id) {
+            problems.push(format!("node {} is down", node.id));
+        }
+        if node.is_disk_full {
+            problems.push(format!("the disk of node {} is full", node.id));
+        }
+    }
+    for member in state.members.iter().filter(|member| awaits_admission(member)) {
+        problems.push(format!("broker {0} waits for admission: run `tidelog cluster admit {0}`", member.node));
+    }
+    problems.extend(name_partitions(state, "without a leader", |it| it.leader.is_none()));
+    problems.extend(name_partitions(state, "under-replicated", |it| it.in_sync.len() < it.replicas.len()));
+    problems
+}
+
+/// Returns a problem that lists the affected partitions, if there are any.
+fn name_partitions(state: &ClusterState, problem: &str, is_affected: fn(&Partition) -> bool) -> Option<String> {
+    let mut names = Vec::new();
+    for topic in &state.topics {
+        let affected = topic.partitions.iter().filter(|partition| is_affected(partition));
+        names.extend(affected.map(|partition| format!("{}-{}", topic.name, partition.partition)));
+    }
+    match names.len() {
+        0 => None,
+        1..=PARTITIONS_SHOWN => Some(format!("{problem}: {}", names.join(", "))),
+        all => Some(format!("{problem}: {} and {} more", names[..PARTITIONS_SHOWN].join(", "), all - PARTITIONS_SHOWN)),
+    }
+}

@@ -1,0 +1,114 @@
+//! Keeps a running `tidelog consume` from missing records without a word.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_core::client::{Failure, OffsetSpec, Operation, Progress, call};
+use tidelog_core::id::Offset;
+use tidelog_service::warn;
+use tokio::time::Instant;
+
+use super::source::{assignment, partition_of};
+use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, explain_unavailable};
+use tidelog_service::client::Driver;
+
+/// A partition may fail for this long without a warning, which is enough for an election.
+const STALL_MAX: Duration = Duration::from_secs(5);
+const NEW_PARTITIONS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Warns of partitions whose fetches keep failing. They would look like partitions without new records.
+#[derive(Default)]
+pub(super) struct StallWatch {
+    failing_since: BTreeMap<TopicPartition, Instant>,
+    reported: BTreeSet<TopicPartition>,
+}
+
+impl StallWatch {
+    pub(super) async fn check(&mut self, driver: &mut Driver, progress: &[Progress]) {
+        let errors = driver.client().retriable_errors().into_iter().filter_map(|error| error.place);
+        let not_started = progress.iter().filter(|at| at.position.0 < 0).map(|at| (at.topic.clone(), at.partition));
+        let failing: BTreeSet<TopicPartition> = errors.chain(not_started).collect();
+        self.reported.retain(|partition| failing.contains(partition));
+        self.failing_since.retain(|partition, _| failing.contains(partition));
+        let mut stalled = Vec::new();
+        for partition in failing {
+            let since = self.failing_since.entry(partition.clone()).or_insert_with(Instant::now);
+            if since.elapsed() > STALL_MAX && self.reported.insert(partition.clone()) {
+                stalled.push(partition);
+            }
+        }
+        if let Some(why) = explain_unavailable(driver, &stalled).await {
+            warn!("still trying to read: {why}");
+        }
+    }
+}
+
+/// Extends the assignment of a consumer without a group when a topic gains partitions.
+pub(super) struct NewPartitions {
+    /// Where the original partitions start.
+    from: OffsetSpec,
+    added: BTreeSet<TopicPartition>,
+    checked: Instant,
+}
+
+impl NewPartitions {
+    pub(super) fn new(from: OffsetSpec) -> Self {
+        Self { from, added: BTreeSet::new(), checked: Instant::now() }
+    }
+
+    pub(super) async fn assign(
+        &mut self,
+        driver: &mut Driver,
+        topics: &[String],
+        progress: &[Progress],
+    ) -> Result<(), Failure> {
+        if self.checked.elapsed() < NEW_PARTITIONS_INTERVAL {
+            return Ok(());
+        }
+        // A failure only postpones the check.
+        let described = driver.request_all([call::describe(Some(topics.to_vec()))], UNREACHABLE_MAX).await;
+        self.checked = Instant::now();
+        let mut all: Vec<TopicPartition> = Vec::new();
+        for topic in described.into_iter().flatten().flatten().flat_map(|cluster| cluster.topics) {
+            all.extend(topic.partitions.iter().map(|it| (topic.name.clone(), it.partition)));
+        }
+        let mut positions: BTreeMap<TopicPartition, Offset> =
+            progress.iter().map(|at| (partition_of(at), at.position)).collect();
+        all.retain(|partition| !positions.contains_key(partition));
+        if all.is_empty() {
+            return Ok(());
+        }
+        positions.extend(all.iter().map(|partition| (partition.clone(), Offset(-1))));
+        self.added.extend(all);
+        let partitions = positions.iter().map(|(partition, position)| {
+            let from = match position.0 {
+                0.. => OffsetSpec::Offset(*position),
+                _ if self.added.contains(partition) => OffsetSpec::Earliest,
+                _ => self.from,
+            };
+            assignment(partition, from)
+        });
+        driver.run(Operation::AssignEach { partitions: partitions.collect() }).await.map(drop)
+    }
+}
+
+/// Warns of the partitions in which the group could not continue at its position.
+pub(super) async fn warn_of_resets(driver: &mut Driver) {
+    let abandoned = driver.client().take_abandoned_positions();
+    if abandoned.is_empty() {
+        return;
+    }
+    let lookups =
+        abandoned.keys().map(|(topic, partition)| call::list_offsets(topic, *partition, OffsetSpec::Earliest));
+    let starts = driver.request_all(lookups, UNREACHABLE_MAX).await;
+    for (((topic, partition), position), start) in abandoned.into_iter().zip(starts) {
+        match start.and_then(|start| start.ok()?.offset) {
+            Some(start) if position < start => warn!(
+                "offsets {position} to {} of {topic}-{partition} were deleted before the group read them; \
+                 continuing at offset {start}",
+                start.0 - 1
+            ),
+            _ => warn!("{topic}-{partition} has no offset {position}; the group continues at its earliest offset"),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! `tidelog consume --share-group`: reads a topic as a queue, and acknowledges each record after it has printed it.
+
+use std::io::{self, Write};
+
+use tidelog_core::client::call::{self, Acquired};
+use tidelog_core::client::{Acknowledgement, Failure, ShareConfig, ShareConsumerOperation};
+use tidelog_core::time::Duration;
+use tokio::time::Instant;
+
+use super::follow::StallWatch;
+use super::source::label;
+use super::{ConsumeArgs, printer};
+use crate::client::lookup::find_topic;
+use crate::client::operation_error;
+use crate::error::CommandError;
+use crate::signals::Signals;
+use tidelog_service::client::Driver;
+use tidelog_service::limits;
+
+/// Leaves the group on a signal or an error too, so that the records that were not printed are released at once.
+pub(super) async fn consume(args: &ConsumeArgs, group: &str, driver: &mut Driver) -> Result<(), CommandError> {
+    let topics = args.topics();
+    for topic in &topics {
+        find_topic(driver, topic).await?;
+    }
+    let failed = |failure| operation_error(&format!("read {} in share group {group}", label(&topics)), &failure);
+    let subscribe = ShareConsumerOperation::Subscribe(ShareConfig::new(group, topics.clone()));
+    let mut signals = Signals::new()?;
+    let joined = tokio::select! {
+        joined = driver.run(subscribe.into()) => Some(joined),
+        () = signals.next() => None,
+    };
+    let read = match joined {
+        None => Ok(()),
+        Some(Ok(_)) => poll(args, driver, &mut signals, &failed).await,
+        Some(Err(failure)) => Err(failed(failure)),
+    };
+    let left = signals.run_to_completion(driver.run(ShareConsumerOperation::Unsubscribe.into())).await;
+    read?;
+    left.map(drop).map_err(failed)
+}
+
+async fn poll(
+    args: &ConsumeArgs,
+    driver: &mut Driver,
+    signals: &mut Signals,
+    failed: &impl Fn(Failure) -> CommandError,
+) -> Result<(), CommandError> {
+    let mut left = args.max_messages.unwrap_or(usize::MAX);
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut printer = printer(args)?;
+    let mut stalls = StallWatch::default();
+    let mut last_record = Instant::now();
+    while left > 0 && !signals.received() {
+        let poll = call::acquire(left.min(limits::CLIENT_POLL_RECORDS), Duration::from_millis(limits::CLIENT_POLL_MS));
+        let Acquired { records, is_drained, .. } =
+            signals.run_to_completion(driver.request(poll)).await.map_err(failed)?;
+        left -= records.len();
+        let mut printed = Vec::new();
+        // The records before one that cannot be decoded are still acknowledged.
+        let result = records.iter().try_for_each(|acquired| {
+            printer.print(&mut out, &acquired.record).map(|()| printed.push(acquired.acknowledge(args.acknowledge)))
+        });
+        out.flush()?;
+        signals.run_to_completion(acknowledge(driver, printed)).await.map_err(failed)?;
+        result?;
+        signals.run_to_completion(stalls.check(driver, &[])).await;
+        if !records.is_empty() {
+            last_record = Instant::now();
+        } else if args.exit_at_end && is_drained {
+            break;
+        } else if args.exit_at_end && last_record.elapsed() > driver.timeout().max(limits::CLIENT_ASSIGNMENT_MAX) {
+            let last_error = driver.client().retriable_errors().into_iter().next();
+            let why = last_error.map_or("the group assigns this member no partition".to_owned(), |it| it.to_string());
+            return Err(CommandError::Failed(format!("cannot read all of {}: {why}", label(&args.topics()))));
+        }
+    }
+    Ok(())
+}
+
+async fn acknowledge(driver: &mut Driver, printed: Vec<Acknowledgement>) -> Result<(), Failure> {
+    for (_, _, failure) in driver.request(call::acknowledge(printed)).await? {
+        tidelog_service::warn!("the last records may be read again: {failure}");
+    }
+    Ok(())
+}

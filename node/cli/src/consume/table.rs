@@ -1,0 +1,116 @@
+//! `tidelog consume --table`: prints the latest value of each key in a topic.
+//!
+//! Reads the whole topic and keeps one record per key in memory. Keys whose latest record is a tombstone are omitted.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+
+use bytes::Bytes;
+use tidelog_core::client::{Consumed, OffsetSpec, call};
+
+use super::source::{Ends, Source, assignment};
+use super::{ConsumeArgs, poll, printer};
+use crate::error::CommandError;
+use tidelog_service::client::Driver;
+
+/// The approximate memory use of a record, excluding its key, value and headers.
+const RECORD_OVERHEAD_BYTES: u64 = 200;
+
+/// The latest record of each key.
+#[derive(Default)]
+struct Table {
+    rows: BTreeMap<Bytes, Consumed>,
+    bytes: u64,
+    without_key: u64,
+    /// Whether a key occurs in several partitions, between which there is no order.
+    has_spread_key: bool,
+}
+
+fn bytes_of(record: &Consumed) -> u64 {
+    let headers = record.headers.iter().map(|(name, value)| name.len() + value.as_ref().map_or(0, Bytes::len));
+    let parts = [&record.key, &record.value].map(|part| part.as_ref().map_or(0, Bytes::len));
+    RECORD_OVERHEAD_BYTES + (parts.iter().sum::<usize>() + headers.sum::<usize>()) as u64
+}
+
+/// Copies a record, so that it does not keep the whole fetch response in memory.
+pub(super) fn detach(record: Consumed) -> Consumed {
+    let copy = |bytes: Option<Bytes>| bytes.map(|bytes| Bytes::copy_from_slice(&bytes));
+    let headers = record.headers.into_iter().map(|(name, value)| (name, copy(value))).collect();
+    Consumed { key: copy(record.key), value: copy(record.value), headers, ..record }
+}
+
+impl Table {
+    fn insert(&mut self, record: Consumed) {
+        let Some(key) = &record.key else {
+            self.without_key += 1;
+            return;
+        };
+        if let Some(before) = self.rows.remove(key) {
+            self.bytes -= bytes_of(&before);
+            self.has_spread_key |= before.partition != record.partition;
+        }
+        if record.value.is_some() {
+            let record = detach(record);
+            self.bytes += bytes_of(&record);
+            let key = record.key.clone().expect("records without a key were skipped above");
+            self.rows.insert(key, record);
+        }
+    }
+}
+
+/// Prints the table of each topic in turn.
+pub(super) fn run(args: &ConsumeArgs) -> Result<(), CommandError> {
+    args.client.run_on_brokers(args.client.config(), async |mut driver| {
+        for topic in args.topics() {
+            read(args, &topic, &mut driver).await?;
+        }
+        Ok(())
+    })
+}
+
+async fn read(args: &ConsumeArgs, topic: &str, driver: &mut Driver) -> Result<(), CommandError> {
+    let mut printer = printer(args)?;
+    let source = Source::open(args, &[topic.to_owned()], driver).await?;
+    let failed = |failure| source.read_error(&failure);
+    // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
+    Ends::look_up(driver, &source).await?.require_all(driver).await?;
+    let assignments = source.partitions.iter().map(|partition| assignment(partition, OffsetSpec::Earliest));
+    let mut progress = driver.request(call::assign(assignments.collect())).await.map_err(failed)?;
+    let mut table = Table::default();
+    // Compaction may remove a record during the read, and the record that replaced it may be past the end offset seen
+    // earlier. So fetch the end offsets again until the consumer has caught up.
+    loop {
+        let mut ends = Ends::look_up(driver, &source).await?;
+        ends.require_all(driver).await?;
+        ends.advance(driver, &progress).await?;
+        if ends.unreached.is_empty() {
+            break;
+        }
+        while !ends.unreached.is_empty() {
+            let polled = driver.request(poll(usize::MAX)).await.map_err(failed)?;
+            polled.records.into_iter().for_each(|record| table.insert(record));
+            if table.bytes > args.table_bytes_max {
+                return Err(CommandError::Failed(format!(
+                    "the latest values of topic {topic} need more than {} bytes of memory: raise \
+                     --table-bytes-max, or read one partition at a time with --partition",
+                    args.table_bytes_max
+                )));
+            }
+            progress = polled.progress;
+            ends.advance(driver, &progress).await?;
+        }
+    }
+    if table.without_key > 0 {
+        tidelog_service::warn!("--table skips records without a key, of which topic {topic} has {}", table.without_key);
+    }
+    if table.has_spread_key {
+        tidelog_service::warn!(
+            "some keys occur in several partitions, so their values may not be the latest: use --partition"
+        );
+    }
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    for record in table.rows.values() {
+        printer.print(&mut out, record)?;
+    }
+    Ok(out.flush()?)
+}

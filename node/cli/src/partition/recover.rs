@@ -1,0 +1,209 @@
+//! `tidelog partition recover`: recovers partitions that have lost their majority, and ends the transactions that this
+//! leaves open.
+//!
+//! A recovered partition may have lost records of an open transaction, or the marker of an ended one, so all its open
+//! transactions are aborted. A recovered coordinator may have forgotten transactions in any partition.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use clap::Args;
+use serde_json::json;
+use tidelog_core::client::{
+    ActiveProducer, Candidate, Election, Failure, Operation, PartitionResult, TransactionFilter, call,
+};
+use tidelog_core::id::ProducerId;
+use tidelog_core::kafka::ErrorCode;
+use tidelog_service::availability::TRANSACTIONS_TOPIC;
+
+use super::{Selection, all_partitions, first_failure, print_if_empty};
+use crate::client::lookup::{Listing, TopicPartition, list_on_coordinators};
+use crate::client::{ClientArgs, failure_message, print_json, print_result, request};
+use crate::error::CommandError;
+use crate::output;
+use tidelog_service::client::Driver;
+
+const RETRY_HINT: &str = "once all partitions have a leader, run `tidelog partition recover --transactions-only`";
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct RecoverArgs {
+    #[command(flatten)]
+    selection: Selection,
+    /// Recover the partitions, and accept that acknowledged records may be lost
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Restart a partition without its records if no running broker has them
+    #[arg(long)]
+    empty: bool,
+    /// Only abort the transactions that an earlier recovery has left open
+    #[arg(long, conflicts_with_all = ["accept_data_loss", "empty"])]
+    transactions_only: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// A transaction that is open in a partition.
+type Open = (TopicPartition, ActiveProducer);
+
+pub(super) fn run(args: &RecoverArgs) -> Result<(), CommandError> {
+    let json = args.client.json;
+    args.client.run(args.client.config(), async |mut driver| {
+        if args.transactions_only {
+            let partitions = args.selection.list(&mut driver).await?;
+            let aborted = abort_forgotten(&mut driver, partitions, json).await?;
+            return print_if_empty(&aborted, "no transaction was left open", json);
+        }
+        recover(&mut driver, args).await
+    })
+}
+
+async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandError> {
+    let json = args.client.json;
+    let is_dry_run = !args.accept_data_loss;
+    let partitions = args.selection.resolve(driver).await?;
+    let election = Election::Unclean { is_dry_run, may_be_empty: args.empty };
+    let mut results = request(driver, "recover the partitions", call::elect(election, partitions)).await?;
+    results.retain(|result| result.error != ErrorCode::ElectionNotNeeded);
+    print_if_empty(&results, "every partition has a leader, or enough replicas to elect one", json)?;
+    let mut out = output::stdout();
+    results.iter().try_for_each(|result| write_result(&mut out, result, is_dry_run, json))?;
+    out.flush()?;
+    let done = results.iter().filter(|result| result.error == ErrorCode::None);
+    let done: Vec<TopicPartition> = done.map(|result| (result.topic.clone(), result.partition)).collect();
+    if is_dry_run && !done.is_empty() {
+        return Err(CommandError::Failed(
+            "nothing was changed: start the missing brokers if you can, and otherwise repeat the command with \
+             --accept-data-loss"
+                .to_owned(),
+        ));
+    }
+    let ended = end_transactions(driver, done, json).await;
+    let Some(mut message) = first_failure(&results, "recover") else { return ended };
+    // A recovery that has timed out may still finish, and a second run would then skip its transactions.
+    let has_timed_out = results.iter().any(|result| result.error == ErrorCode::RequestTimedOut);
+    if !is_dry_run && (has_timed_out || ended.is_err()) {
+        message = format!("{}; {RETRY_HINT}", message.trim_end_matches('.'));
+    }
+    Err(message.into())
+}
+
+fn write_result(out: &mut impl Write, result: &PartitionResult, is_dry_run: bool, json: bool) -> io::Result<()> {
+    let PartitionResult { topic, partition, error, message, new_leader, candidates, .. } = result;
+    let failure = (*error != ErrorCode::None).then_some(message);
+    if json {
+        let replicas = candidates.iter().map(|it| {
+            let end = it.end.map(|end| end.0);
+            json!({"broker": it.broker, "running": it.is_running, "end_offset": end, "damaged": it.is_damaged})
+        });
+        let value = json!({
+            "topic": topic,
+            "partition": partition,
+            "recovered": failure.is_none() && !is_dry_run,
+            "broker": new_leader,
+            "replicas": replicas.collect::<Vec<_>>(),
+            "error": failure.map(|_| error.name()),
+            "message": failure,
+        });
+        return print_json(out, &value);
+    }
+    let verb = if is_dry_run { "would be recovered" } else { "recovered" };
+    let place = new_leader.map(|broker| format!(" on broker {broker}")).unwrap_or_default();
+    let is_empty = !candidates.is_empty() && candidates.iter().all(|candidate| candidate.end.is_none());
+    let success = format!("{verb}{place}{}", if is_empty { ", without any records" } else { "" });
+    writeln!(out, "{topic}-{partition}  {}", failure.unwrap_or(&success))?;
+    for Candidate { broker, is_running, end, is_damaged, .. } in candidates {
+        let state = match end {
+            Some(end) => {
+                format!("has records up to offset {}{}", end.0, if *is_damaged { ", some damaged" } else { "" })
+            }
+            None if *is_running => "has no usable data".to_owned(),
+            None => "is down".to_owned(),
+        };
+        writeln!(out, "  broker {broker} {state}")?;
+    }
+    Ok(())
+}
+
+async fn end_transactions(driver: &mut Driver, recovered: Vec<TopicPartition>, json: bool) -> Result<(), CommandError> {
+    let has_coordinator = recovered.iter().any(|(topic, _)| topic == TRANSACTIONS_TOPIC);
+    for open in open_transactions(driver, recovered).await? {
+        abort(driver, &open, json).await?;
+    }
+    if has_coordinator {
+        let partitions = all_partitions(driver).await?;
+        abort_forgotten(driver, partitions, json).await?;
+    }
+    Ok(())
+}
+
+async fn open_transactions(driver: &mut Driver, partitions: Vec<TopicPartition>) -> Result<Vec<Open>, CommandError> {
+    let calls = partitions.iter().map(|(topic, index)| call::describe_producers(topic, *index));
+    let wait = driver.timeout();
+    let results = driver.request_all(calls, wait).await;
+    let mut open = Vec::new();
+    for (partition, result) in partitions.into_iter().zip(results) {
+        let Some(Ok(producers)) = result else {
+            let (topic, index) = partition;
+            return Err(format!("could not list the open transactions of {topic}-{index}; {RETRY_HINT}").into());
+        };
+        open.extend(
+            producers.into_iter().filter(|it| it.transaction_start.is_some()).map(|it| (partition.clone(), it)),
+        );
+    }
+    Ok(open)
+}
+
+/// Aborts and returns the transactions that are open in these partitions, but not at their coordinators.
+async fn abort_forgotten(
+    driver: &mut Driver,
+    partitions: Vec<TopicPartition>,
+    json: bool,
+) -> Result<Vec<Open>, CommandError> {
+    let before = open_transactions(driver, partitions).await?;
+    if before.is_empty() {
+        return Ok(before);
+    }
+    let known = open_at_coordinators(driver).await?;
+    let suspects = before.into_iter().filter(|(partition, it)| !known.contains(&(it.producer_id, partition.clone())));
+    let suspects: Vec<Open> = suspects.collect();
+    // A transaction that has ended in the meantime is not open at its coordinator either.
+    let partitions: BTreeSet<TopicPartition> = suspects.iter().map(|(partition, _)| partition.clone()).collect();
+    let mut forgotten = open_transactions(driver, partitions.into_iter().collect()).await?;
+    let identity = |(partition, producer): &Open| (partition.clone(), producer.producer_id, producer.transaction_start);
+    forgotten.retain(|open| suspects.iter().any(|suspect| identity(suspect) == identity(open)));
+    for open in &forgotten {
+        abort(driver, open, json).await?;
+    }
+    Ok(forgotten)
+}
+
+async fn open_at_coordinators(driver: &mut Driver) -> Result<BTreeSet<(ProducerId, TopicPartition)>, CommandError> {
+    let action = "list the open transactions";
+    let mut filter = TransactionFilter::default();
+    filter.states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).into();
+    let listing = |broker| call::list_transactions(broker, filter.clone());
+    let Listing { items, completeness } = list_on_coordinators(driver, action, TRANSACTIONS_TOPIC, listing).await?;
+    completeness?;
+    let mut open = BTreeSet::new();
+    for (listed, _) in items {
+        let transaction = request(driver, action, call::describe_transaction(&listed.transactional_id)).await?;
+        open.extend(transaction.partitions.into_iter().map(|partition| (transaction.producer_id, partition)));
+    }
+    Ok(open)
+}
+
+async fn abort(driver: &mut Driver, ((topic, partition), producer): &Open, json: bool) -> Result<(), CommandError> {
+    let id = producer.producer_id.0;
+    let operation =
+        Operation::AbortProducerTransaction { topic: topic.clone(), partition: *partition, producer: *producer };
+    let subject = format!("the transaction of producer {id} in {topic}-{partition}");
+    match driver.run(operation).await {
+        Ok(_) => {
+            let value = json!({"topic": topic, "partition": partition, "aborted_producer_id": id});
+            print_result(json, &value, &format!("aborted {subject}"))
+        }
+        // The producer has ended the transaction itself.
+        Err(Failure::Definite { error: ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerEpoch, .. }) => Ok(()),
+        Err(failure) => Err(format!("{}; {RETRY_HINT}", failure_message(&format!("abort {subject}"), &failure)).into()),
+    }
+}

@@ -1,0 +1,87 @@
+//! `tidelog topic delete-records`: deletes the oldest records of a topic.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+use tidelog_core::client::{OffsetSpec, call};
+use tidelog_core::id::Offset;
+use tidelog_core::time::Timestamp;
+
+use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
+use crate::client::{print_result, request};
+use crate::error::CommandError;
+use crate::values;
+use tidelog_service::client::Driver;
+use tidelog_service::limits;
+
+/// The value of `--before`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Before {
+    /// Delete the records before this offset.
+    Offset(i64),
+    /// Delete all current records.
+    End,
+    /// Delete the records before the first one at or after this time, in milliseconds since the Unix epoch.
+    Time(i64),
+}
+
+pub(super) fn before(text: &str) -> Result<Before, String> {
+    let parsed = match text.parse::<i64>() {
+        Ok(offset) => (offset >= 0).then_some(Before::Offset(offset)),
+        Err(_) if text == "end" => Some(Before::End),
+        Err(_) => values::time(text).ok().map(Before::Time),
+    };
+    parsed.ok_or_else(|| "expected an offset of 0 or more, `end`, a date, or an age such as 7d".to_owned())
+}
+
+/// Returns the new log start offset of each partition that has a leader. `None` is its end.
+async fn new_starts(
+    driver: &mut Driver,
+    partitions: &[TopicPartition],
+    before: Before,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, CommandError> {
+    let wait = limits::CLIENT_TOPIC_MAX;
+    let offset = match before {
+        Before::Offset(offset) => Some(offset),
+        Before::End => None,
+        Before::Time(time) => {
+            // The ends come first, so that a record that arrives between the two lookups is kept.
+            let ends = list_offsets(driver, partitions, OffsetSpec::Latest, wait).await?;
+            let found = list_offsets(driver, partitions, OffsetSpec::Timestamp(Timestamp(time)), wait).await?;
+            let starts = ends.into_iter().filter_map(|(partition, end)| {
+                let start = found.get(&partition).copied()?.or(end)?;
+                Some((partition, Some(start)))
+            });
+            return Ok(starts.collect());
+        }
+    };
+    let available = list_offsets(driver, partitions, OffsetSpec::Earliest, wait).await?;
+    Ok(available.into_keys().map(|partition| (partition, offset)).collect())
+}
+
+pub(super) async fn run(
+    driver: &mut Driver,
+    name: &str,
+    (partition, before): (Option<i32>, Before),
+    json: bool,
+) -> Result<(), CommandError> {
+    let topic = find_topic(driver, name).await?;
+    let all = topic.partitions.iter().map(|it| it.partition);
+    let chosen = all.filter(|it| partition.is_none_or(|partition| partition == *it));
+    let chosen: Vec<_> = chosen.map(|partition| (name.to_owned(), partition)).collect();
+    if chosen.is_empty() {
+        let count = topic.partitions.len();
+        return Err(CommandError::Failed(format!(
+            "topic {name} has no such partition: --partition must be less than {count}"
+        )));
+    }
+    let available = new_starts(driver, &chosen, before).await?;
+    for (&(_, partition), start) in &available {
+        let action = format!("delete records from {name}-{partition}");
+        let log_start = request(driver, &action, call::delete_records(name, partition, start.map(Offset))).await?;
+        let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
+        print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))?;
+    }
+    let skipped = chosen.iter().filter(|partition| !available.contains_key(partition));
+    require_available(driver, &format!("delete records from every partition of topic {name}"), skipped).await
+}

@@ -1,0 +1,1 @@
+../../../../plugins/file-sink/src/main.rs

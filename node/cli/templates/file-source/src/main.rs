@@ -1,0 +1,1 @@
+../../../../plugins/file-source/src/main.rs

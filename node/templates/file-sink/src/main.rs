@@ -1,1 +1,0 @@
-../../../plugins/file-sink/src/main.rs

@@ -1,1 +1,0 @@
-../../../plugins/file-source/src/main.rs

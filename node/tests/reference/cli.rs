@@ -1,0 +1,32 @@
+//! Renders `cli.md` from the clap definitions.
+
+use clap::CommandFactory;
+
+use super::{Page, commands};
+use tidelog::cli::Cli;
+
+#[test]
+fn cli_page_is_current() {
+    let mut page = Page::new("Command line", "node/cli/src");
+    page.block(
+        "This page lists every `tidelog` command and flag. Every command also accepts `--log`, `--log-format`, \
+         `--help` and `--version`.",
+    );
+    page.table(
+        ["Exit status", "Meaning"],
+        [
+            ["0", "Success."],
+            [
+                "1",
+                "The command failed, or `cluster health`, `connector diff` or `connector validate` found something \
+                 to report.",
+            ],
+            ["2", "The arguments are invalid."],
+            ["130", "A second stop signal interrupted a graceful shutdown."],
+            ["141", "The reader of stdout closed the pipe."],
+        ]
+        .map(|row| row.map(str::to_owned)),
+    );
+    commands::render(&mut page, Cli::command());
+    page.check("cli.md");
+}

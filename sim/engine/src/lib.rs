@@ -1,0 +1,60 @@
+//! The library of the simulator. `tidelog-sim` re-exports and documents it.
+
+// Floating-point results can differ between machines, which would change traces.
+#![warn(clippy::float_arithmetic)]
+
+mod idle_traffic;
+pub mod lab;
+mod machine;
+mod network;
+mod oracle;
+mod page;
+mod random;
+mod recording;
+mod report;
+mod robustness;
+mod saved;
+mod scenario;
+mod workload;
+mod world;
+
+pub use idle_traffic::IdleTraffic;
+pub use machine::disk;
+pub use network::NetworkFaults;
+pub use oracle::ablation::Without;
+pub use page::Provenance;
+pub use recording::Recording;
+pub use report::digest::Digest;
+pub use report::explanation::{Explanation, Sample};
+pub use report::finding::Finding;
+pub use report::story::{Moment, Story};
+pub use report::tally::Tally;
+pub use report::trace::{Line, Sink};
+pub use report::verdict::{Outcome, Verdict};
+pub use saved::{failure, shrink};
+pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
+pub use scenario::shape::Shape;
+pub use scenario::{
+    BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, Feature,
+    GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
+    Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
+};
+pub use scenario::{ConsumerProtocolSpec, ShareGroupSpec};
+pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault, ScalingSpec};
+pub use scenario::{ProxySpec, RegistrySpec, SchemaFormat, SqlSpec};
+pub use world::{Options, StepWatch, World};
+
+// For the command line.
+#[doc(hidden)]
+pub use {
+    recording::text::{failure_sentence, failure_text},
+    report::panics::catch_panic,
+    report::text::shell_word,
+};
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use {
+    ClientTimeouts as Patience, ClientTurn as Turn, CorruptionTarget as Rotten, IsolationDirection as Way,
+    LivenessCheck as Act, NetworkFaults as Weather, TimedFault as Timed,
+};
