@@ -47,10 +47,12 @@ impl System {
     ///
     /// # Errors
     ///
-    /// Fails if Kafka's data directory cannot be formatted.
+    /// Fails if Kafka's data directory cannot be formatted, or if tidelog is unoptimized.
     pub fn broker(&self, data: &Path, id: usize, address: SocketAddr, peers: &[SocketAddr]) -> io::Result<Command> {
         let jars = match self {
-            Self::Tidelog(binary) => return Ok(node_command(binary, data, id, address, peers)),
+            Self::Tidelog(binary) => {
+                return require_optimized(binary).map(|()| node_command(binary, data, id, address, peers));
+            }
             Self::Kafka(jars) => jars,
         };
         let mut script = Command::new("python3");
@@ -70,11 +72,12 @@ impl System {
     ///
     /// # Errors
     ///
-    /// Fails if the current directory is unknown.
+    /// Fails if the current directory is unknown, or if tidelog is unoptimized.
     pub fn worker(&self, mode: &str) -> io::Result<Command> {
         let mut command;
         match self {
             Self::Tidelog(binary) => {
+                require_optimized(binary)?;
                 command = Command::new(fs::canonicalize(binary).as_ref().unwrap_or(binary));
                 command.args(["--log", "warn", "connect", &mode.to_lowercase()]);
             }
@@ -93,6 +96,20 @@ impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if matches!(self, Self::Tidelog(_)) { "tidelog" } else { "java" })
     }
+}
+
+/// Checks that `tidelog` or `tidelog-sim` is worth measuring.
+///
+/// # Errors
+///
+/// Fails if the program does not start, or reports that it is unoptimized.
+pub fn require_optimized(program: &Path) -> io::Result<()> {
+    let failure = |why: &dyn fmt::Display| io::Error::other(format!("{}: {why}", program.display()));
+    let output = Command::new(program).arg("--version").output().map_err(|error| failure(&error))?;
+    if String::from_utf8_lossy(&output.stderr).contains("unoptimized") {
+        return Err(failure(&"cannot measure an unoptimized build: use `cargo build --release`"));
+    }
+    Ok(())
 }
 
 /// Returns a `java` command with the jars of this directory on its class path.

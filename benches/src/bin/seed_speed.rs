@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tidelog_benches::figures::load;
+use tidelog_benches::node::require_optimized;
 
 /// The unit of CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
@@ -62,6 +63,8 @@ fn main() -> ExitCode {
 }
 
 fn compare(args: &Args) -> Result<(), Box<dyn Error>> {
+    require_optimized(&args.old)?;
+    require_optimized(&args.new)?;
     let mut files: Vec<PathBuf> = fs::read_dir(&args.draw)
         .map_err(|error| format!("{}: {error}", args.draw.display()))?
         .map(|entry| Ok(entry?.path()))

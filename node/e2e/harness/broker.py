@@ -3,6 +3,8 @@
 import contextlib
 import json
 import os
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -15,6 +17,12 @@ if TYPE_CHECKING:
     from confluent_kafka import Consumer, TopicPartition
 
 TIDELOG = os.path.abspath(os.environ.get("TIDELOG", ROOT / "target/release/tidelog"))
+
+
+def require_optimized(program: str) -> None:
+    """Ends a benchmark that would measure an unoptimized build."""
+    if b"unoptimized" in subprocess.run([program, "--version"], capture_output=True, check=False).stderr:
+        sys.exit(f"{program}: cannot measure an unoptimized build: use `cargo build --release`")
 
 
 class Certificates:
@@ -72,6 +80,8 @@ class Broker(Server):
 
     def command(self) -> Sequence[object]:
         """A node with one plaintext listener and no settings gets only flags that every release has."""
+        if Path(sys.argv[0]).resolve().is_relative_to(ROOT / "benches"):
+            require_optimized(self.program)
         is_plain = list(self.addresses) == ["PLAINTEXT"]
         flags = [f"--listen={self.address}" if is_plain else f"--config=listeners={self.listener_list()}"]
         if len(self.voters) > 1:
