@@ -29,6 +29,7 @@ fn run_lasting_faults(shard: usize, shards: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn held_operations_are_released_after_the_state_has_changed() {
     let scenario = scenario(12, json!({"disk_faults": {"hold_interval": SECOND / 4, "isolations": 1_000}}));
     let mut missing = vec!["held_past_leader_change", "held_past_checkpoint"];
@@ -41,6 +42,7 @@ fn held_operations_are_released_after_the_state_has_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_is_found_by_the_read_that_it_was_aimed_at() {
     let mut scenario = scenario(12, json!({"disk_faults": {"damaged_reads": 1_000}}));
     scenario.consumers[0].seeks = 300;

@@ -17,6 +17,7 @@ fn run(mutants: Mutants) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow"]
 fn full_leader_is_replaced_and_dead_broker_is_fenced() {
     let outcome = run(Mutants::default());
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);

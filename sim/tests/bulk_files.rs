@@ -57,6 +57,7 @@ fn bytes_written(scenario: Scenario) -> (BTreeMap<String, u64>, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_batches_are_written_once() {
     let mut scenario = scenario(15, 64 * KIB);
     (scenario.brokers, scenario.voters) = (1, 1);
@@ -106,6 +107,7 @@ fn small_volumes(padding: u64) -> (Scenario, Plan) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn brokers_keep_writing_on_small_volumes() {
     for padding in [900, 4 * KIB] {
         let outcome = run(small_volumes(padding), Options::default());
@@ -115,6 +117,7 @@ fn brokers_keep_writing_on_small_volumes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn brokers_survive_writes_that_need_space() {
     let (mut scenario, _) = small_volumes(4 * KIB);
     scenario.variations.volume.iter_mut().for_each(|volume| volume.overwrites_need_space = true);
@@ -148,6 +151,7 @@ fn older_feature_level() -> (Scenario, Plan) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn directed_runs_pass_and_reach_their_situations() {
     for (inputs, situation) in [
         (retention_and_crashes(), "bulk-ranges-discarded"),

@@ -26,16 +26,19 @@ fn assert_passes(exactly_once: Option<TransactionBoundary>, bad_records: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_delivers_at_least_once_under_worker_faults() {
     assert_passes(None, true);
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_delivers_exactly_once_under_worker_faults() {
     assert_passes(Some(TransactionBoundary::Poll), false);
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_delivers_exactly_once_around_rejected_records() {
     assert_passes(Some(TransactionBoundary::Poll), true);
 }

@@ -32,6 +32,7 @@ fn same_seed_produces_the_same_outcome() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tracing_does_not_change_the_outcome() {
     let lines = Rc::new(Cell::new(0_u64));
     let counter = Rc::clone(&lines);
@@ -50,11 +51,13 @@ fn step_limit_is_exact_and_deterministic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn different_seeds_produce_different_traces() {
     assert_ne!(run(short(5), Options::default()).trace_hash, run(short(6), Options::default()).trace_hash);
 }
 
 #[test]
+#[ignore = "slow"]
 fn saved_run_reproduces_its_seed() {
     let (scenario, plan) = short(7);
     let text = failure::write(&scenario, &plan);

@@ -65,6 +65,7 @@ fn contains(now: &serde_json::Value, then: &serde_json::Value) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn frozen_run_still_passes() {
     let (name, text) = files().swap_remove(6);
     let (scenario, plan) = parsed(&name, &text);

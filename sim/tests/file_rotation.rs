@@ -6,6 +6,7 @@ use tidelog_sim::{Options, Plan, SECOND, Verdict, World};
 use crate::fixtures::plain;
 
 #[test]
+#[ignore = "slow"]
 fn every_line_of_a_rotated_file_reaches_the_sink() {
     let mut scenario = plain(1, 15);
     (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());

@@ -43,12 +43,14 @@ fn share_group(spec: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dynamic_and_static_members_migrate_in_both_directions() {
     let variations = consumer_group(&json!({"migration_period": 2 * SECOND, "patterns": 500}));
     (1..=2).for_each(|seed| assert_passes(seed, &variations, &["consumer_protocol_records"]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn share_group_finishes_every_record() {
     let variations = share_group(&json!({
         "members": 3, "lock": SECOND, "delivery_limit": 3, "releases": 300, "rejects": 50, "renewals": 100,
@@ -65,6 +67,7 @@ fn share_group_finishes_every_record() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn share_group_continues_from_its_reset_offsets() {
     assert_passes(1, &share_group(&json!({"releases": 100, "resets": SECOND})), &["share_offsets_reset"]);
 }

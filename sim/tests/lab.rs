@@ -297,6 +297,7 @@ fn worked_experiments_are_valid() {
         let experiment = Experiment::parse(&fs::read_to_string(&path).expect("a text file"), &[]);
         let mut spec = experiment.unwrap_or_else(|error| panic!("{path:?}: {error}")).points()[0].spec.clone();
         spec = spec.with("producer.shop.rate", "5").expect("each has this producer");
+        spec = spec.with("producer.shop.config.enable.idempotence", "true").expect("a valid setting");
         assert_eq!(run(&spec).0.code(), 0, "{path:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! The simulator's integration tests, in one binary so that they link once and run in parallel.
 
-/// Splits a slow test into a module `$name` of tests that run in parallel. Each calls `$run(shard, shards)`, with
+/// Splits a slow test into a module `$name` of ignored tests that run in parallel. Each calls `$run(shard, shards)`, with
 /// `shard` counted from 0.
 macro_rules! sharded_test {
     ($name:ident, $run:ident) => {
@@ -11,6 +11,7 @@ macro_rules! sharded_test {
             const SHARDS: usize = [$($shard),+].len();
             $(
                 #[test]
+                #[ignore = "slow"]
                 fn $test() {
                     super::$run($shard, SHARDS);
                 }

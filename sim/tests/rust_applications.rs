@@ -43,6 +43,7 @@ async fn copy(mut kafka: LabKafka) -> Result<(), Failure> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactional_copy_is_exact_through_kills_and_lost_responses() {
     let file = "duration = '6s'\nseeds = 2\ntopic.orders = {}\ntopic.copies = {}\n\
                 producer.shop = { topic = 'orders', rate = 10 }";

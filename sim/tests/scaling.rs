@@ -36,6 +36,7 @@ fn assert_covers(expected: &[&str], inputs: impl Fn(u64) -> (Scenario, Plan)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_move_within_the_throttle_while_followers_serve_consumers() {
     let scaling = json!({"moves": 300_000, "throttle": 8_000, "racks": 3, "metadata_delays": 2 * SECOND});
     let expected =

@@ -47,11 +47,13 @@ fn registries() -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn registries_agree_under_faults_and_compaction() {
     assert_passes(&registries(), &["server_kill", "server_pause", "server_partition", "schema_deleted", "compacted"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn proxies_skip_no_record_when_responses_are_lost() {
     let mut variations = proxies();
     variations["registry"] = json!({"pause": SECOND, "outages": 300});
@@ -59,6 +61,7 @@ fn proxies_skip_no_record_when_responses_are_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn converters_skip_no_record_during_outages() {
     for format in ["avro", "protobuf", "json_schema"] {
         assert_passes(&converters(format), &["converter_request_sent", "registry_outage", "source_lines_written"]);
@@ -66,6 +69,7 @@ fn converters_skip_no_record_during_outages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn converter_of_an_exactly_once_source_repeats_no_record_during_outages() {
     let mut variations = converters("avro");
     variations["connect_cluster"] = json!({"exactly_once": "poll", "session": 2 * SECOND});

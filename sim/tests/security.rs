@@ -10,6 +10,7 @@ use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Shape, Target, Verdict, Wo
 use crate::fixtures::{plain, plan};
 
 #[test]
+#[ignore = "slow"]
 fn traces_and_recordings_hold_no_password_or_token() {
     let mut scenario = plain(1, 15);
     scenario.variations.security = true;

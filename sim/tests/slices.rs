@@ -7,6 +7,7 @@ use tidelog_sim::{Fault, Options, SECOND, Target, Verdict};
 use crate::fixtures::{plain, plan, run};
 
 #[test]
+#[ignore = "slow"]
 fn cluster_with_small_slices_survives_a_power_loss() {
     let outcome = |slice_units| {
         let mut scenario = plain(1, 7);

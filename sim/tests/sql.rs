@@ -42,11 +42,13 @@ fn assert_passes(variations: &Value, names: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn aggregates_count_each_record_once_across_crashes() {
     assert_passes(&crashes(), &["step_crash", "sql_query_restarted", "sql_result_checked", "sql_pull_answered"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn windows_and_joins_move_between_servers_with_a_small_cache() {
     let kinds = kind("session") | kind("stream-stream") | kind("stream-table");
     let sql = json!({"kinds": kinds, "queries": 3, "cache_bytes": 2_048, "faults": 3 * SECOND});
@@ -54,6 +56,7 @@ fn windows_and_joins_move_between_servers_with_a_small_cache() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pull_queries_need_the_right_to_read() {
     assert_passes(&logins(), &["sql_pull_answered", "sql_request_denied"]);
 }

@@ -18,6 +18,7 @@ const ONE: NodeId = NodeId(1);
 
 /// A client may create 10,000 partitions; the broker goes on.
 #[test]
+#[ignore = "slow"]
 fn a_topic_of_many_partitions_can_be_served() {
     let mut cluster = TestCluster::new(1);
     cluster.ready();
@@ -150,6 +151,7 @@ fn leaders_of_nothing_are_forgotten() {
 
 /// Two of three brokers go on writing, and do not checkpoint without end, while the third is away.
 #[test]
+#[ignore = "slow"]
 fn two_of_three_go_on_writing() {
     let mut cluster = TestCluster::new(3);
     cluster.ready();
@@ -377,6 +379,7 @@ fn ends_with(spoils: fn(&mut Envelope)) -> String {
 /// A partition that is not written to is at rest, and looked at once in many seconds where there are hundreds of them: yet its next batch
 /// reaches its file within one, and is there after a restart.
 #[test]
+#[ignore = "slow"]
 fn a_partition_at_rest_wakes_up_for_a_batch() {
     let mut cluster = TestCluster::new(1);
     cluster.ready();

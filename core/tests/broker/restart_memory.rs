@@ -50,6 +50,7 @@ fn restart_and_measure(cluster: &mut TestCluster, node: NodeId) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restart_holds_a_bounded_part_of_the_journal_and_recovers_all_of_it() {
     for nodes in [1, 3] {
         let mut cluster = filled(nodes);
@@ -66,6 +67,7 @@ fn restart_holds_a_bounded_part_of_the_journal_and_recovers_all_of_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replica_that_dropped_replayed_entries_brings_a_follower_up_to_date() {
     let mut cluster = filled(3);
     let leader = cluster.leader();

@@ -155,6 +155,7 @@ fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_cluster_keeps_going_when_the_journal_wraps() {
     let mut cluster = TestCluster::new(3);
     cluster.ready();

@@ -29,7 +29,7 @@ fn session(cut: Box<dyn FnMut(usize) -> usize>) -> (Results, Vec<String>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(4, 48), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_cut_gives_the_same_results(pieces in proptest::collection::vec(1usize..40, 1..30)) {

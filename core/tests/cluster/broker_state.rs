@@ -268,6 +268,7 @@ fn cluster_below_level_5_neither_sends_statuses_nor_fences() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn full_broker_transfers_leadership_and_takes_it_back_only_with_space() {
     let mut cluster = cluster(3, |_| {});
     assert_eq!(assign(&mut cluster, "t", &[1, 2, 3]), 0);

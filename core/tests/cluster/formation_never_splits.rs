@@ -272,7 +272,7 @@ fn the_late_charter_of_a_wiped_founder_is_not_believed() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(20, 1_000), ..ProptestConfig::default() })]
 
     #[test]
     fn one_cluster_whatever_happens(deeds in prop::collection::vec(deed(), 0..160), listed in prop_oneof![4 => Just(3), 1 => 1..=4_u32], all in 2..=4_u32) {

@@ -302,6 +302,7 @@ fn source_skips_nothing_if_its_clock_disagrees_with_the_broker() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn source_skips_the_records_whose_destination_cannot_exist() {
     for creates_topics in [true, false] {
         let mut world = world(&source(), &json!({}), &[("a.b", "retention.ms", "-1")]);
@@ -328,6 +329,7 @@ fn first_record_without_a_key_waits_for_a_good_one_and_is_then_skipped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn source_fails_if_its_configuration_lets_no_record_succeed() {
     let router = |to| json!({ "transforms": "t", "transforms.t.type": "RegexRouter", "transforms.t.regex": "(.+)", "transforms.t.replacement": to });
     for more in [

@@ -150,6 +150,7 @@ fn nothing_is_missed_when_another_topic_matches() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nobody_waits_for_a_sink_that_was_removed_as_soon_as_it_began() {
     // It connects, joins, leads, shares out and begins to read.
     for ms in (0..15).map(|nth| nth * 10).chain([1_000]) {
@@ -197,6 +198,7 @@ fn a_sink_that_began_at_the_end_misses_nothing_from_then_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sink_whose_brokers_are_away_says_so_until_they_are_back() {
     let mut world = World::new();
     world.start(0);

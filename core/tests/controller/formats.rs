@@ -145,7 +145,7 @@ fn step(image: &mut Image, index: Index, entry: Option<Command>) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(128))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(20, 128)))]
 
     /// The same log gives the same answers, image and digest, also when the image went through a snapshot on the way, and
     /// commands through their bytes.

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use crate::support::journal::model::{Op, World, op};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, max_shrink_iters: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(20, 400), max_shrink_iters: 300, ..ProptestConfig::default() })]
 
     #[test]
     fn what_was_durable_comes_back(ops in prop::collection::vec(op(), 1..150)) {

@@ -202,7 +202,7 @@ fn a_start_takes_along_what_stands_in_the_files_that_hold_least() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, max_shrink_iters: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(5, 100), max_shrink_iters: 300, ..ProptestConfig::default() })]
 
     #[test]
     fn files_stay_few_when_relief_is_heeded(ops in prop::collection::vec(op(), 100..300), carry in any::<bool>()) {

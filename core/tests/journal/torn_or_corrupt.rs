@@ -212,7 +212,7 @@ fn harm() -> impl Strategy<Value = Harm> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, max_shrink_iters: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(20, 400), max_shrink_iters: 300, ..ProptestConfig::default() })]
 
     #[test]
     fn damage_in_a_sealed_journal_shortens_nothing_silently(

@@ -331,7 +331,7 @@ fn apply(log: &mut Log, entry: &Entry) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(500))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(20, 500)))]
 
     #[test]
     fn only_what_was_replaced_is_taken_out(acts in proptest::collection::vec(act(), 1..150), seed in any::<u64>()) {

@@ -92,7 +92,7 @@ fn run(world: &mut World, acts: Vec<Act>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(20, 400)))]
 
     #[test]
     fn the_log_is_what_was_appended(acts in proptest::collection::vec(act(), 1..120), seed in any::<u64>()) {

@@ -285,7 +285,7 @@ impl Fixture {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(20, 200)))]
 
     #[test]
     fn consumer_sees_exactly_the_committed_records(actions in vec(action(), 1..200), commits in any::<bool>()) {

@@ -131,6 +131,7 @@ fn move_survives_a_restart_of_any_broker_at_any_moment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn move_that_is_outpaced_by_writes_is_stalled_and_does_not_delay_them() {
     let mut fixture = Fixture::new(2, &[1], MANY);
     fixture.configure(SEND_RATE, Some(&RECORD_BYTES.to_string()));

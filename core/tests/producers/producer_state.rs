@@ -75,7 +75,7 @@ fn sequence(number: i64) -> i32 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(20, 300)))]
 
     #[test]
     fn verdicts_agree_with_the_whole_history(

@@ -206,7 +206,7 @@ fn versions_of_both() -> impl Iterator<Item = (ApiKey, i16)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(4, 48)))]
 
     #[test]
     fn requests(seed: u64) {

@@ -51,7 +51,7 @@ fn mutate(bytes: &mut Vec<u8>, d: &mut Drawer) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(4, 48)))]
 
     #[test]
     fn mutated_messages(seed: u64) {

@@ -11,7 +11,7 @@ use tidelog_core::kafka::*;
 use tidelog_core::limits;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(4, 48)))]
 
     #[test]
     fn requests(seed: u64) {

@@ -4,11 +4,10 @@
 
 use tidelog_core::id::{NodeId, Term};
 use tidelog_core::time::{Duration, Instant};
-use tidelog_testkit::Command;
+use tidelog_testkit::{Command, size};
 
 use crate::support::test_cluster::TestCluster;
 
-const ELECTIONS: usize = 200;
 /// Set for the other process: it says what it saw, on lines that begin with this.
 const OTHER: &str = "TIDELOG_TEST_OTHER_PROCESS";
 
@@ -37,8 +36,9 @@ fn lines(held: &[(Instant, NodeId, Term)]) -> Vec<String> {
 
 #[test]
 fn the_same_elections_in_two_processes() {
+    let count = size(20, 200);
     if std::env::var_os(OTHER).is_some() {
-        lines(&elections(ELECTIONS)).iter().for_each(|line| println!("{line}"));
+        lines(&elections(count)).iter().for_each(|line| println!("{line}"));
         return;
     }
     let this = std::env::current_exe().expect("this is a program");
@@ -47,7 +47,7 @@ fn the_same_elections_in_two_processes() {
     let module = module_path!().split_once("::").map_or("", |(_, module)| module);
     other.args(["--exact", &format!("{module}::the_same_elections_in_two_processes"), "--nocapture"]).env(OTHER, "1");
     let other = other.spawn();
-    let here = elections(ELECTIONS);
+    let here = elections(count);
     let other = other.output();
     assert!(other.status.success());
     let said = String::from_utf8(other.stdout).expect("text");
@@ -57,11 +57,12 @@ fn the_same_elections_in_two_processes() {
     // They were elections of their own: terms ascend, and every broker won some.
     assert!(here.is_sorted_by(|earlier, later| earlier.2 < later.2));
     for node in 1..=3 {
-        assert!(here.iter().filter(|held| held.1 == NodeId(node)).count() > ELECTIONS / 10, "broker {node} wins too");
+        assert!(here.iter().filter(|held| held.1 == NodeId(node)).count() > count / 10, "broker {node} wins too");
     }
 }
 
 #[test]
 fn the_same_elections_twice_on_one_thread() {
-    assert_eq!(elections(100), elections(100));
+    let count = size(10, 100);
+    assert_eq!(elections(count), elections(count));
 }

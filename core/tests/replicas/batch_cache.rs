@@ -6,6 +6,7 @@ use tidelog_core::time::Duration;
 use super::support::*;
 
 #[test]
+#[ignore = "slow"]
 fn idle_partitions_release_cached_batches_when_partitions_are_added() {
     const BUDGET: usize = 60_000;
     let mut cluster = brokers(1, |settings| settings.tail_bytes = BUDGET as u64);

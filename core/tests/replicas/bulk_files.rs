@@ -242,6 +242,7 @@ fn bulk_files_wait_for_the_feature_level() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletion_frees_a_full_disk_and_keeps_the_other_topic() {
     let deletions: [fn(&mut TestCluster); 2] = [|it| delete(it, "t"), |it| delete_records(it, 100)];
     for (deletion, restart) in deletions.into_iter().flat_map(|it| [(it, false), (it, true)]) {
@@ -263,6 +264,7 @@ fn deletion_frees_a_full_disk_and_keeps_the_other_topic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletion_frees_a_disk_on_which_a_producer_took_the_last_space() {
     // All batches of `t` are in bulk files that the journal still uses. The disk fills up at various points of a file.
     for count in 6..14 {
@@ -382,6 +384,7 @@ fn unreadable_state_or_map_keeps_its_batches() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_bulk_file_is_repaired_from_another_replica() {
     let mut cluster = start(3);
     produce(&mut cluster, &["t", "u"], 40);

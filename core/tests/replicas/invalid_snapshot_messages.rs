@@ -89,7 +89,7 @@ fn lie() -> impl Strategy<Value = SnapshotMessage> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tidelog_testkit::size(4, 40), ..ProptestConfig::default() })]
 
     #[test]
     fn lies_change_nothing(lies in proptest::collection::vec(lie(), 1..30)) {

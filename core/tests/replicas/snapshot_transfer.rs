@@ -76,6 +76,7 @@ fn read_all(cluster: &mut TestCluster, node: NodeId) -> i64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_far_behind_copies_what_it_missed() {
     let (mut cluster, first, away, test_node) = one_away(&[], 3, 80);
     let status = cluster.partition(first);
@@ -158,6 +159,7 @@ fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_what_is_missing_travels() {
     fn copied(cluster: &TestCluster, node: NodeId) -> u64 {
         let note =
@@ -265,6 +267,7 @@ fn a_silent_follower_loses_its_lease_and_gets_another() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pieces_that_are_not_what_was_said_are_never_installed() {
     let (mut cluster, first, away, node) = one_away(&[], 3, 80);
     cluster.spoils = |envelope| {

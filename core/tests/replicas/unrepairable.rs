@@ -39,6 +39,7 @@ fn with_records(configs: &[(&str, &str)]) -> TestCluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_records_are_reported_until_they_are_deleted() {
     let harms: [fn(&mut Vec<u8>) -> bool; 3] = [
         |_| false,

@@ -84,6 +84,7 @@ fn journal_bytes(cluster: &TestCluster) -> usize {
 const SHORT_RETENTION: &[(&str, &str)] = &[("retention.bytes", "32768")];
 
 #[test]
+#[ignore = "slow"]
 fn journal_never_fills_a_small_volume() {
     for size in [2 * JOURNAL_FILE, 5 * JOURNAL_FILE] {
         let mut cluster = start(1, size, SHORT_RETENTION, |it| it.options.bulk_batch_bytes_min = Some(2_048));
@@ -95,6 +96,7 @@ fn journal_never_fills_a_small_volume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn journal_shrinks_when_another_program_fills_the_disk() {
     let mut cluster = start(1, LARGE_VOLUME, SHORT_RETENTION, |_| {});
     assert!((0..300).all(|_| try_write(&mut cluster, "t", 4 * KIB)));
@@ -108,6 +110,7 @@ fn journal_shrinks_when_another_program_fills_the_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_a_topic_or_its_records_makes_a_full_volume_writable() {
     let deletions: [fn(&mut TestCluster); 2] = [|it| delete(it, "t"), |it| delete_records(it, -1)];
     for (deletion, restarts) in deletions.into_iter().flat_map(|it| [(it, 0), (it, 3)]) {
@@ -132,6 +135,7 @@ fn batch_that_does_not_fit_is_rejected_and_blocks_no_deletion() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn gauge_stays_up_while_the_disk_is_full_and_falls_after_a_deletion() {
     let mut cluster = start(1, 3 * JOURNAL_FILE, &[], |_| {});
     write_until_full(&mut cluster, "t");
@@ -166,6 +170,7 @@ fn writes_that_need_space_are_repeated_until_there_is_some() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn full_follower_frees_the_records_that_its_leader_deleted() {
     for prepare in
         [(|it| it.settings.window_bytes = 8 * 1024) as fn(&mut TestCluster), |it| it.settings.window_bytes = 1 << 24]

@@ -130,6 +130,7 @@ fn has_healed(cluster: &mut TestCluster, node: NodeId) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_without_a_segment_heals() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
@@ -143,6 +144,7 @@ fn a_follower_without_a_segment_heals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_with_a_short_segment_or_index_heals() {
     for kind in [FileKind::Segment, FileKind::SegmentIndex] {
         let (mut cluster, follower) = laden();
@@ -156,6 +158,7 @@ fn a_follower_with_a_short_segment_or_index_heals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_without_its_last_segment_heals() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
@@ -172,6 +175,7 @@ fn a_follower_without_its_last_segment_heals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_whose_state_is_damaged_votes_and_acknowledges_until_it_heals() {
     let (mut cluster, follower) = laden();
     // While no other broker offers files, nothing is repaired.
@@ -204,6 +208,7 @@ fn loses_offers(_: NodeId, _: NodeId, envelope: &Envelope) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_without_a_state_that_alone_has_all_leads_only_to_hand_over() {
     let (mut cluster, follower) = laden();
     let first = cluster.leader();
@@ -232,6 +237,7 @@ fn a_replica_without_a_state_that_alone_has_all_leads_only_to_hand_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nobody_hands_over_to_a_replica_that_says_it_is_damaged() {
     let (mut cluster, _) = laden();
     cluster.pass(Duration::from_secs(30));
@@ -263,6 +269,7 @@ fn nobody_hands_over_to_a_replica_that_says_it_is_damaged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_controller_whose_state_is_damaged_heals() {
     let (mut cluster, follower) = laden();
     let mut test_node = cluster.stop(follower);
@@ -317,6 +324,7 @@ fn a_single_node_whose_controller_is_damaged_stops() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_batch_is_damaged_hands_over_and_heals() {
     let (mut cluster, _) = laden();
     let first = cluster.leader();
@@ -360,6 +368,7 @@ fn the_only_replica_of_a_partition_refuses_and_others_go_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_without_a_state_that_was_away_for_long_takes_files_and_clears_the_former_away() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
@@ -374,6 +383,7 @@ fn a_follower_without_a_state_that_was_away_for_long_takes_files_and_clears_the_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_is_found_before_anybody_reads_it() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
@@ -385,6 +395,7 @@ fn a_flipped_bit_is_found_before_anybody_reads_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_of_an_index_is_found_before_anybody_looks_there() {
     let (mut cluster, follower) = laden();
     let mut node = cluster.stop(follower);
@@ -396,6 +407,7 @@ fn a_flipped_bit_of_an_index_is_found_before_anybody_looks_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_that_is_found_after_other_damage_was_healed_heals_too() {
     let (mut cluster, follower) = laden();
     for healed in 1..=2 {
@@ -415,6 +427,7 @@ fn damage_that_is_found_after_other_damage_was_healed_heals_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_lends_damaged_files_finds_out_and_another_lends() {
     let (mut cluster, follower) = laden();
     let first = cluster.leader();

@@ -217,6 +217,7 @@ fn a_journal_that_was_never_opened_is_not_missed() {
 
 /// Wherever a bit flips: what is not suspended is what it was, what is begins anew, and all acknowledged records are there.
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_costs_the_replicas_whose_groups_stood_there() {
     let mut partly = 0;
     let written = {

@@ -20,6 +20,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::peer::{BadEnvelope, Envelope, SnapshotMessage};
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
+use tidelog_testkit::size;
 
 use super::disk::MemoryDisk;
 
@@ -238,11 +239,14 @@ impl TestCluster {
             test_node.broker.step(self.now, input, &mut out);
             if let Some(before) = before {
                 test_node.broker.check_after(&before, &out);
-                test_node.broker.check_settled();
+                if self.steps.is_multiple_of(size(7, 1)) {
+                    test_node.broker.check_settled();
+                }
             }
             self.steps += 1;
             // A check costs as much as several steps, and most are ticks and heartbeats.
-            if self.checks_invariants && (!out.events.is_empty() || self.steps.is_multiple_of(17)) {
+            let is_sampled = self.steps.is_multiple_of(size(101, 17)) || size(false, !out.events.is_empty());
+            if self.checks_invariants && is_sampled {
                 test_node.broker.check();
             }
             for event in out.events.drain(..) {

@@ -13,7 +13,7 @@ use crate::wait::TIMEOUT;
 
 /// The only variables that a child inherits: those that locate programs and libraries, and those of tools that
 /// instrument the build or select the code under test.
-const INHERITED: [&str; 12] = [
+const INHERITED: [&str; 13] = [
     "PATH",
     "HOME",
     "TMPDIR",
@@ -26,6 +26,7 @@ const INHERITED: [&str; 12] = [
     "LLVM_PROFILE_FILE",
     "TIDELOG_MUTATION",
     "TIDELOG_TEST_PORTABLE_IO",
+    "TIDELOG_TEST_SLOW",
 ];
 
 /// Like [`std::process::Command`], but the child has a minimal environment, no plugins and no profiles. By default

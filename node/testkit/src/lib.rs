@@ -10,6 +10,7 @@ mod net;
 mod pipe;
 mod process;
 mod scratch;
+mod size;
 mod startup;
 mod wait;
 
@@ -19,4 +20,5 @@ pub use pipe::{Pipe, closed_pipe, full_device};
 pub use process::Process;
 pub use rustix::process::Signal;
 pub use scratch::Scratch;
+pub use size::size;
 pub use wait::{TIMEOUT, eventually, wait_until};
