@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::de::IgnoredAny;
 use tidelog_protocol::time::Timestamp;
+use tidelog_text::json::{self, Expected, SyntaxError};
 
 use crate::response::{Error, code, quote};
 
@@ -71,7 +72,8 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// Returns the position after the closing quote of the string whose content starts at `at`.
+/// Returns the position after the closing quote of the string whose content starts at `at`. The text is valid,
+/// so a search for quotes alone is enough, and is faster on long strings than [`json::Reader::skip_string`].
 fn string_end(text: &str, mut at: usize) -> usize {
     while let Some(length) = text[at..].find('"') {
         let backslashes = text[at..at + length].bytes().rev().take_while(|byte| *byte == b'\\').count();
@@ -84,65 +86,55 @@ fn string_end(text: &str, mut at: usize) -> usize {
 }
 
 /// A position in a JSON text.
-pub(crate) struct Reader<'a> {
-    text: &'a str,
-    at: usize,
-}
+pub(crate) struct Reader<'a>(json::Reader<'a>);
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Error> {
         let text = str::from_utf8(bytes).map_err(|error| {
             Error::new(code::BAD_REQUEST, format!("Invalid UTF-8 at byte {}.", error.valid_up_to()))
         })?;
-        Ok(Self { text: text.trim_start_matches('\u{feff}'), at: 0 })
+        Ok(Self(json::Reader::new(text.trim_start_matches('\u{feff}'))))
     }
 
     /// Skips whitespace, and returns the next byte.
     pub(crate) fn peek(&mut self) -> Option<u8> {
-        let bytes = self.text.as_bytes();
-        while matches!(bytes.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
-        }
-        bytes.get(self.at).copied()
+        self.0.peek()
     }
 
-    fn take(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        self.at += usize::from(is_next);
-        is_next
+    #[cold]
+    fn syntax_error(&self, SyntaxError { at, expected, .. }: SyntaxError) -> Error {
+        let expected = expected.to_string().replace('\'', "`");
+        let found = quote(&self.0.text[at..]);
+        Error::new(code::BAD_REQUEST, format!("Invalid JSON at byte {at}: expected {expected} at {found}"))
     }
 
-    fn syntax_error(&self, expected: &str) -> Error {
-        let found = quote(&self.text[self.at..]);
-        Error::new(code::BAD_REQUEST, format!("Invalid JSON at byte {}: expected {expected} at {found}", self.at))
+    fn expected(&self, expected: &'static str) -> Error {
+        self.syntax_error(self.0.error(Expected::Other(expected)))
     }
 
     pub(crate) fn end(&mut self) -> Result<(), Error> {
-        if self.peek().is_none() { Ok(()) } else { Err(self.syntax_error("the end")) }
+        if self.peek().is_none() { Ok(()) } else { Err(self.expected("the end")) }
     }
 
     /// Validates the next value, to any depth without recursion.
     pub(crate) fn raw(&mut self) -> Result<Raw<'a>, Error> {
         self.peek();
-        let rest = &self.text[self.at..];
+        let rest = &self.0.text[self.0.at..];
         let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-        let Some(Ok(_)) = values.next() else { return Err(self.syntax_error("a valid value")) };
-        self.at += values.byte_offset();
+        let Some(Ok(_)) = values.next() else { return Err(self.expected("a valid value")) };
+        self.0.at += values.byte_offset();
         Ok(Raw(&rest[..values.byte_offset()]))
     }
 
     /// Calls `field` to read the value of each field of an object. A field that is null counts as missing.
     pub(crate) fn object(&mut self, mut field: impl FnMut(&mut Self, &str) -> Result<(), Error>) -> Result<(), Error> {
-        self.list(*b"{}", "an object", |reader| {
-            if reader.peek() != Some(b'"') {
-                return Err(reader.syntax_error("a name in double quotes"));
-            }
-            let name = reader.raw()?.string()?;
-            if !reader.take(b':') {
-                return Err(reader.syntax_error("`:`"));
-            }
-            if reader.peek() == Some(b'n') { reader.raw().map(drop) } else { field(reader, &name) }
-        })
+        let mut is_first = true;
+        while self.next_item(*b"{}", "an object", std::mem::take(&mut is_first))? {
+            let name = self.raw()?.string()?;
+            self.0.colon().map_err(|error| self.syntax_error(error))?;
+            if self.peek() == Some(b'n') { self.raw().map(drop) } else { field(self, &name) }?;
+        }
+        Ok(())
     }
 
     /// Reads an array of at most `length_max` items. An error names the item.
@@ -153,7 +145,7 @@ impl<'a> Reader<'a> {
         mut item: impl FnMut(&mut Self) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
         let mut items = Vec::new();
-        self.list(*b"[]", "an array", |reader| {
+        while self.next_item(*b"[]", "an array", items.is_empty())? {
             let index = items.len();
             if index == length_max {
                 return Err(Error::new(
@@ -161,29 +153,15 @@ impl<'a> Reader<'a> {
                     format!("There are more than {length_max} {name}: send fewer."),
                 ));
             }
-            items.push(item(reader).map_err(|error| error.within(format_args!("{name}[{index}]")))?);
-            Ok(())
-        })?;
+            items.push(item(self).map_err(|error| error.within(format_args!("{name}[{index}]")))?);
+        }
         Ok(items)
     }
 
-    fn list(
-        &mut self,
-        [open, close]: [u8; 2],
-        kind: &str,
-        mut item: impl FnMut(&mut Self) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        if !self.take(open) {
+    fn next_item(&mut self, [open, close]: [u8; 2], kind: &str, is_first: bool) -> Result<bool, Error> {
+        if is_first && self.peek() != Some(open) {
             return Err(self.raw()?.expected(kind));
         }
-        let mut is_first = true;
-        while !self.take(close) {
-            if !is_first && !self.take(b',') {
-                return Err(self.syntax_error(&format!("`,` or `{}`", char::from(close))));
-            }
-            is_first = false;
-            item(self)?;
-        }
-        Ok(())
+        self.0.next_item(close, is_first).map_err(|error| self.syntax_error(error))
     }
 }

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use tidelog_text::json::{Expected, Reader, SyntaxError};
 
 use crate::error::{SchemaError, ValueError, invalid};
 use crate::limits::VALUE_DEPTH_MAX;
 use crate::value::{Name, Value};
+
+const LESS_NESTING: Expected = Expected::Other("less nesting");
 
 /// How a decoded value is written as JSON. Encoding accepts both styles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,132 +28,81 @@ pub enum JsonStyle {
 impl Value {
     /// Parses JSON. Of two fields with one name, the last value counts.
     pub fn from_json(text: &str) -> Result<Self, ValueError> {
-        let mut parser = Parser { text, at: 0, is_too_deep: false };
-        parser.document().map_err(ValueError::new)
+        parse(text).map_err(|error| ValueError::new(describe(error, text)))
     }
 }
 
 /// Parses the text of a schema.
 pub(crate) fn parse_schema(text: &str) -> Result<Value, SchemaError> {
-    let mut parser = Parser { text, at: 0, is_too_deep: false };
-    parser.document().map_err(|message| if parser.is_too_deep { SchemaError::TooDeep } else { invalid(message) })
+    parse(text)
+        .map_err(|it| if it.expected == LESS_NESTING { SchemaError::TooDeep } else { invalid(describe(it, text)) })
 }
 
-struct Parser<'a> {
-    text: &'a str,
-    at: usize,
-    is_too_deep: bool,
+fn describe(error: SyntaxError, text: &str) -> String {
+    let before = &text.as_bytes()[..error.at];
+    let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
+    let column = before.iter().rev().take_while(|byte| **byte != b'\n').count() + 1;
+    format!("invalid JSON at line {line}, column {column}: expected {}", error.expected).replace('\'', "`")
 }
 
-impl Parser<'_> {
-    fn document(&mut self) -> Result<Value, String> {
-        let result = self.value(0).and_then(|value| if self.peek().is_none() { Ok(value) } else { Err("the end") });
-        result.map_err(|expected| {
-            let before = &self.text.as_bytes()[..self.at];
-            let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-            let column = before.iter().rev().take_while(|byte| **byte != b'\n').count() + 1;
-            format!("invalid JSON at line {line}, column {column}: expected {expected}")
-        })
-    }
+fn parse(text: &str) -> Result<Value, SyntaxError> {
+    let mut json = Reader::new(text);
+    let value = read_value(&mut json, 0)?;
+    if json.peek().is_none() { Ok(value) } else { Err(json.error(Expected::Other("the end"))) }
+}
 
-    /// Skips whitespace, and returns the next byte.
-    fn peek(&mut self) -> Option<u8> {
-        let bytes = self.text.as_bytes();
-        while matches!(bytes.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
-        }
-        bytes.get(self.at).copied()
+fn read_value(json: &mut Reader<'_>, depth: usize) -> Result<Value, SyntaxError> {
+    if depth > VALUE_DEPTH_MAX {
+        return Err(json.error(LESS_NESTING));
     }
-
-    fn take(&mut self, token: &str) -> bool {
-        self.peek();
-        let is_next = self.text[self.at..].starts_with(token);
-        if is_next {
-            self.at += token.len();
-        }
-        is_next
-    }
-
-    /// The error names what was expected.
-    fn value(&mut self, depth: usize) -> Result<Value, &'static str> {
-        if depth > VALUE_DEPTH_MAX {
-            self.is_too_deep = true;
-            return Err("less nesting");
-        }
-        match self.peek() {
-            Some(b'"') => self.string().map(Value::String),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ if self.take("{") => self.object(depth),
-            _ if self.take("[") => self.array(depth),
-            _ if self.take("null") => Ok(Value::Null),
-            _ if self.take("true") => Ok(Value::Bool(true)),
-            _ if self.take("false") => Ok(Value::Bool(false)),
-            _ => Err("a value"),
-        }
-    }
-
-    fn array(&mut self, depth: usize) -> Result<Value, &'static str> {
-        let mut items = Vec::new();
-        while !self.take("]") {
-            if !items.is_empty() && !self.take(",") {
-                return Err("`,` or `]`");
+    match json.peek() {
+        Some(b'"') => read_string(json).map(Value::String),
+        Some(b'-' | b'0'..=b'9') => read_number(json),
+        Some(b'{') => read_object(json, depth),
+        Some(b'[') => {
+            let mut items = Vec::new();
+            while json.next_item(b']', items.is_empty())? {
+                items.push(read_value(json, depth + 1)?);
             }
-            items.push(self.value(depth + 1)?);
+            Ok(Value::Array(items))
         }
-        Ok(Value::Array(items))
+        _ => Ok(json.literal()?.map_or(Value::Null, Value::Bool)),
     }
+}
 
-    fn object(&mut self, depth: usize) -> Result<Value, &'static str> {
-        let mut fields: Vec<(Name, Value)> = Vec::new();
-        let mut positions = BTreeMap::new();
-        while !self.take("}") {
-            if !fields.is_empty() && !self.take(",") {
-                return Err("`,` or `}`");
-            }
-            if self.peek() != Some(b'"') {
-                return Err("a name in double quotes");
-            }
-            let name = Name::from(self.string()?);
-            if !self.take(":") {
-                return Err("`:`");
-            }
-            let value = self.value(depth + 1)?;
-            let position = *positions.entry(Name::clone(&name)).or_insert(fields.len());
-            match fields.get_mut(position) {
-                Some(field) => field.1 = value,
-                None => fields.push((name, value)),
-            }
+fn read_object(json: &mut Reader<'_>, depth: usize) -> Result<Value, SyntaxError> {
+    let mut fields: Vec<(Name, Value)> = Vec::new();
+    let mut positions = BTreeMap::new();
+    while json.next_item(b'}', fields.is_empty())? {
+        let name = Name::from(read_string(json)?);
+        json.colon()?;
+        let value = read_value(json, depth + 1)?;
+        let position = *positions.entry(Name::clone(&name)).or_insert(fields.len());
+        match fields.get_mut(position) {
+            Some(field) => field.1 = value,
+            None => fields.push((name, value)),
         }
-        Ok(Value::Object(fields))
     }
+    Ok(Value::Object(fields))
+}
 
-    fn string(&mut self) -> Result<String, &'static str> {
-        let bytes = self.text.as_bytes();
-        let mut end = self.at + 1;
-        loop {
-            match bytes.get(end) {
-                Some(b'"') => break,
-                Some(b'\\') => end += 2,
-                Some(_) => end += 1,
-                None => return Err("a string that ends"),
-            }
-        }
-        let string = serde_json::from_str(&self.text[self.at..=end])
-            .map_err(|_| "a string with valid escapes and without control characters")?;
-        self.at = end + 1;
-        Ok(string)
-    }
+fn read_string(json: &mut Reader<'_>) -> Result<String, SyntaxError> {
+    let unterminated = json.error(Expected::Other("a string that ends"));
+    let malformed = json.error(Expected::Other("a string with valid escapes and without control characters"));
+    let start = json.at;
+    json.skip_string().map_err(|_| unterminated)?;
+    serde_json::from_str(&json.text[start..json.at]).map_err(|_| malformed)
+}
 
-    fn number(&mut self) -> Result<Value, &'static str> {
-        let rest = &self.text[self.at..];
-        let end = rest.find(|it| !matches!(it, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')).unwrap_or(rest.len());
-        let token = &rest[..end];
-        if serde_json::from_str::<serde_json::Number>(token).is_err() {
-            return Err("a number in the range of a double");
-        }
-        self.at += end;
-        Ok(token.parse().map_or_else(|_| Value::Number(token.into()), Value::Int))
+fn read_number(json: &mut Reader<'_>) -> Result<Value, SyntaxError> {
+    let rest = &json.text[json.at..];
+    let end = rest.find(|it| !matches!(it, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')).unwrap_or(rest.len());
+    let token = &rest[..end];
+    if serde_json::from_str::<serde_json::Number>(token).is_err() {
+        return Err(json.error(Expected::Other("a number in the range of a double")));
     }
+    json.at += end;
+    Ok(token.parse().map_or_else(|_| Value::Number(token.into()), Value::Int))
 }
 
 /// Prints compact JSON. Bytes are in base64.

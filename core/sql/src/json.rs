@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::error::{DataError, excerpt, list};
+use tidelog_text::json::{self, Expected, SyntaxError};
+
+use crate::error::{DataError, excerpt};
 use crate::types::{Field, SqlType};
 use crate::value::Value;
 use crate::{cast, decimal};
@@ -78,32 +80,38 @@ fn write_string(text: &str, out: &mut Vec<u8>) {
 /// Reads JSON that a person or a client wrote as a value of type `ty`. The names of fields match in any case, and dates
 /// and times may have either [`Style`].
 pub fn read(json: &str, ty: &SqlType) -> Result<Value, DataError> {
-    Reader { text: json, at: 0, is_lenient: true }.value(ty)
+    Reader::of_text(json, true)?.value(ty)
 }
 
 /// Reads the JSON of a record. As in ksqlDB, a key matches a field that has its name or its name in upper case, and
 /// text after the first value is ignored.
 pub(crate) struct Reader<'a> {
-    text: &'a str,
-    at: usize,
+    json: json::Reader<'a>,
     is_lenient: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, DataError> {
         let text = str::from_utf8(bytes).map_err(|_| DataError::new("the JSON is not UTF-8"))?;
-        Ok(Self { text: text.trim_start_matches('\u{feff}'), at: 0, is_lenient: false })
+        Self::of_text(text.trim_start_matches('\u{feff}'), false)
+    }
+
+    fn of_text(text: &'a str, is_lenient: bool) -> Result<Self, DataError> {
+        if text.starts_with('\0') {
+            return Err(DataError::new("the record starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR"));
+        }
+        Ok(Self { json: json::Reader::new(text), is_lenient })
     }
 
     /// Reads an object, and passes the values of `fields` to `set` with their index. Returns false for `null`.
     pub(crate) fn object(&mut self, fields: &[Field], mut set: impl FnMut(usize, Value)) -> Result<bool, DataError> {
-        if self.peek() != b'{' {
+        if self.json.peek() != Some(b'{') {
             return self.value(&SqlType::Struct(Vec::new())).map(|_| false);
         }
         // The fields whose exact name has been read, which counts more than another case.
         let mut exact = 0_u128;
         self.members(|reader, key| {
-            let start = reader.at;
+            let start = reader.json.at;
             for (index, field) in fields.iter().enumerate().filter(|(_, field)| field.name.len() == key.len()) {
                 let bit = 1_u128.checked_shl(index as u32).unwrap_or(0);
                 if field.name == key {
@@ -111,10 +119,10 @@ impl<'a> Reader<'a> {
                 } else if exact & bit != 0 || !reader.matches(&field.name, key) {
                     continue;
                 }
-                reader.at = start;
+                reader.json.at = start;
                 set(index, reader.value(&field.ty).map_err(|error| error.within(&field.name))?);
             }
-            if reader.at == start { reader.skip(0) } else { Ok(()) }
+            if reader.json.at == start { reader.skip(0) } else { Ok(()) }
         })?;
         Ok(true)
     }
@@ -125,7 +133,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn value(&mut self, ty: &SqlType) -> Result<Value, DataError> {
-        match (self.peek(), ty) {
+        match (self.json.peek().unwrap_or(0), ty) {
             (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => {
                 let text = self.string()?;
                 match cast::parse_field(&text, ty) {
@@ -133,10 +141,12 @@ impl<'a> Reader<'a> {
                     result => result,
                 }
             }
-            (b'n', _) => self.word("null").map(|()| Value::Null),
-            (b't', SqlType::Boolean) => self.word("true").map(|()| Value::Boolean(true)),
-            (b'f', SqlType::Boolean) => self.word("false").map(|()| Value::Boolean(false)),
-            (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => number(self.number()?, ty),
+            (b'n', _) | (b't' | b'f', SqlType::Boolean) => Ok(self.json.literal()?.map_or(Value::Null, Value::Boolean)),
+            (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => {
+                let start = self.json.at;
+                self.json.skip_number()?;
+                number(&self.json.text[start..self.json.at], ty)
+            }
             (b'[', SqlType::Array(ty)) => self.array(ty).map(Value::array),
             (b'[', SqlType::String) if !self.is_lenient => self.array_text(),
             (b'{', SqlType::Map(key_type, ty)) => {
@@ -161,151 +171,79 @@ impl<'a> Reader<'a> {
 
     fn array(&mut self, ty: &SqlType) -> Result<Vec<Value>, DataError> {
         let mut items = Vec::new();
-        self.sequence(b']', |reader| reader.value(ty).map(|item| items.push(item)))?;
+        while self.json.next_item(b']', items.is_empty())? {
+            items.push(self.value(ty)?);
+        }
         Ok(items)
     }
 
     /// Reads an array as a string. Like ksqlDB, it drops the quotes of the items.
     fn array_text(&mut self) -> Result<Value, DataError> {
         // Skipping checks the depth before the recursion.
-        let items = Self { text: self.raw()?, at: 0, is_lenient: false }.array(&SqlType::String)?;
+        let items = Self::of_text(self.raw()?, false)?.array(&SqlType::String)?;
         let texts: Vec<String> = items.iter().map(|item| cast::text(item, &SqlType::String)).collect();
         Ok(Value::string(format!("[{}]", texts.join(","))))
     }
 
     /// Skips a value, and returns its text.
     pub(crate) fn raw(&mut self) -> Result<&'a str, DataError> {
-        self.peek();
-        let start = self.at;
+        self.json.peek();
+        let start = self.json.at;
         self.skip(0)?;
-        Ok(&self.text[start..self.at])
+        Ok(&self.json.text[start..self.json.at])
     }
 
     fn skip(&mut self, depth: usize) -> Result<(), DataError> {
-        match self.peek() {
+        match self.json.peek() {
             _ if depth > DEPTH_MAX => {
                 Err(DataError::new(format!("the JSON is nested more than {DEPTH_MAX} levels deep")))
             }
-            b'"' => self.quoted().map(drop),
-            b'{' => self.members(|reader, _| reader.skip(depth + 1)),
-            b'[' => self.sequence(b']', |reader| reader.skip(depth + 1)),
-            b't' => self.word("true"),
-            b'f' => self.word("false"),
-            b'n' => self.word("null"),
-            _ => self.number().map(drop),
+            Some(b'"') => Ok(self.json.skip_string().map(drop)?),
+            Some(b'-' | b'0'..=b'9') => Ok(self.json.skip_number()?),
+            Some(b'{') => self.members(|reader, _| reader.skip(depth + 1)),
+            Some(b'[') => {
+                let start = self.json.at;
+                while self.json.next_item(b']', self.json.at == start)? {
+                    self.skip(depth + 1)?;
+                }
+                Ok(())
+            }
+            _ => Ok(self.json.literal().map(drop)?),
         }
     }
 
     fn members(&mut self, mut member: impl FnMut(&mut Self, &str) -> Result<(), DataError>) -> Result<(), DataError> {
-        self.sequence(b'}', |reader| {
-            let key = reader.string()?;
-            reader.expect(b":")?;
-            member(reader, &key)
-        })
-    }
-
-    /// Reads the items between the bracket at the current position and `close`.
-    fn sequence(
-        &mut self,
-        close: u8,
-        mut item: impl FnMut(&mut Self) -> Result<(), DataError>,
-    ) -> Result<(), DataError> {
-        self.at += 1;
-        if self.peek() == close {
-            self.at += 1;
-            return Ok(());
+        let start = self.json.at;
+        while self.json.next_item(b'}', self.json.at == start)? {
+            let key = self.string()?;
+            self.json.colon()?;
+            member(self, &key)?;
         }
-        loop {
-            item(self)?;
-            if self.expect(&[b',', close])? == close {
-                return Ok(());
-            }
-        }
-    }
-
-    fn string(&mut self) -> Result<Cow<'a, str>, DataError> {
-        match self.quoted()? {
-            (quoted, false) => Ok(Cow::Borrowed(&quoted[1..quoted.len() - 1])),
-            (quoted, true) => serde_json::from_str(quoted).map(Cow::Owned).map_err(|_| self.invalid("a valid escape")),
-        }
-    }
-
-    /// Returns a string with its quotes, and whether it has escapes.
-    fn quoted(&mut self) -> Result<(&'a str, bool), DataError> {
-        self.expect(b"\"")?;
-        let start = self.at - 1;
-        let mut has_escapes = false;
-        loop {
-            let rest = self.text.as_bytes().get(self.at..).unwrap_or_default();
-            let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\')).ok_or_else(|| self.invalid("\""))?;
-            self.at += length + 1;
-            if rest[length] == b'"' {
-                return Ok((&self.text[start..self.at], has_escapes));
-            }
-            has_escapes = true;
-            self.at += 1;
-        }
-    }
-
-    fn number(&mut self) -> Result<&'a str, DataError> {
-        let start = self.at;
-        self.take(b"-");
-        self.digits()?;
-        if self.take(b".") {
-            self.digits()?;
-        }
-        if self.take(b"eE") {
-            self.take(b"+-");
-            self.digits()?;
-        }
-        Ok(&self.text[start..self.at])
-    }
-
-    fn digits(&mut self) -> Result<(), DataError> {
-        let count = self.text.as_bytes()[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.at += count;
-        if count == 0 { Err(self.invalid("a value")) } else { Ok(()) }
-    }
-
-    fn word(&mut self, word: &str) -> Result<(), DataError> {
-        if !self.text.as_bytes()[self.at..].starts_with(word.as_bytes()) {
-            return Err(self.invalid("a value"));
-        }
-        self.at += word.len();
         Ok(())
     }
 
-    fn take(&mut self, options: &[u8]) -> bool {
-        let is_next = self.text.as_bytes().get(self.at).is_some_and(|next| options.contains(next));
-        self.at += usize::from(is_next);
-        is_next
-    }
-
-    fn expect(&mut self, options: &[u8]) -> Result<u8, DataError> {
-        let next = self.peek();
-        if self.take(options) {
-            Ok(next)
-        } else {
-            Err(self.invalid(&list(options.iter().map(|it| format!("'{}'", *it as char)))))
+    fn string(&mut self) -> Result<Cow<'a, str>, DataError> {
+        let start = self.json.at;
+        if !self.json.skip_string()? {
+            return Ok(Cow::Borrowed(&self.json.text[start + 1..self.json.at - 1]));
         }
+        let text = serde_json::from_str(&self.json.text[start..self.json.at]);
+        Ok(Cow::Owned(text.map_err(|_| self.json.error(Expected::Other("a valid escape")))?))
     }
+}
 
-    /// Skips whitespace, and returns the next byte, or 0 at the end.
-    fn peek(&mut self) -> u8 {
-        loop {
-            match self.text.as_bytes().get(self.at) {
-                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
-                next => return next.copied().unwrap_or(0),
-            }
-        }
-    }
-
+impl From<SyntaxError> for DataError {
     #[cold]
-    fn invalid(&self, expected: &str) -> DataError {
-        if self.text.starts_with('\0') {
-            return DataError::new("the record starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR");
-        }
-        DataError::new(format!("invalid JSON at byte {}: expected {expected}", self.at))
+    fn from(mut error: SyntaxError) -> Self {
+        error.expected = Expected::Other(match error.expected {
+            Expected::Name => "'\"'",
+            Expected::CommaOr(']') => "',', ']'",
+            Expected::CommaOr(_) => "',', '}'",
+            Expected::Digit => "a value",
+            Expected::ClosingQuote => "\"",
+            _ => return Self::new(error),
+        });
+        Self::new(error)
     }
 }
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_text::json::plain_length;
 
 use super::Style;
 use super::conform::Conformer;
 use super::parse::{Numbers, Parser};
-use super::scan::plain_length;
 use crate::data::{Datum, Kind, Schema, Value};
 use crate::size::{Budget, VALUE_BYTES};
 
@@ -19,26 +19,26 @@ pub(super) fn read(style: Style, bytes: &Bytes, schema: &Arc<Schema>, budget: &m
     let (mut charged, mut parsed) = (budget.clone(), Budget::record());
     let mut parser = Parser::new(bytes, Numbers::Text, &mut parsed);
     let value = read_value(&mut parser, &mut Conformer::new(style, &mut charged), schema)?;
-    parser.peek().is_none().then(|| {
+    parser.json.peek().is_none().then(|| {
         *budget = charged;
         Datum { schema: Some(Arc::clone(schema)), value }
     })
 }
 
 fn read_value(parser: &mut Parser<'_>, conformer: &mut Conformer<'_>, schema: &Arc<Schema>) -> Option<Value> {
-    let (value, bytes) = match (&schema.kind, parser.peek()?) {
+    let (value, bytes) = match (&schema.kind, parser.json.peek()?) {
         (Kind::Struct(fields), b'{') if parser.depth < DEPTH_MAX => {
             let (mut values, mut bytes) = (Vec::with_capacity(fields.len()), 0);
             parser.depth += 1;
             for field in fields {
                 let (start, name) = (if values.is_empty() { b"{\"" } else { b",\"" }, field.name.as_bytes());
-                let has_name = parser.accept_text(start) && parser.accept_text(name) && parser.accept_text(b"\":");
+                let has_name = parser.json.accept(start) && parser.json.accept(name) && parser.json.accept(b"\":");
                 (has_name && plain_length(name) == name.len()).then_some(())?;
                 values.push(read_value(parser, conformer, &field.schema)?);
                 bytes += name.len();
             }
             parser.depth -= 1;
-            parser.accept_text(b"}").then_some(())?;
+            parser.json.accept(b"}").then_some(())?;
             (Value::Struct(Arc::clone(schema), values), bytes)
         }
         (Kind::String, b'"') => {
@@ -47,7 +47,7 @@ fn read_value(parser: &mut Parser<'_>, conformer: &mut Conformer<'_>, schema: &A
             (Value::String(text), bytes)
         }
         (Kind::Int64, b'-' | b'0'..=b'9') => (Value::Int64(parser.integer()?), 0),
-        (_, b'n') if schema.optional && schema.default.is_none() && parser.accept_text(b"null") => (Value::Null, 0),
+        (_, b'n') if schema.optional && schema.default.is_none() && parser.json.accept(b"null") => (Value::Null, 0),
         _ => {
             let mut value = parser.value().ok()?;
             return conformer.convert(&mut value, schema).ok().map(|()| value);

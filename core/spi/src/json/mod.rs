@@ -6,7 +6,6 @@
 mod conform;
 mod direct;
 mod parse;
-mod scan;
 mod write;
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A JSON parser that accepts what Kafka's `JsonConverter` accepts.
+//! Parses the JSON that Kafka's `JsonConverter` accepts.
 //!
 //! `serde_json` cannot be used: it rounds decimals, and rejects unpaired surrogates, leading zeros and deep nesting.
 //! Unlike Kafka, this parser rejects text after the value instead of dropping it.
@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidelog_text::json::{Expected, Reader, SyntaxError, plain_length};
 
-use super::scan::plain_length;
 use crate::data::{Text, Value};
 use crate::size::{Budget, TooLarge, VALUE_BYTES};
 
@@ -19,8 +19,8 @@ pub(super) const LINEAR_SEARCH_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ParseError {
-    #[error("invalid JSON at byte {at}: expected {expected}")]
-    Syntax { at: usize, expected: &'static str },
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
     #[error("the JSON is nested more than {DEPTH_MAX} levels deep: flatten it")]
     TooDeep,
     #[error(transparent)]
@@ -39,16 +39,17 @@ pub(super) enum Numbers {
 /// Parses one value. Input without a value is null.
 pub(super) fn parse(bytes: &Bytes, numbers: Numbers, budget: &mut Budget) -> Result<Value, ParseError> {
     let mut parser = Parser::new(bytes, numbers, budget);
-    if parser.peek().is_none() {
+    if parser.json.peek().is_none() {
         return Ok(Value::Null);
     }
     let value = parser.value()?;
     // Producers that are written in C often include the string's terminating zero.
-    while parser.accept(0) {}
-    match parser.peek() {
-        None => Ok(value),
-        Some(_) => Err(parser.expected("the end of the input")),
+    while parser.json.peek().is_some() {
+        if !parser.json.accept(b"\0") {
+            return Err(parser.expected("the end of the input"));
+        }
     }
+    Ok(value)
 }
 
 /// Removes a byte order mark, and converts UTF-16 and UTF-32. Without a mark, the zero bytes of the first character
@@ -63,7 +64,7 @@ pub(super) fn to_utf8(bytes: &Bytes) -> Result<Cow<'_, Bytes>, ParseError> {
         _ => return Ok(Cow::Borrowed(bytes)),
     };
     if !bytes.len().is_multiple_of(width) {
-        return Err(ParseError::Syntax { at: 0, expected: "text in UTF-8, UTF-16 or UTF-32" });
+        return Err(Reader::new(bytes).error(Expected::Other("text in UTF-8, UTF-16 or UTF-32")).into());
     }
     let append = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
     let units = bytes.chunks_exact(width);
@@ -114,8 +115,7 @@ pub(super) fn without_duplicates(entries: Vec<(Value, Value)>) -> Vec<(Value, Va
 pub(super) struct Parser<'a> {
     /// The number of objects that the caller has opened.
     pub(super) depth: usize,
-    bytes: &'a Bytes,
-    at: usize,
+    pub(super) json: Reader<'a, Bytes>,
     numbers: Numbers,
     budget: &'a mut Budget,
 }
@@ -128,126 +128,78 @@ enum Open {
 
 impl<'a> Parser<'a> {
     pub(super) fn new(bytes: &'a Bytes, numbers: Numbers, budget: &'a mut Budget) -> Self {
-        Self { depth: 0, bytes, at: 0, numbers, budget }
+        Self { depth: 0, json: Reader::new(bytes), numbers, budget }
     }
 
     fn expected(&self, expected: &'static str) -> ParseError {
-        ParseError::Syntax { at: self.at, expected }
-    }
-
-    /// Skips whitespace and returns the next byte.
-    #[inline]
-    pub(super) fn peek(&mut self) -> Option<u8> {
-        loop {
-            match self.bytes.get(self.at) {
-                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
-                byte => return byte.copied(),
-            }
-        }
-    }
-
-    /// Skips whitespace, and consumes `byte` if it is next.
-    fn accept(&mut self, byte: u8) -> bool {
-        let found = self.peek() == Some(byte);
-        self.at += usize::from(found);
-        found
-    }
-
-    /// Consumes `text` if it is next.
-    #[inline]
-    pub(super) fn accept_text(&mut self, text: &[u8]) -> bool {
-        let found = self.bytes[self.at..].starts_with(text);
-        self.at += if found { text.len() } else { 0 };
-        found
+        self.json.error(Expected::Other(expected)).into()
     }
 
     /// Parses a value without recursion, so that nesting needs no stack.
     pub(super) fn value(&mut self) -> Result<Value, ParseError> {
         let mut open = Vec::new();
         loop {
-            let Some(mut value) = self.begin_value(&mut open)? else { continue };
+            self.budget.charge(VALUE_BYTES)?;
+            let mut value = match self.json.peek() {
+                Some(b'"') => Value::String(self.text()?),
+                Some(b'-' | b'0'..=b'9') => self.number()?,
+                Some(b'[' | b'{') if self.depth + open.len() == DEPTH_MAX => return Err(ParseError::TooDeep),
+                Some(b'[') if self.json.next_item(b']', true)? => {
+                    open.push(Open::Array(Vec::with_capacity(1)));
+                    continue;
+                }
+                Some(b'{') if self.json.next_item(b'}', true)? => {
+                    open.push(Open::Object(Vec::with_capacity(if open.is_empty() { 8 } else { 1 }), self.key()?));
+                    continue;
+                }
+                Some(b'[') => Value::Array(Vec::new()),
+                Some(b'{') => Value::Map(Vec::new()),
+                _ => self.json.literal()?.map_or(Value::Null, Value::Boolean),
+            };
             // Add the value to its parent, and close each parent that ends here.
             loop {
-                let (end, expected) = match open.last_mut() {
+                value = match open.last_mut() {
                     None => return Ok(value),
                     Some(Open::Array(values)) => {
                         values.push(value);
-                        (b']', "',' or ']'")
+                        if self.json.next_item(b']', false)? {
+                            break;
+                        }
+                        Value::Array(std::mem::take(values))
                     }
                     Some(Open::Object(entries, key)) => {
                         entries.push((std::mem::take(key), value));
-                        (b'}', "',' or '}'")
+                        if self.json.next_item(b'}', false)? {
+                            *key = self.key()?;
+                            break;
+                        }
+                        Value::Map(without_duplicates(std::mem::take(entries)))
                     }
                 };
-                if self.accept(b',') {
-                    if let Some(Open::Object(_, key)) = open.last_mut() {
-                        *key = self.key()?;
-                    }
-                    break;
-                }
-                value = match open.pop().filter(|_| self.accept(end)) {
-                    Some(Open::Array(values)) => Value::Array(values),
-                    Some(Open::Object(entries, _)) => Value::Map(without_duplicates(entries)),
-                    None => return Err(self.expected(expected)),
-                };
+                open.pop();
             }
         }
-    }
-
-    /// Parses a value that has no elements. Otherwise opens an array or object, and returns `None`.
-    fn begin_value(&mut self, open: &mut Vec<Open>) -> Result<Option<Value>, ParseError> {
-        self.budget.charge(VALUE_BYTES)?;
-        Ok(Some(match self.peek() {
-            Some(b'"') => Value::String(self.text()?),
-            Some(b'-' | b'0'..=b'9') => self.number()?,
-            Some(b'[' | b'{') if self.depth + open.len() == DEPTH_MAX => return Err(ParseError::TooDeep),
-            _ if self.accept(b'[') => {
-                if self.accept(b']') {
-                    return Ok(Some(Value::Array(Vec::new())));
-                }
-                open.push(Open::Array(Vec::with_capacity(1)));
-                return Ok(None);
-            }
-            _ if self.accept(b'{') => {
-                if self.accept(b'}') {
-                    return Ok(Some(Value::Map(Vec::new())));
-                }
-                open.push(Open::Object(Vec::with_capacity(if open.is_empty() { 8 } else { 1 }), self.key()?));
-                return Ok(None);
-            }
-            _ if self.accept_text(b"null") => Value::Null,
-            _ if self.accept_text(b"true") => Value::Boolean(true),
-            _ if self.accept_text(b"false") => Value::Boolean(false),
-            _ => return Err(self.expected("a value")),
-        }))
     }
 
     /// Parses an object key and the colon after it.
     fn key(&mut self) -> Result<Value, ParseError> {
-        if self.peek() != Some(b'"') {
-            return Err(self.expected("a name in double quotes"));
-        }
         self.budget.charge(VALUE_BYTES)?;
         let key = Value::String(self.text()?);
-        if self.accept(b':') { Ok(key) } else { Err(self.expected("':'")) }
-    }
-
-    fn digits(&mut self) -> Result<(), ParseError> {
-        let count = self.bytes[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.at += count;
-        if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
+        self.json.colon()?;
+        Ok(key)
     }
 
     /// Consumes a number if it is an integer whose magnitude fits into an `i64`.
     #[inline]
     pub(super) fn integer(&mut self) -> Option<i64> {
-        let is_negative = self.bytes.get(self.at) == Some(&b'-');
-        let (start, mut count, mut magnitude) = (self.at + usize::from(is_negative), 0, 0_i64);
-        for digit in self.bytes[start..].iter().take_while(|byte| byte.is_ascii_digit()) {
+        let rest = self.json.rest();
+        let is_negative = rest.first() == Some(&b'-');
+        let (start, mut count, mut magnitude) = (usize::from(is_negative), 0, 0_i64);
+        for digit in rest[start..].iter().take_while(|byte| byte.is_ascii_digit()) {
             (magnitude, count) = (magnitude.checked_mul(10)?.checked_add((digit - b'0').into())?, count + 1);
         }
-        (count > 0 && !matches!(self.bytes.get(start + count), Some(b'.' | b'e' | b'E'))).then(|| {
-            self.at = start + count;
+        (count > 0 && !matches!(rest.get(start + count), Some(b'.' | b'e' | b'E'))).then(|| {
+            self.json.at += start + count;
             if is_negative { -magnitude } else { magnitude }
         })
     }
@@ -256,39 +208,31 @@ impl<'a> Parser<'a> {
         if let Some(integer) = self.integer() {
             return Ok(Value::Int64(integer));
         }
-        let start = self.at;
-        self.accept_text(b"-");
-        self.digits()?;
-        if self.accept_text(b".") {
-            self.digits()?;
-        }
-        if self.accept_text(b"e") || self.accept_text(b"E") {
-            self.at += usize::from(matches!(self.bytes.get(self.at), Some(b'+' | b'-')));
-            self.digits()?;
-        }
-        let text = &self.bytes[start..self.at];
+        let start = self.json.at;
+        self.json.skip_number()?;
+        let text = &self.json.text[start..self.json.at];
         match std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()) {
             Some(integer) => Ok(Value::Int64(integer)),
-            None if self.numbers == Numbers::Text => Ok(Value::Bytes(self.bytes.slice(start..self.at))),
+            None if self.numbers == Numbers::Text => Ok(Value::Bytes(self.json.text.slice(start..self.json.at))),
             None => float(text).map(Value::Float64).ok_or_else(|| self.expected("a number")),
         }
     }
 
     /// Parses the string whose opening quote is next. A string without escapes shares memory with the input.
     pub(super) fn text(&mut self) -> Result<Text, ParseError> {
-        self.at += 1;
-        let (bytes, mut unescaped) = (self.bytes, String::new());
+        self.json.at += 1;
+        let (bytes, mut unescaped) = (self.json.text, String::new());
         loop {
-            let rest = &bytes[self.at..];
+            let rest = self.json.rest();
             let length = plain_length(rest);
             self.budget.charge(length)?;
             if unescaped.is_empty() && rest.get(length) == Some(&b'"') && rest[..length].is_ascii() {
-                self.at += length + 1;
+                self.json.at += length + 1;
                 return Ok(bytes.slice_ref(&rest[..length]).into());
             }
             let plain = std::str::from_utf8(&rest[..length]).map_err(|_| self.expected("a string in UTF-8"))?;
-            self.at += length;
-            let is_end = self.accept_text(b"\"");
+            self.json.at += length;
+            let is_end = self.json.accept(b"\"");
             if is_end && unescaped.is_empty() {
                 return Ok(bytes.slice_ref(plain.as_bytes()).into());
             }
@@ -305,11 +249,12 @@ impl<'a> Parser<'a> {
 
     /// Parses an escape, or a run of `\u` escapes. Half of a surrogate pair becomes U+FFFD.
     fn escape(&mut self, out: &mut String) -> Result<(), ParseError> {
-        let simple = match self.bytes[self.at..] {
+        let simple = match *self.json.rest() {
             [b'\\', b'u', ..] => {
-                let start = self.at;
+                let start = self.json.at;
                 out.extend(decode_utf16(std::iter::from_fn(|| self.code_unit())));
-                return if self.at > start { Ok(()) } else { Err(self.expected("four hexadecimal digits after \\u")) };
+                let is_valid = self.json.at > start;
+                return if is_valid { Ok(()) } else { Err(self.expected("four hexadecimal digits after \\u")) };
             }
             [b'\\', literal @ (b'"' | b'\\' | b'/'), ..] => char::from(literal),
             [b'\\', b'b', ..] => '\u{8}',
@@ -318,20 +263,20 @@ impl<'a> Parser<'a> {
             [b'\\', b'r', ..] => '\r',
             [b'\\', b't', ..] => '\t',
             [b'\\', ..] => return Err(self.expected("a valid escape")),
-            [] => return Err(self.expected("a closing quote")),
+            [] => return Err(self.json.error(Expected::ClosingQuote).into()),
             _ => return Err(self.expected("an escape instead of a control character")),
         };
         out.push(simple);
-        self.at += 2;
+        self.json.at += 2;
         Ok(())
     }
 
     /// Consumes a valid `\u` escape if one is next.
     fn code_unit(&mut self) -> Option<u16> {
-        let digits = self.bytes.get(self.at..self.at + 6)?.strip_prefix(b"\\u")?;
+        let digits = self.json.rest().get(..6)?.strip_prefix(b"\\u")?;
         let unit =
             digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))?;
-        self.at += 6;
+        self.json.at += 6;
         Some(unit)
     }
 }

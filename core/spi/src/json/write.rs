@@ -1,6 +1,7 @@
 //! Writes values and schemas as JSON.
 
-use super::scan::plain_length;
+use tidelog_text::json::plain_length;
+
 use super::{Style, base64};
 use crate::data::{Kind, Schema, Value};
 use crate::decimal::{self, Decimal};

@@ -2,14 +2,14 @@
 
 /// Returns the number of leading bytes that a JSON string can hold without an escape.
 #[inline]
-pub(super) fn plain_length(bytes: &[u8]) -> usize {
+pub fn plain_length(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::MAX / 255;
-    // Sets the high bit of the first byte that is below `limit`, and of no earlier byte.
-    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
     let (words, rest) = bytes.as_chunks();
     for (nth, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
-        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
-        let special = below(word, b' ') | equal(b'"') | equal(b'\\');
+        // Sets the high bit of the first ASCII byte that is below `limit` after the XOR, and of no earlier ASCII byte.
+        let below = |xor: u8, limit: u64| (word ^ (ONES * u64::from(xor))).wrapping_sub(ONES * limit);
+        // XOR with 2 turns a quote into 0x20, right after the control characters.
+        let special = (below(2, 0x21) | below(b'\\', 1)) & !word & (ONES << 7);
         if special != 0 {
             return 8 * nth + special.trailing_zeros() as usize / 8;
         }

@@ -1,4 +1,10 @@
-//! JSON as people edit it.
+//! A [`Reader`] of JSON, and the conversion of JSON as people edit it.
+
+mod reader;
+mod scan;
+
+pub use reader::{Expected, Reader, SyntaxError};
+pub use scan::plain_length;
 
 use crate::is_blank;
 
@@ -43,13 +49,8 @@ fn blank_length(text: &str, first: char) -> Option<usize> {
 
 /// Returns the length of the string that `text` starts with, including its quotes.
 fn string_length(text: &str) -> usize {
-    let mut escaped = false;
-    let end = text[1..].find(|it| {
-        let ends = it == '"' && !escaped;
-        escaped = it == '\\' && !escaped;
-        ends
-    });
-    end.map_or(text.len(), |end| end + 2)
+    let mut reader = Reader::new(text);
+    reader.skip_string().map_or(text.len(), |_| reader.at)
 }
 
 #[cfg(test)]
