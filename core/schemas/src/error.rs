@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use tidelog_text::avro::DecodeError;
+
 use crate::limits::{NAME_BYTES_MAX, SCHEMA_BYTES_MAX, SCHEMA_DEPTH_MAX, VALUE_DEPTH_MAX};
 
 /// The most characters of the user's text that a message quotes.
@@ -77,6 +79,13 @@ impl ValueError {
     pub(crate) fn within(mut self, part: impl fmt::Display) -> Self {
         self.path.push(excerpt(part));
         self
+    }
+}
+
+impl From<DecodeError> for ValueError {
+    #[cold]
+    fn from(error: DecodeError) -> Self {
+        Self::new(error.to_string())
     }
 }
 

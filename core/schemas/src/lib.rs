@@ -24,7 +24,6 @@ pub mod protobuf;
 pub mod references;
 mod schema;
 mod value;
-mod varint;
 pub mod wire;
 
 pub use compatibility::{Direction, Level, can_read};

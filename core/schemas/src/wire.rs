@@ -5,10 +5,11 @@
 
 use std::fmt;
 
+use tidelog_text::avro::{read_long, write_long};
+
 use crate::error::ValueError;
 use crate::guid::Guid;
 use crate::limits::SCHEMA_DEPTH_MAX;
-use crate::varint;
 
 /// The header that may hold the id of the key's schema.
 pub const KEY_HEADER: &str = "__key_schema_id";
@@ -99,7 +100,7 @@ impl<'a> Frame<'a> {
 /// count 0 stands for the file's first message.
 pub fn read_indexes(input: &mut &[u8]) -> Result<Vec<usize>, ValueError> {
     let mut next = |maximum: usize| {
-        let number = varint::read_zigzag(input)?;
+        let number = read_long(input)?;
         let valid = usize::try_from(number).ok().filter(|number| *number <= maximum);
         valid.ok_or_else(|| ValueError::new(format!("the Protobuf message indexes hold the invalid number {number}")))
     };
@@ -112,6 +113,6 @@ pub fn read_indexes(input: &mut &[u8]) -> Result<Vec<usize>, ValueError> {
 /// Appends what [`read_indexes`] reads.
 pub fn write_indexes(indexes: &[usize], out: &mut Vec<u8>) {
     let listed = if indexes == [0] { &[] } else { indexes };
-    varint::write_zigzag(listed.len() as i64, out);
-    listed.iter().for_each(|index| varint::write_zigzag(*index as i64, out));
+    write_long(listed.len() as i64, out);
+    listed.iter().for_each(|index| write_long(*index as i64, out));
 }

@@ -5,6 +5,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tidelog_text::avro::{read_bytes, read_long, write_bytes, write_long};
 
 use crate::decimal;
 use crate::limits::TYPE_DEPTH_MAX;
@@ -24,37 +25,23 @@ pub(crate) fn write(value: &Value, out: &mut Vec<u8>) {
         Value::Boolean(flag) => out.push(u8::from(*flag)),
         Value::Double(number) => out.extend(number.to_be_bytes()),
         Value::Decimal(number) => {
-            write_number(number.fractional_digit_count(), out);
+            write_long(number.fractional_digit_count(), out);
             write_bytes(&decimal::to_bytes(number), out);
         }
         Value::String(_) | Value::Bytes(_) => write_bytes(value.as_bytes(), out),
         Value::Array(items) | Value::Struct(items) => {
-            write_number(items.len() as i64, out);
+            write_long(items.len() as i64, out);
             write_all(items, out);
         }
         Value::Map(entries) => {
-            write_number(entries.len() as i64, out);
+            write_long(entries.len() as i64, out);
             for (key, value) in entries.iter() {
                 write(key, out);
                 write(value, out);
             }
         }
-        _ => write_number(value.as_i64(), out),
+        _ => write_long(value.as_i64(), out),
     }
-}
-
-fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    write_number(bytes.len() as i64, out);
-    out.extend_from_slice(bytes);
-}
-
-fn write_number(number: i64, out: &mut Vec<u8>) {
-    let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
-    while zigzag >= 0x80 {
-        out.push(zigzag as u8 | 0x80);
-        zigzag >>= 7;
-    }
-    out.push(zigzag as u8);
 }
 
 /// Returns `None` if the bytes are not a sequence of values.
@@ -104,26 +91,15 @@ impl<'a> Reader<'a> {
     }
 
     fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = self.number()?.try_into().ok()?;
-        self.take(length)
+        read_bytes(&mut self.0).ok()
     }
 
     fn number(&mut self) -> Option<i64> {
-        let mut zigzag = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
-            }
-        }
-        None
+        read_long(&mut self.0).ok()
     }
 
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
+        self.0.split_off(..length)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Every file that a user may edit is read with [`decode`] and then [`lines`] or [`json::strict`], so that the editor's
 //! encoding and line ends do not change its meaning. Untrusted text is printed through [`escape`].
+//! The codecs of records and schemas share [`json::Reader`] and [`avro`].
 //!
 //! ```
 //! let text = tidelog_text::decode(b"\xff\xfea\0\r\0\n\0b\0")?;
@@ -10,6 +11,7 @@
 //! # Ok::<(), tidelog_text::NotText>(())
 //! ```
 
+pub mod avro;
 mod encoding;
 mod escape;
 pub mod json;

@@ -1,12 +1,13 @@
 //! Reads Avro's binary encoding.
 
+use tidelog_text::avro::{read_array, read_block_count, read_bytes, read_fixed, read_long};
+
 use super::decimal::Decimal;
 use super::model::{AvroSchema, Kind, TypeId};
 use crate::error::ValueError;
 use crate::json::JsonStyle;
 use crate::limits::{Budget, VALUE_DEPTH_MAX, name_steps};
 use crate::value::{Name, Value};
-use crate::varint;
 
 impl AvroSchema {
     /// Decodes a value that was written with this schema. As in Java, bytes after the value are ignored.
@@ -36,7 +37,7 @@ struct Decoder<'a> {
     budget: Budget,
 }
 
-impl<'a> Decoder<'a> {
+impl Decoder<'_> {
     fn value(&mut self, id: TypeId, depth: usize) -> Result<Value, ValueError> {
         if depth > VALUE_DEPTH_MAX {
             return Err(ValueError::too_deep());
@@ -64,19 +65,19 @@ impl<'a> Decoder<'a> {
 
     fn scalar(&mut self, id: TypeId, kind: &Kind) -> Result<Value, ValueError> {
         Ok(match kind {
-            Kind::Boolean => Value::Bool(self.array::<1>()? == [1]),
+            Kind::Boolean => Value::Bool(read_array(&mut self.input)? == [1]),
             Kind::Int => {
-                let number = self.long()?;
+                let number = read_long(&mut self.input)?;
                 i32::try_from(number).map_err(|_| ValueError::new(format!("{number} is too large for an int")))?;
                 Value::Int(number)
             }
-            Kind::Long => Value::Int(self.long()?),
-            Kind::Float => Value::Float(f32::from_le_bytes(self.array()?)),
-            Kind::Double => Value::Double(f64::from_le_bytes(self.array()?)),
+            Kind::Long => Value::Int(read_long(&mut self.input)?),
+            Kind::Float => Value::Float(f32::from_le_bytes(read_array(&mut self.input)?)),
+            Kind::Double => Value::Double(f64::from_le_bytes(read_array(&mut self.input)?)),
             Kind::String => self.string()?,
             Kind::Bytes | Kind::Fixed(..) => {
-                let length = if let Kind::Fixed(_, size) = kind { *size as i64 } else { self.long()? };
-                let bytes = self.take(length)?;
+                let input = &mut self.input;
+                let bytes = if let Kind::Fixed(_, size) = kind { read_fixed(input, *size) } else { read_bytes(input) }?;
                 match self.style {
                     None => Value::Bytes(bytes.to_vec()),
                     Some(JsonStyle::Standard) => bytes_to_json(bytes),
@@ -108,57 +109,29 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// Reads the items of an array or map. A count reserves no memory, because it may be wrong.
+    /// Reads the items of an array or map.
     fn blocks<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, ValueError>) -> Result<Vec<T>, ValueError> {
         let mut items = Vec::new();
-        loop {
-            let count = self.long()?;
-            if count == 0 {
-                return Ok(items);
-            }
-            if count < 0 {
-                // The size of the block in bytes follows.
-                self.long()?;
-            }
-            for _ in 0..count.unsigned_abs() {
+        while let count @ 1.. = read_block_count(&mut self.input)? {
+            for _ in 0..count {
                 items.push(item(self).map_err(|error| error.within(items.len()))?);
             }
         }
+        Ok(items)
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), ValueError> {
         if self.budget.spend(steps) { Ok(()) } else { Err(ValueError::too_large()) }
     }
 
-    fn long(&mut self) -> Result<i64, ValueError> {
-        varint::read_zigzag(&mut self.input)
-    }
-
     fn index(&mut self, count: usize, what: &str) -> Result<usize, ValueError> {
-        let index = self.long()?;
+        let index = read_long(&mut self.input)?;
         let valid = usize::try_from(index).ok().filter(|index| *index < count);
         valid.ok_or_else(|| ValueError::new(format!("the value selects {what} {index}, but the schema has {count}")))
     }
 
     /// As in Java, invalid UTF-8 becomes replacement characters.
     fn string(&mut self) -> Result<Value, ValueError> {
-        let length = self.long()?;
-        Ok(Value::String(String::from_utf8_lossy(self.take(length)?).into_owned()))
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], ValueError> {
-        Ok(self.take(N as i64)?.try_into().expect("the slice has the requested length"))
-    }
-
-    fn take(&mut self, length: i64) -> Result<&'a [u8], ValueError> {
-        let input = self.input;
-        let Some((taken, rest)) = usize::try_from(length).ok().and_then(|length| input.split_at_checked(length)) else {
-            let left = input.len();
-            return Err(ValueError::new(format!(
-                "the value is truncated: it needs {length} bytes, and {left} are left"
-            )));
-        };
-        self.input = rest;
-        Ok(taken)
+        Ok(Value::String(String::from_utf8_lossy(read_bytes(&mut self.input)?).into_owned()))
     }
 }

@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
+use tidelog_text::avro::{write_bytes, write_long};
+
 use super::decimal::Decimal;
 use super::model::{AvroSchema, Kind, Record, Type, TypeId};
 use crate::error::{ValueError, excerpt};
 use crate::limits::{Budget, VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
 use crate::value::{Name, Value};
-use crate::varint::write_zigzag;
 
 /// Bounds the attempts to find the branches of nested unions.
 const STEPS_MAX: usize = 16_000_000;
@@ -101,12 +102,12 @@ impl Encoder<'_> {
         match (kind, value) {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
-            (Kind::Int, _) => write_zigzag(value.as_integer::<i32>().ok_or_else(error)?.into(), self.out),
-            (Kind::Long, _) => write_zigzag(value.as_integer().ok_or_else(error)?, self.out),
+            (Kind::Int, _) => write_long(value.as_integer::<i32>().ok_or_else(error)?.into(), self.out),
+            (Kind::Long, _) => write_long(value.as_integer().ok_or_else(error)?, self.out),
             (Kind::Float, _) => self.out.extend((value.as_f64().ok_or_else(error)? as f32).to_le_bytes()),
             (Kind::Double, _) => self.out.extend(value.as_f64().ok_or_else(error)?.to_le_bytes()),
-            (Kind::String, _) => self.bytes(value.as_str().ok_or_else(error)?.as_bytes()),
-            (Kind::Bytes, _) => self.bytes(&bytes_of(value)?),
+            (Kind::String, _) => write_bytes(value.as_str().ok_or_else(error)?.as_bytes(), self.out),
+            (Kind::Bytes, _) => write_bytes(&bytes_of(value)?, self.out),
             (Kind::Fixed(_, size), _) => {
                 let bytes = bytes_of(value)?;
                 if bytes.len() != *size {
@@ -117,16 +118,11 @@ impl Encoder<'_> {
             (Kind::Enum(enumeration), _) => {
                 let position = value.as_str().and_then(|symbol| enumeration.positions.get(symbol));
                 let error = || mismatch(&format!("a symbol of {}", kind.label()), value);
-                write_zigzag(*position.ok_or_else(error)? as i64, self.out);
+                write_long(*position.ok_or_else(error)? as i64, self.out);
             }
             _ => return Err(error()),
         }
         Ok(())
-    }
-
-    fn bytes(&mut self, bytes: &[u8]) {
-        write_zigzag(bytes.len() as i64, self.out);
-        self.out.extend_from_slice(bytes);
     }
 
     fn block<T>(
@@ -135,7 +131,7 @@ impl Encoder<'_> {
         write: impl Fn(&mut Self, usize, &T) -> Result<(), ValueError>,
     ) -> Result<(), ValueError> {
         if !items.is_empty() {
-            write_zigzag(items.len() as i64, self.out);
+            write_long(items.len() as i64, self.out);
         }
         items.iter().enumerate().try_for_each(|(index, item)| write(self, index, item))?;
         self.out.push(0);
@@ -143,7 +139,7 @@ impl Encoder<'_> {
     }
 
     fn entry(&mut self, id: TypeId, key: &str, value: &Value, depth: usize) -> Result<(), ValueError> {
-        self.bytes(key.as_bytes());
+        write_bytes(key.as_bytes(), self.out);
         self.value(id, value, depth + 1).map_err(|error| error.within(key))
     }
 
@@ -172,7 +168,7 @@ impl Encoder<'_> {
         let mut candidates: Vec<(usize, &Value)> = Vec::new();
         match value {
             Value::Branch(index, inner) if *index < branches.len() => {
-                write_zigzag(*index as i64, self.out);
+                write_long(*index as i64, self.out);
                 return self.value(branches[*index], inner, depth + 1);
             }
             Value::Object(fields) if fields.len() == 1 => {
@@ -188,7 +184,7 @@ impl Encoder<'_> {
         let start = self.out.len();
         let mut first_error = None;
         for (index, value) in candidates {
-            write_zigzag(index as i64, self.out);
+            write_long(index as i64, self.out);
             let Err(error) = self.value(branches[index], value, depth + 1) else { return Ok(()) };
             if !self.budget.spend(16 + branches.len()) {
                 return Err(ValueError::too_large());

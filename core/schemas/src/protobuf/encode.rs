@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use tidelog_text::avro::{write_long, write_varint};
 
 use super::conflicts::{value_named, written_name};
 use super::print::type_of;
 use crate::error::{ValueError, excerpt};
 use crate::value::Value;
-use crate::varint;
 
 /// The recursion limit of Protobuf's decoders.
 const DEPTH_MAX: usize = 100;
@@ -116,14 +116,14 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
         (Kind::Bool, Value::Bool(flag)) => out.push(u8::from(*flag)),
         (Kind::Enum(enumeration), Value::Enum(_) | Value::String(_)) => {
             let number = value_named(enumeration, value.as_str()?)?.number();
-            varint::write(i64::from(number).cast_unsigned(), out);
+            write_varint(i64::from(number).cast_unsigned(), out);
         }
-        (Kind::Int32 | Kind::Enum(_), _) => varint::write(i64::from(value.as_integer::<i32>()?).cast_unsigned(), out),
-        (Kind::Int64, _) => varint::write(value.as_integer::<i64>()?.cast_unsigned(), out),
-        (Kind::Uint32, _) => varint::write(value.as_integer::<u32>()?.into(), out),
-        (Kind::Uint64, _) => varint::write(value.as_integer()?, out),
-        (Kind::Sint32, _) => varint::write_zigzag(value.as_integer::<i32>()?.into(), out),
-        (Kind::Sint64, _) => varint::write_zigzag(value.as_integer()?, out),
+        (Kind::Int32 | Kind::Enum(_), _) => write_varint(i64::from(value.as_integer::<i32>()?).cast_unsigned(), out),
+        (Kind::Int64, _) => write_varint(value.as_integer::<i64>()?.cast_unsigned(), out),
+        (Kind::Uint32, _) => write_varint(value.as_integer::<u32>()?.into(), out),
+        (Kind::Uint64, _) => write_varint(value.as_integer()?, out),
+        (Kind::Sint32, _) => write_long(value.as_integer::<i32>()?.into(), out),
+        (Kind::Sint64, _) => write_long(value.as_integer()?, out),
         (Kind::Fixed32, _) => out.extend(value.as_integer::<u32>()?.to_le_bytes()),
         (Kind::Fixed64, _) => out.extend(value.as_integer::<u64>()?.to_le_bytes()),
         (Kind::Sfixed32, _) => out.extend(value.as_integer::<i32>()?.to_le_bytes()),
@@ -138,10 +138,10 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
 }
 
 fn write_tag(field: &FieldDescriptor, wire_type: WireType, out: &mut Vec<u8>) {
-    varint::write(u64::from(field.number()) << 3 | wire_type as u64, out);
+    write_varint(u64::from(field.number()) << 3 | wire_type as u64, out);
 }
 
 fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    varint::write(bytes.len() as u64, out);
+    write_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }

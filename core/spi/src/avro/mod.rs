@@ -9,7 +9,7 @@ mod write;
 
 pub use read::Input;
 pub use schema::{ANYTHING, Mapping};
-pub use write::write_long;
+pub use tidelog_text::avro::write_long;
 
 use crate::data::Text;
 

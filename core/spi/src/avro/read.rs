@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_text::avro::{self, DecodeError};
 
 use super::Encoding;
 use crate::data::{Kind, Schema, Value};
@@ -29,39 +30,17 @@ impl<'a> Input<'a> {
 
     /// Reads an `int` or a `long`.
     pub fn long(&mut self) -> Result<i64, MappingError> {
-        let mut number = 0_u64;
-        for (index, byte) in self.rest.iter().take(10).enumerate() {
-            number |= u64::from(byte & 0x7f) << (7 * index);
-            if *byte < 0x80 {
-                self.rest = &self.rest[index + 1..];
-                return Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed());
-            }
-        }
-        Err(MappingError::new("the value is truncated, or has an invalid number"))
+        Ok(avro::read_long(&mut self.rest)?)
     }
 
     /// Reads `bytes` or a `string`.
     pub fn bytes(&mut self) -> Result<Bytes, MappingError> {
-        let length = usize::try_from(self.long()?).map_err(|_| MappingError::new("the value has a negative length"))?;
-        self.fixed(length)
+        Ok(self.all.slice_ref(avro::read_bytes(&mut self.rest)?))
     }
 
     /// Reads a `fixed`.
     pub fn fixed(&mut self, length: usize) -> Result<Bytes, MappingError> {
-        Ok(self.all.slice_ref(self.take(length)?))
-    }
-
-    fn take(&mut self, length: usize) -> Result<&'a [u8], MappingError> {
-        let Some((taken, rest)) = self.rest.split_at_checked(length) else {
-            let left = self.rest.len();
-            return Err(MappingError::new(format!("the value is truncated: it needs {length} bytes, and has {left}")));
-        };
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], MappingError> {
-        Ok(self.take(N)?.try_into().expect("the slice has the requested length"))
+        Ok(self.all.slice_ref(avro::read_fixed(&mut self.rest, length)?))
     }
 
     fn integer<T: TryFrom<i64>>(&mut self) -> Result<T, MappingError> {
@@ -74,6 +53,19 @@ impl<'a> Input<'a> {
         let index = self.long()?;
         let valid = usize::try_from(index).ok().filter(|index| *index < count);
         valid.ok_or_else(|| MappingError::new(format!("the value selects alternative {index}, but there are {count}")))
+    }
+}
+
+impl From<DecodeError> for MappingError {
+    #[cold]
+    fn from(error: DecodeError) -> Self {
+        match error {
+            DecodeError::NegativeLength { .. } => Self::new("the value has a negative length"),
+            DecodeError::Truncated { length, left } => {
+                Self::new(format_args!("the value is truncated: it needs {length} bytes, and has {left}"))
+            }
+            _ => Self::new("the value is truncated, or has an invalid number"),
+        }
     }
 }
 
@@ -153,13 +145,13 @@ impl Reader<'_, '_> {
     fn primitive(&mut self, kind: &Kind) -> Result<Value, MappingError> {
         self.budget.charge(VALUE_BYTES)?;
         Ok(match kind {
-            Kind::Boolean => Value::Boolean(self.input.array::<1>()? == [1]),
+            Kind::Boolean => Value::Boolean(avro::read_array(&mut self.input.rest)? == [1]),
             Kind::Int8 => Value::Int8(self.input.integer()?),
             Kind::Int16 => Value::Int16(self.input.integer()?),
             Kind::Int32 => Value::Int32(self.input.integer()?),
             Kind::Int64 => Value::Int64(self.input.long()?),
-            Kind::Float32 => Value::Float32(f32::from_le_bytes(self.input.array()?)),
-            Kind::Float64 => Value::Float64(f64::from_le_bytes(self.input.array()?)),
+            Kind::Float32 => Value::Float32(f32::from_le_bytes(avro::read_array(&mut self.input.rest)?)),
+            Kind::Float64 => Value::Float64(f64::from_le_bytes(avro::read_array(&mut self.input.rest)?)),
             _ => {
                 let bytes = self.input.bytes()?;
                 let bytes = self.charged(bytes)?;
@@ -205,21 +197,14 @@ impl Reader<'_, '_> {
         Ok(value)
     }
 
-    /// Reads the items of an array or map. A count reserves no memory, because it may be wrong.
+    /// Reads the items of an array or map.
     fn blocks<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, MappingError>) -> Result<Vec<T>, MappingError> {
         let mut items = Vec::new();
-        loop {
-            let count = self.input.long()?;
-            if count == 0 {
-                return Ok(items);
-            }
-            if count < 0 {
-                // The size of the block in bytes follows.
-                self.input.long()?;
-            }
-            for _ in 0..count.unsigned_abs() {
+        while let count @ 1.. = avro::read_block_count(&mut self.input.rest)? {
+            for _ in 0..count {
                 items.push(item(self)?);
             }
         }
+        Ok(items)
     }
 }

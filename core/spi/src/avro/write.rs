@@ -1,20 +1,12 @@
 //! Writes Connect's values in Avro's binary encoding.
 
+use tidelog_text::avro::{write_bytes, write_long};
+
 use super::{Encoding, Options};
 use crate::data::{Kind, Schema, Value};
 use crate::decimal::DECIMAL;
 use crate::mapping::{MappingError, field_value, fields_of};
 use crate::size::Budget;
-
-/// Appends Avro's `int` or `long`.
-pub fn write_long(number: i64, out: &mut Vec<u8>) {
-    let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
 
 impl Encoding {
     /// Appends a value of the schema that this encoding was made for.
@@ -196,8 +188,7 @@ impl Writer<'_> {
 
     fn bytes(&mut self, bytes: &[u8]) -> Result<(), MappingError> {
         self.check_size(bytes.len())?;
-        self.count(bytes.len());
-        self.out.extend_from_slice(bytes);
+        write_bytes(bytes, self.out);
         Ok(())
     }
 
