@@ -26,6 +26,8 @@
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
 
+#[doc(hidden)]
+pub mod collections;
 pub mod id;
 pub mod kafka;
 pub mod level;

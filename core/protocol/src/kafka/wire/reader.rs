@@ -173,11 +173,16 @@ impl Reader {
     /// Allocates a vector for `count` elements and charges it to the budget. Each element takes at least one byte, so a
     /// count above the remaining bytes is rejected too.
     pub(super) fn allocate<T>(&mut self, count: usize) -> Result<Vec<T>, Flaw> {
-        let cost = count.checked_mul(size_of::<T>()).filter(|cost| count <= self.left() && *cost <= self.budget);
+        self.charge(count, size_of::<T>())?;
+        Ok(Vec::with_capacity(count))
+    }
+
+    fn charge(&mut self, count: usize, item_bytes: usize) -> Result<(), Flaw> {
+        let cost = count.checked_mul(item_bytes).filter(|cost| count <= self.left() && *cost <= self.budget);
         let copies = count.saturating_mul(self.last_string_bytes.saturating_sub(VALID_NAME_BYTES_MAX));
         self.name_copies_bytes = self.name_copies_bytes.saturating_add(copies);
         let cost = cost.filter(|_| self.name_copies_bytes <= NAME_COPIES_BYTES_MAX);
         self.budget -= cost.ok_or(Flaw::Count(u32::try_from(count).unwrap_or(u32::MAX)))?;
-        Ok(Vec::with_capacity(count))
+        Ok(())
     }
 }
