@@ -59,4 +59,4 @@ mod requests;
 pub mod security;
 mod slices;
 
-use tidelog_protocol::{id, kafka, level, limits, mutants, rng, time};
+use tidelog_protocol::{collections, id, kafka, level, limits, mutants, rng, time};

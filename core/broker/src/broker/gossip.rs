@@ -3,6 +3,7 @@
 
 use super::{Broker, PAUSE_THRESHOLD};
 use crate::cluster::full_disk;
+use crate::collections::SharedSort;
 use crate::controller::command::Command;
 use crate::coverage;
 use crate::effect::{Effect, Effects};
@@ -25,7 +26,7 @@ impl Broker {
         let members = self.replicas.image().into_iter().flat_map(|image| image.controllers().values());
         let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
         let mut controller_log_ends: Vec<_> = log_ends.collect();
-        controller_log_ends.sort_unstable();
+        controller_log_ends.shared_sort();
         BrokerStatus {
             controller_log_ends,
             disk_full: self.has_full_disk(),

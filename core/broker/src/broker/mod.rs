@@ -81,7 +81,7 @@ mod storage;
 mod view;
 mod work;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_protocol::security::ScramCredentials;
@@ -106,6 +106,7 @@ pub use self::{audit::DiskUsage as Space, check::BeforeStep as Before};
 
 use crate::cluster::Cluster;
 use crate::cluster::leaders::Route;
+use crate::collections::sorted_distinct;
 use crate::controller::image::Image;
 use crate::disk::{DiskCommand, DiskError, DiskResult, DiskSpace};
 use crate::effect::{Effect, Effects, Input};
@@ -114,7 +115,6 @@ use crate::halt::Halt;
 use crate::id::{FileIds, JobId, OpId, RaftGroupId};
 use crate::log::ReadId;
 use crate::mutants::Mutant;
-use crate::raft::Token;
 use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
 use crate::requests::throttle::Buckets;
@@ -516,14 +516,14 @@ impl Broker {
         let of_group = |(group, replica): (RaftGroupId, &Replica)| {
             replica.raft.open_tokens().map(|token| (token, group)).collect::<Vec<_>>()
         };
-        let tokens: BTreeSet<(Token, RaftGroupId)> = self.replicas.iter().flat_map(of_group).collect();
+        let tokens = sorted_distinct(self.replicas.iter().flat_map(of_group));
         for wait in self.requests.waits(self.now.mono) {
             let known = match wait {
                 Wait::Disk(waiter, group, read) => {
                     self.reads.get(&(group, read)) == Some(&waiter)
                         && self.replicas.get(group).is_some_and(|here| here.machine.log.is_reading(read))
                 }
-                Wait::Group(waiter, group) => tokens.contains(&(waiter.into(), group)),
+                Wait::Group(waiter, group) => tokens.binary_search(&(waiter.into(), group)).is_ok(),
                 Wait::Command(waiter) => self.cluster.commands.is_open(waiter.into()),
                 Wait::Records(group, from) => {
                     let there = self.replicas.get(group).filter(|replica| replica.raft.serving());

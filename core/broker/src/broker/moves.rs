@@ -3,6 +3,7 @@
 use super::Broker;
 use crate::cluster::commands::Purpose;
 use crate::cluster::moves::Health;
+use crate::collections::CollectTree;
 use crate::controller::balance::Disk;
 use crate::controller::command::Command;
 use crate::controller::moves::{MoveChange, MoveOutcome, MovesApplied, MovesCommand, PARTITIONS_PER_COMMAND_MAX};
@@ -131,14 +132,14 @@ impl Broker {
             |group: &RaftGroupId| self.replicas.owner(*group).is_some() && self.replicas.get(*group).is_none();
         for (call, groups) in theirs.inquiries.iter().filter(|(_, groups)| !groups.iter().any(is_starting)) {
             let reports = groups.iter().filter_map(|group| Some((*group, self.replicas.replica_report(*group)?)));
-            status.replicas.insert(*call, reports.collect());
+            status.replicas.insert(*call, reports.collect_map());
         }
         if theirs.wants_usage {
             let (total_bytes, usable_bytes) = self.disk_space.map_or((0, 0), |it| (it.total_bytes, it.usable_bytes));
             let disk =
                 Disk { total_bytes, used_bytes: total_bytes.saturating_sub(usable_bytes), is_full: is_disk_full };
             let led = self.replicas.iter().filter(|(_, replica)| replica.raft.serving());
-            status.usage = Some((disk, led.map(|(group, it)| (group, it.machine.log.total_bytes())).collect()));
+            status.usage = Some((disk, led.map(|(group, it)| (group, it.machine.log.total_bytes())).collect_map()));
         }
         status
     }

@@ -5,6 +5,7 @@
 
 use super::storage::Owner;
 use super::{Broker, Phase};
+use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
 use crate::controller::command::{Command, RenewController};
 use crate::controller::configs::TopicConfig;
@@ -32,7 +33,7 @@ impl Broker {
                 return self.halt(Halt::DiskFailed(format!("cannot list the data directory: {error:?}")), out);
             }
         };
-        self.replicas.reclaimer.listed = Some(files.iter().copied().filter(|(file, _)| file.is_bulk()).collect());
+        self.replicas.reclaimer.listed = Some(files.iter().copied().filter(|(file, _)| file.is_bulk()).collect_map());
         let mut formation = Vec::new();
         for (file, len) in files {
             match file.kind() {

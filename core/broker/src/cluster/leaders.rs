@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collections::CollectTree;
 use crate::config::Config;
 use crate::controller::image::Image;
 use crate::id::{NodeId, RaftGroupId, Term};
@@ -94,7 +95,7 @@ impl Leaders {
         if self.routes.values().filter(|route| is_usable(route)).count() <= leading.len() {
             return;
         }
-        let announced: BTreeSet<RaftGroupId> = leading.iter().map(|(group, _)| *group).collect();
+        let announced = leading.iter().map(|(group, _)| *group).collect_set();
         for (group, route) in self.routes.iter_mut().filter(|(_, route)| is_usable(route)) {
             route.lost = !announced.contains(group);
         }
@@ -115,7 +116,7 @@ impl Leaders {
         let is_current = |(group, term): &&(RaftGroupId, Term)| {
             self.routes.get(group).is_some_and(|route| (route.node, route.term) == (node, *term))
         };
-        let current: BTreeSet<RaftGroupId> = leading.iter().filter(is_current).map(|(group, _)| *group).collect();
+        let current = leading.iter().filter(is_current).map(|(group, _)| *group).collect_set();
         for group in &current {
             self.take_out_of_sync(*group);
         }
@@ -200,7 +201,7 @@ impl Leaders {
 
     /// Returns the cache: each Raft group's leader, its term, and whether it is lost.
     pub(crate) fn check_routes(&self) -> BTreeMap<RaftGroupId, (NodeId, Term, bool)> {
-        self.routes.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
+        self.routes.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect_map()
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::peers::Peers;
 use super::voters::{self, Goal, Health, Member, VOTERS_DEFAULT};
+use crate::collections::CollectTree;
 use crate::config::Options;
 use crate::controller::image::Image;
 use crate::controller::members::MembersRequest;
@@ -115,7 +116,7 @@ pub(crate) fn peer_table(own: NodeId, cluster: ClusterId, level: FeatureLevel, i
             let address = image.profile(*node).and_then(|profile| profile.address.clone());
             (*node, PeerEntry { directory: member.directory, address })
         });
-        entries.collect()
+        entries.collect_map()
     });
     let removed = image.map(|image| image.removed().to_vec()).unwrap_or_default();
     PeerTable { cluster, is_scalable: level >= FeatureLevel::SCALING, members, removed }

@@ -14,8 +14,9 @@ pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
 mod voters;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use crate::collections::VecMap;
 use crate::config::{Boot, Config, Options};
 use crate::controller::command::TopicKind;
 use crate::controller::image::Image;
@@ -52,7 +53,7 @@ pub(crate) struct Cluster {
     pub(crate) moves: moves::Moves,
     outbox: Vec<Envelope>,
     /// The newest feature level that each live broker supports.
-    newest: BTreeMap<NodeId, FeatureLevel>,
+    newest: VecMap<NodeId, FeatureLevel>,
     /// The number of dropped envelopes. `reported_strays` holds the senders that have already been logged.
     pub(crate) strays: u64,
     reported_strays: BTreeSet<NodeId>,

@@ -3,8 +3,7 @@
 //! From feature level 5 on, every broker sends its status to all others in each gossip round, so silence means that a
 //! broker is down or unreachable.
 
-use std::collections::BTreeMap;
-
+use crate::collections::VecMap;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::peer::BrokerStatus;
 use crate::time::{Duration, Instant};
@@ -28,7 +27,7 @@ struct Peer {
 /// The observed state of the other brokers.
 #[derive(Default, Debug)]
 pub(crate) struct Peers {
-    peers: BTreeMap<NodeId, Peer>,
+    peers: VecMap<NodeId, Peer>,
     /// How long this broker has been listening for statuses, not counting pauses. Silence is measured on this clock.
     listening: Duration,
 }
@@ -36,7 +35,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Records an envelope from `node`.
     pub(crate) fn received(&mut self, node: NodeId, status: Option<&BrokerStatus>, now: Instant) {
-        let peer = self.peers.entry(node).or_default();
+        let peer = self.peers.get_or_default(node);
         (peer.last_contact, peer.heard_at, peer.lost) = (Some(now), self.listening, false);
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
@@ -49,7 +48,7 @@ impl Peers {
 
     /// Records that the connection from `node` closed.
     pub(crate) fn lost(&mut self, node: NodeId) {
-        let peer = self.peers.entry(node).or_default();
+        let peer = self.peers.get_or_default(node);
         (peer.lost, peer.disk_full) = (true, false);
     }
 

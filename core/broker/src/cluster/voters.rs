@@ -3,6 +3,7 @@
 //! The voters change only when members join, leave or stay down, or when an operator requests another number. They
 //! never change to a set whose majority is not running.
 
+use crate::collections::SharedSort;
 use crate::id::NodeId;
 use crate::membership::NodeRole;
 
@@ -100,7 +101,7 @@ pub(crate) fn choose(members: &[Member<'_>], goal: Goal) -> Vec<NodeId> {
         return current;
     }
     let mut chosen: Vec<NodeId> = voters.iter().map(|voter| voter.node).collect();
-    chosen.sort_unstable();
+    chosen.shared_sort();
     chosen
 }
 

@@ -4,7 +4,7 @@
 //! Each requested resource gets one result, in request order. Errors that do not depend on the metadata image are
 //! returned without proposing a command. The changes to one resource are atomic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::command::{
     AlterBrokerConfigs, AlterConfigs, AlterGroupConfigs, Change, Command, CreatePartitions, Origin, TopicKind,
@@ -13,6 +13,7 @@ use super::describe::{BROKER, BROKER_LOGGER, GROUP, TOPIC, validate_broker_name}
 use super::group_configs::{self, GroupProtocolSettings};
 use super::image::{Image, Rejection};
 use super::{COMMAND_BYTES_MAX, apply, configs, names};
+use crate::collections::{CollectTree, count_each};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResourceResponse, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -112,10 +113,7 @@ fn steps(
     validate_only: bool,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    let mut occurrences: BTreeMap<(i8, &str), u32> = BTreeMap::new();
-    for item in &requested {
-        *occurrences.entry((item.kind, item.name)).or_default() += 1;
-    }
+    let occurrences = count_each(requested.iter().map(|item| (item.kind, item.name)));
     let step = |item: ResourceChanges<'_>| {
         if occurrences[&(item.kind, item.name)] > 1 {
             return Err(invalid("Each resource must appear at most once."));
@@ -188,11 +186,15 @@ fn step(
 }
 
 fn by_name(changes: Vec<(&str, Result<Change, Rejection>)>) -> Result<BTreeMap<String, Change>, Rejection> {
-    let distinct: BTreeSet<&str> = changes.iter().map(|(name, _)| *name).collect();
+    let distinct = changes.iter().map(|(name, _)| *name).collect_set();
     if distinct.len() < changes.len() {
         return Err(invalid("Error due to duplicate config keys"));
     }
-    changes.into_iter().map(|(name, change)| Ok((name.to_owned(), change?))).collect()
+    let mut by_name = BTreeMap::new();
+    for (name, change) in changes {
+        by_name.insert(name.to_owned(), change?);
+    }
+    Ok(by_name)
 }
 
 /// Fails with an error that names the upgrade if these changes to an existing topic need a higher feature level.
@@ -237,17 +239,14 @@ pub fn partition_steps(
     request: &CreatePartitionsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    let mut occurrences: BTreeMap<&str, u32> = BTreeMap::new();
-    for topic in &request.topics {
-        *occurrences.entry(&topic.name).or_default() += 1;
-    }
+    let occurrences = count_each(request.topics.iter().map(|topic| topic.name.as_str()));
     let added = |topic: &CreatePartitionsTopic| {
         let existing = image.topic_named(&topic.name).map_or(0, |topic| topic.partitions.len() as i64);
         (i64::from(topic.count) - existing).max(0)
     };
     let excessive = request.topics.iter().map(added).sum::<i64>();
     let mut step = |topic: &CreatePartitionsTopic| {
-        if occurrences[topic.name.as_str()] > 1 {
+        if occurrences[&topic.name.as_str()] > 1 {
             return Err(invalid("Duplicate topic name."));
         }
         names::validate(&topic.name).map_err(|_| apply::unknown_topic_name())?;

@@ -22,6 +22,7 @@ use super::{
     BROKER_NAME_BYTES_MAX, BROKERS_MAX, PARTITIONS_TOTAL_MAX, PRODUCER_IDS_PER_BLOCK, configs, names, placement,
     snapshot,
 };
+use crate::collections::SharedSort;
 use crate::id::{DirectoryId, Index, NodeId, ReplicaId, TopicId};
 use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
@@ -478,7 +479,7 @@ impl Image {
             return invalid("The manual partition assignment includes an empty replica list.".to_owned());
         }
         let mut sorted = brokers.to_vec();
-        sorted.sort_unstable();
+        sorted.shared_sort();
         for (at, broker) in sorted.iter().enumerate() {
             let node = u32::try_from(*broker).ok().map(NodeId);
             if at > 0 && sorted[at - 1] == *broker {

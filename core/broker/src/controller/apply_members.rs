@@ -5,6 +5,7 @@
 
 use super::image::{Controller, Image, Rejection};
 use super::members::{DrainAction, MembersCommand, MembersRequest, REMOVED_DIRECTORIES_MAX};
+use crate::collections::SharedSort;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::membership::{Application, MEMBERS_MAX, MembershipChange, Profile, WANTED_VOTERS_MAX};
@@ -169,7 +170,7 @@ impl Image {
         if voter {
             self.validate_promotion(node)?;
             voters.push(node);
-            voters.sort_unstable();
+            voters.shared_sort();
         }
         let Some(count) = u16::try_from(voters.len()).ok().filter(|count| (1..=WANTED_VOTERS_MAX).contains(count))
         else {

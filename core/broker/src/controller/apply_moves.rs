@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::image::{Image, PartitionInfo, Rejection};
 use super::moves::{Cause, History, Move, MoveChange, MoveOutcome, MovesApplied, MovesCommand, Recovery};
+use crate::collections::{SharedSort, sorted_distinct};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 
@@ -89,7 +90,7 @@ impl Image {
         }
         let mut seen = BTreeSet::new();
         for node in target {
-            if !seen.insert(node) {
+            if !seen.insert(*node) {
                 return Err(invalid_assignment(format!("The replica list names broker {node} more than once.")));
             }
             if !self.brokers.contains_key(node) {
@@ -113,7 +114,7 @@ impl Image {
         let partition = self.partition_mut(group);
         let current: Vec<NodeId> = partition.nodes().collect();
         if current.len() == target.len() && target.iter().all(|node| current.contains(node)) {
-            partition.replicas.sort_by_key(|(node, _)| target.iter().position(|wanted| wanted == node));
+            partition.replicas.shared_sort_by_key(|(node, _)| target.iter().position(|wanted| wanted == node));
             if cause == Cause::Operator
                 && let Some(running) = self.moves.running.get_mut(&group)
             {
@@ -296,9 +297,9 @@ impl Image {
         let mut ids = BTreeSet::new();
         let is_listed_once = self.listed_replicas(partition).all(|(node, id)| {
             let is_assigned = (ReplicaId(1)..partition.next_replica).contains(&id);
-            is_assigned && self.brokers.contains_key(&node) && nodes.insert(node) && ids.insert(id)
+            is_assigned && self.brokers.contains_key(&node) && nodes.insert(node) && ids.insert(id.0)
         });
-        let is_distinct = |nodes: &[NodeId]| nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len();
+        let is_distinct = |nodes: &[NodeId]| sorted_distinct(nodes).len() == nodes.len();
         let has_valid_restore = match running.cause {
             Cause::Recovery => history.recovery.is_some() && running.restore.contains(&partition.replicas[0].0),
             _ => running.restore.is_empty(),

@@ -18,6 +18,7 @@ use prost::Message;
 use super::members::{self, MembersCommand};
 use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
+use crate::collections::CollectTree;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
 pub use security::{AlterSecurity, RegisterListeners};
@@ -547,7 +548,7 @@ impl Command {
                 directory: DirectoryId(uuid(&admit.directory, "directory")?),
             }),
             wire::Kind::RenewReplicas(renew) => {
-                let groups = renew.groups.into_iter().map(RaftGroupId).collect();
+                let groups = renew.groups.into_iter().map(RaftGroupId).collect_set();
                 Self::RenewReplicas(RenewReplicas {
                     origin: origin(renew.origin)?,
                     directory: DirectoryId(uuid(&renew.directory, "directory")?),
@@ -641,11 +642,15 @@ impl TryFrom<wire::AlterGroupConfigs> for AlterGroupConfigs {
 }
 
 fn encode_changes(changes: &BTreeMap<String, Change>) -> BTreeMap<String, wire::Change> {
-    changes.iter().map(|(name, change)| (name.clone(), change.into())).collect()
+    changes.iter().map(|(name, change)| (name.clone(), change.into())).collect_map()
 }
 
 fn decode_changes(changes: BTreeMap<String, wire::Change>) -> Result<BTreeMap<String, Change>, CommandError> {
-    changes.into_iter().map(|(name, change)| Ok((name, Change::of(change)?))).collect()
+    let mut decoded = BTreeMap::new();
+    for (name, change) in changes {
+        decoded.insert(name, Change::of(change)?);
+    }
+    Ok(decoded)
 }
 
 impl From<&CreatePartitions> for wire::CreatePartitions {

@@ -16,7 +16,7 @@ mod defaults;
 pub(crate) mod dynamic;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(crate) use defaults::{Source, TopicDefaults, changed_defaults};
 use tidelog_config::rule::Rule;
@@ -24,6 +24,7 @@ use values::{fixed_point, items, syntax, trim};
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
+use crate::collections::CollectTree;
 use crate::level::{FeatureLevel, UPGRADE_HINT};
 
 /// The type of a config's value, as Kafka names it.
@@ -405,13 +406,13 @@ pub fn changed(
             }
             Change::Append(value) => {
                 let mut list = list("APPEND")?;
-                let mut present: BTreeSet<&str> = list.iter().copied().collect();
+                let mut present = list.iter().copied().collect_set();
                 list.extend(items(value, level).filter(|item| present.insert(item)));
                 list.join(",")
             }
             Change::Subtract(value) => {
                 let mut list = list("SUBTRACT")?;
-                let removed: BTreeSet<&str> = items(value, level).collect();
+                let removed = items(value, level).collect_set();
                 list.retain(|item| !removed.contains(item));
                 list.join(",")
             }

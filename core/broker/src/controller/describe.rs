@@ -18,6 +18,7 @@ use super::configs::dynamic::DYNAMIC_CONFIGS;
 use super::configs::{DEFINITIONS, Definition, Overrides, Source, TopicDefaults};
 use super::image::{Image, Rejection};
 use super::{apply, names};
+use crate::collections::SharedSort;
 use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -260,7 +261,7 @@ fn cluster_defaults(defaults: TopicDefaults<'_>) -> Vec<Described> {
     });
     let others = other_dynamic_configs(TopicDefaults { broker: None, ..defaults }, &NO_DETAILS);
     let mut described: Vec<Described> = described.chain(others).collect();
-    described.sort_by(|left, right| left.name.cmp(&right.name));
+    described.shared_sort_by(|left, right| left.name.cmp(&right.name));
     described
 }
 

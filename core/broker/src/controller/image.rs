@@ -16,6 +16,7 @@ use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
 pub use super::rejection::Rejection;
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
+use crate::collections::{SharedSort, VecMap, sorted_distinct};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
@@ -690,7 +691,7 @@ impl Image {
             assert!(span < Some(ORIGIN_WINDOW), "sequence numbers fit in the deduplication window");
         }
         let mut members: Vec<ReplicaId> = self.controllers.values().map(|member| member.replica).collect();
-        members.sort_unstable();
+        members.shared_sort();
         assert!(members.windows(2).all(|pair| pair[0] < pair[1]), "controller replica ids are distinct");
         let assigned = ReplicaId(1)..self.next_controller;
         assert!(
@@ -711,13 +712,13 @@ impl Image {
         }
         let tombstone_index: u64 = self.tombstones.values().map(|tombstone| tombstone.groups.len() as u64).sum();
         assert_eq!(self.tombstone_groups, tombstone_index);
-        let last: BTreeMap<&str, Index> =
+        let last: VecMap<&str, Index> =
             self.tombstones.iter().map(|(index, tombstone)| (tombstone.name.as_str(), *index)).collect();
         assert!(last.into_iter().eq(self.last_deletions.iter().map(|(name, index)| (name.as_str(), *index))));
     }
 
     fn check_replicas(&self, partition: &PartitionInfo) {
-        let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
+        let founding = sorted_distinct(partition.founding.iter().map(|(_, replica)| *replica));
         let assigned = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
         assert_eq!(
             assigned.count(),
@@ -730,7 +731,7 @@ impl Image {
         let mut replicas = BTreeSet::new();
         for (node, replica) in &partition.replicas {
             assert!(self.brokers.contains_key(node), "replicas are on registered brokers");
-            assert!(nodes.insert(node) && replicas.insert(replica), "replicas are distinct");
+            assert!(nodes.insert(*node) && replicas.insert(replica.0), "replicas are distinct");
             assert!(replica.0 >= 1 && *replica < partition.next_replica, "replica ids are below next_replica");
         }
     }

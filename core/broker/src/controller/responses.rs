@@ -4,11 +4,10 @@
 //! check authorization or the freshness of the image. It does not auto-create topics either: it returns their names to
 //! the caller.
 
-use std::collections::BTreeSet;
-
 use super::apply::unknown_topic_name;
 use super::image::{BrokerInfo, Image, PartitionInfo, TopicInfo};
 use super::names;
+use crate::collections::count_each;
 use crate::id::{NodeId, RaftGroupId, TopicId};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -97,8 +96,9 @@ pub fn metadata(
                 .collect()
         }
         Some(requested) => {
-            let mut seen = BTreeSet::new();
-            let distinct = requested.iter().filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
+            let mut counts = count_each(requested.iter().map(|topic| (topic.name.as_ref(), topic.topic_id)));
+            let distinct =
+                requested.iter().filter(|topic| counts.take_count(&(topic.name.as_ref(), topic.topic_id)).is_some());
             distinct.map(|topic| look_up_topic(image, routes, topic, &mut missing)).collect::<Vec<_>>()
         }
     };

@@ -17,6 +17,7 @@ use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
 use super::{ORIGIN_WINDOW, configs, members, moves, names};
+use crate::collections::CollectTree;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
 use crate::security::wire::StateRecord;
@@ -332,8 +333,7 @@ impl Topic {
         if partitions.is_empty() || partitions.len() > crate::limits::TOPIC_PARTITIONS_MAX as usize {
             return Err(SnapshotError::Field("partitions"));
         }
-        let groups: std::collections::BTreeSet<RaftGroupId> =
-            partitions.iter().map(|partition| partition.group).collect();
+        let groups = partitions.iter().map(|partition| partition.group).collect_set();
         if groups.len() != partitions.len() {
             return Err(SnapshotError::Field("group"));
         }
@@ -369,10 +369,7 @@ impl Partition {
         if created_at == 0 || created_at > image.applied.0 {
             return Err(SnapshotError::Field("group"));
         }
-        let distinct = |numbers: &[u64]| {
-            let set: std::collections::BTreeSet<&u64> = numbers.iter().collect();
-            set.len() == numbers.len()
-        };
+        let distinct = |numbers: &[u64]| numbers.iter().copied().collect_set().len() == numbers.len();
         let nodes: Vec<u64> = self.nodes.iter().copied().map(u64::from).collect();
         let valid = !nodes.is_empty()
             && nodes.len() == self.replicas.len()

@@ -1,9 +1,8 @@
 //! Decides whether a partition has lost its majority, and from which replica to recover it.
 
-use std::collections::BTreeMap;
-
 use super::image::{Image, PartitionInfo, Rejection};
 use super::moves::MoveChange;
+use crate::collections::VecMap;
 use crate::id::{Index, NodeId, Offset, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 
@@ -29,7 +28,7 @@ pub(crate) struct ReplicaReport {
 }
 
 /// The replicas on the brokers that are not fenced.
-pub(crate) type Reports<'a> = BTreeMap<NodeId, &'a ReplicaReport>;
+pub(crate) type Reports<'a> = VecMap<NodeId, &'a ReplicaReport>;
 
 impl ReplicaReport {
     /// Returns whether the partition could be recovered from this replica.

@@ -4,14 +4,13 @@
 //! that do not depend on the metadata image are returned without proposing a command. Whether a topic exists is checked
 //! when the command is applied, because the local image may be stale. The caller proposes the commands.
 
-use std::collections::BTreeMap;
-
 use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, upgrade_needed};
 use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
+use crate::collections::{CollectTree, count_each};
 use crate::id::TopicId;
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -56,14 +55,11 @@ pub fn create_steps(
         }
     });
     let excessive = partitions.sum::<i64>() > i64::from(TOPIC_PARTITIONS_MAX);
-    let mut requested: BTreeMap<&str, u32> = BTreeMap::new();
-    for topic in &request.topics {
-        *requested.entry(&topic.name).or_default() += 1;
-    }
+    let mut requested = count_each(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut steps = Vec::new();
     for topic in &request.topics {
         // Only the first occurrence of a duplicate name gets a result.
-        let Some(occurrences) = requested.remove(topic.name.as_str()) else {
+        let Some(occurrences) = requested.take_count(&topic.name.as_str()) else {
             continue;
         };
         let reject = |rejection: Rejection| CreateStep::Answer(create_error(topic.name.clone(), &rejection));
@@ -113,7 +109,7 @@ fn create_step(
             .iter()
             .map(|item| Assigned { partition: item.partition_index, brokers: item.broker_ids.clone() })
             .collect(),
-        configs: configs.collect(),
+        configs: configs.collect_map(),
         defaults,
         heirs: true,
         kind: image.encodable_kind(TopicKind::Records),
@@ -201,13 +197,10 @@ pub fn delete_steps(request: &DeleteTopicsRequest, mut next_origin: impl FnMut()
     let by_name = request.topic_names.iter().map(|name| (Some(name), TopicId::ZERO));
     let by_either = request.topics.iter().map(|topic| (topic.name.as_ref(), topic.topic_id));
     let requested: Vec<(Option<&String>, TopicId)> = by_name.chain(by_either).collect();
-    let mut occurrences: BTreeMap<(Option<&String>, TopicId), u32> = BTreeMap::new();
-    for topic in &requested {
-        *occurrences.entry(*topic).or_default() += 1;
-    }
+    let mut occurrences = count_each(requested.iter().copied());
     let mut steps = Vec::new();
     for (name, id) in requested {
-        let Some(occurrences) = occurrences.remove(&(name, id)) else {
+        let Some(occurrences) = occurrences.take_count(&(name, id)) else {
             continue;
         };
         let reject = |message: &str| {

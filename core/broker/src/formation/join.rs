@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Formation, Message, Record, Role};
+use crate::collections::VecMap;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
@@ -30,7 +31,7 @@ pub(crate) struct Joining {
     refusal: Option<String>,
     is_removed: bool,
     /// The members and their data directories according to the metadata image, once there is one.
-    members: Option<BTreeMap<NodeId, DirectoryId>>,
+    members: Option<VecMap<NodeId, DirectoryId>>,
     received: BTreeMap<NodeId, (DirectoryId, Application)>,
 }
 
@@ -80,7 +81,7 @@ impl Formation {
     }
 
     /// Records the members that the metadata image lists.
-    pub(crate) fn set_members(&mut self, members: BTreeMap<NodeId, DirectoryId>) {
+    pub(crate) fn set_members(&mut self, members: VecMap<NodeId, DirectoryId>) {
         self.joining.members = Some(members);
     }
 

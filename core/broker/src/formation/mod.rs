@@ -55,6 +55,7 @@ pub(crate) use message::Wire;
 pub use record::{BootstrapRecord as Charter, BootstrapVote as Pledge, InitialVoter as Seat};
 pub use record::{BootstrapRecord, BootstrapVote, InitialVoter, NoRecord, RECORD_BYTES_MAX, Record, Role, Written};
 
+use crate::collections::{SharedSort, VecMap};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::halt::Halt;
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId};
@@ -222,13 +223,13 @@ pub struct Formation {
     next_command: Option<DiskCommand>,
     /// Obsolete files, to be removed.
     stale: Vec<FileId>,
-    votes: BTreeMap<NodeId, PeerHello>,
+    votes: VecMap<NodeId, PeerHello>,
     /// The last nonce received from each voter.
-    echoes: BTreeMap<NodeId, u64>,
+    echoes: VecMap<NodeId, u64>,
     /// The number of records written by this incarnation.
     write_count: u64,
     /// Brokers that are configured with a different voter list, and their lists.
-    mismatched: BTreeMap<NodeId, Vec<NodeId>>,
+    mismatched: VecMap<NodeId, Vec<NodeId>>,
     warned: BTreeSet<NodeId>,
     applicants: BTreeMap<NodeId, Applicant>,
     /// Brokers that sent a join request since the last call to [`Formation::take_join_requests`].
@@ -259,9 +260,9 @@ impl Formation {
         if setup.voters.is_empty() {
             setup.voters.push(setup.node);
         }
-        setup.voters.sort_unstable();
+        setup.voters.shared_sort();
         setup.voters.dedup();
-        files.sort_unstable();
+        files.shared_sort();
         let mut formation = Self {
             setup,
             record: None,
@@ -278,10 +279,10 @@ impl Formation {
             task: Task::Idle,
             next_command: None,
             stale: Vec::new(),
-            votes: BTreeMap::new(),
-            echoes: BTreeMap::new(),
+            votes: VecMap::new(),
+            echoes: VecMap::new(),
             write_count: 0,
-            mismatched: BTreeMap::new(),
+            mismatched: VecMap::new(),
             warned: BTreeSet::new(),
             applicants: BTreeMap::new(),
             join_requests: BTreeSet::new(),
@@ -390,7 +391,7 @@ impl Formation {
             return;
         }
         // One spare file is enough. Keep the longest, which is the least likely to need more space.
-        self.slots.sort_by_key(|slot| (slot.len, slot.file));
+        self.slots.shared_sort_by_key(|slot| (slot.len, slot.file));
         while self.slots.len() > 1 {
             self.stale.push(self.slots.remove(0).file);
         }
@@ -491,7 +492,7 @@ impl Formation {
 
     /// Describes the mismatch between this broker's voter list and that of the first peer whose list differs.
     fn describe_peer_mismatch(&self) -> String {
-        let Some((node, theirs)) = self.mismatched.first_key_value() else { return String::new() };
+        let Some((node, theirs)) = self.mismatched.iter().next() else { return String::new() };
         let (theirs, ours) = (self.describe_voters(theirs), self.describe_voters(&self.setup.voters));
         format!("the same list of voters everywhere: broker {node} is configured for {theirs}, this one for {ours}")
     }

@@ -9,13 +9,12 @@
 //!
 //! The decoders never panic on arbitrary input, and [`scan`] finds the valid structures within a damaged region.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::frame::{self, Body, Draft, FRAME_ALIGN, FRAME_HEADER_BYTES, FRAME_MAGIC, Frame, Salt, Stamp};
 use super::gather::{Gather, round_up};
 use super::{FORMAT_VERSION, Identity, Locations};
+use crate::collections::CollectTree;
 use crate::disk::FileRange;
 use crate::id::{FileId, RaftGroupId};
 
@@ -112,8 +111,7 @@ impl FileHeader {
 }
 
 fn directory_of(drafts: &[Draft]) -> Draft {
-    let groups: BTreeSet<RaftGroupId> =
-        drafts.iter().filter(|draft| draft.names_group()).map(|draft| draft.group).collect();
+    let groups = drafts.iter().filter(|draft| draft.names_group()).map(|draft| draft.group).collect_set();
     Draft::new(RaftGroupId(0), 0, &Body::Directory(groups.into_iter().collect()))
 }
 

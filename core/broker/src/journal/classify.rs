@@ -4,7 +4,7 @@
 //! that all earlier blocks were synced, and damage in those is corruption. Only the last block can be torn, and any
 //! subset of its sectors may be missing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use std::ops::Range;
 
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::Damage;
 use super::block::{self, Found};
 use super::frame::{Frame, Salt, Stamp};
+use crate::collections::{CollectTree, VecMap};
 use crate::mutants::{Mutant, Mutants};
 
 /// Prior knowledge about the end of the log in a file.
@@ -50,14 +51,11 @@ pub(super) struct Classification {
 
 /// Returns the groups with frames in blocks `first..=last`, or `None` if one of the blocks has lost both directories.
 fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<crate::id::RaftGroupId>> {
-    let mut directories = BTreeMap::new();
-    for item in found.iter().filter(|item| (first..=last).contains(&item.stamp.block)) {
-        if let Some(groups) = &item.directory {
-            directories.insert(item.stamp.block, groups);
-        }
-    }
+    let items = found.iter().filter(|item| (first..=last).contains(&item.stamp.block));
+    let directories: VecMap<_, _> =
+        items.filter_map(|item| Some((item.stamp.block, item.directory.as_ref()?))).collect();
     let all = directories.len() as u64 == (last - first).saturating_add(1);
-    all.then(|| directories.into_values().flatten().copied().collect())
+    all.then(|| directories.into_values().flatten().copied().collect_set())
 }
 
 /// Classifies the blocks from offset `start`, where a block stamped `first` is expected, and passes the regions to

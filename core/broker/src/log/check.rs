@@ -3,12 +3,13 @@
 //! They assert that redundant state is consistent, and that all pending work is either in flight or blocked on
 //! something that is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::checkpoint::{Checkpoint, Store};
 use super::op::Op;
 use super::segment::{Index, Segment};
 use super::{Condition, Log};
+use crate::collections::CollectTree;
 use crate::id::{FileId, Offset};
 
 impl Log {
@@ -134,9 +135,9 @@ impl Log {
     }
 
     fn check_files(&self) {
-        let files: BTreeSet<FileId> = self.files().collect();
+        let files = self.files().collect_set();
         assert_eq!(files.len(), self.files().count(), "no file is listed twice");
-        let referenced: BTreeSet<FileId> = self.recorded.iter().flat_map(|recorded| recorded.files()).collect();
+        let referenced = self.recorded.iter().flat_map(|recorded| recorded.files()).collect_set();
         assert!(referenced.is_subset(&files), "the files of the recorded checkpoint are retained");
         assert!(self.retired.is_empty() || !self.stale.is_empty(), "only stale commands delay removing replaced files");
         for file in &self.removable {

@@ -10,14 +10,13 @@
 //! One checkpoint runs at a time, and appends continue without affecting the captured state. Expired segments are still
 //! dropped from it, because a full disk may have no space for the state blob until their files are removed.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::manifest::{Compacted, Manifest, State};
 use super::op::Op;
 use super::segment::{Index, Segment};
 use super::{Condition, Done, Log};
+use crate::collections::CollectTree;
 use crate::disk::DiskCommand;
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::mutants::Mutant;
@@ -232,7 +231,7 @@ impl Log {
             Checkpoint::Storing { pending, .. } | Checkpoint::Ready { pending, .. } => Some(pending),
             Checkpoint::Idle | Checkpoint::Gathering(_) | Checkpoint::Syncing(_) => None,
         };
-        let pending: BTreeSet<FileId> = self.recorded.iter().chain(in_progress).flat_map(Recorded::files).collect();
+        let pending = self.recorded.iter().chain(in_progress).flat_map(Recorded::files).collect_set();
         self.removable.extend(self.obsolete.extract_if(.., |file| !pending.contains(file)));
     }
 

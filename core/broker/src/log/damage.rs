@@ -16,6 +16,7 @@ use super::op::{Op, bytes_of};
 use super::plan::ReadError;
 use super::segment::{Companion, Segment};
 use super::{Condition, Log};
+use crate::collections::CollectTree;
 use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileKind, Offset};
@@ -115,9 +116,9 @@ impl Log {
             Some(actual) if *actual < len => Some((file, format!("the file has {actual} bytes, expected {len}"))),
             Some(_) => None,
         });
-        self.damaged = missing.collect();
+        self.damaged = missing.collect_map();
         let files = self.segments.iter().flat_map(Segment::files);
-        self.markers.marked = files.filter(|file| listed.contains_key(&Markers::of(*file))).collect();
+        self.markers.marked = files.filter(|file| listed.contains_key(&Markers::of(*file))).collect_set();
         for segment in &mut self.segments {
             // The file may have been extended or truncated since the checkpoint, so use its actual length.
             let actual = segment.file.and_then(|file| listed.get(&file)).copied().unwrap_or(0);

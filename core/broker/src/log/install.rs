@@ -2,7 +2,7 @@
 //!
 //! The old files are removed once no command for them is in flight. Files that the snapshot reuses are kept.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use super::op::Op;
 use super::receive::Received;
 use super::tail::Tail;
 use super::{Condition, Done, Log};
+use crate::collections::CollectTree;
 use crate::disk::{DiskError, DiskResult};
 use crate::id::Offset;
 use crate::mutants::Mutant;
@@ -23,7 +24,7 @@ impl Log {
         assert!(self.is_usable(), "cannot install a snapshot in a log that is restoring or has failed");
         let Received { manifest, state, pinned } = received;
         self.abandon_compaction();
-        let before: BTreeSet<_> = self.files().collect();
+        let before = self.files().collect_set();
         self.unpin(&pinned);
         let recorded = Recorded::new(manifest, &state);
         self.version = state.version;
@@ -58,7 +59,7 @@ impl Log {
         self.stale.extend(self.ops.keys().copied());
         self.reads.forget();
         self.restart_scrub();
-        let after: BTreeSet<_> = self.files().collect();
+        let after = self.files().collect_set();
         let keep_damage = self.mutants.planted(Mutant::HealedStaysDamaged);
         self.damaged.retain(|file, _| after.contains(file) || keep_damage);
         self.retired = before.difference(&after).copied().collect();

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::ReadError;
 use super::{Done, Log, Manifest};
+use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, FileKind, Offset};
 use crate::mutants::Mutant;
@@ -43,7 +44,7 @@ impl Log {
     pub fn pin_snapshot(&mut self) -> Option<PinnedSnapshot> {
         let recorded = self.recorded.as_ref().filter(|_| self.is_usable())?;
         let manifest = recorded.manifest.clone();
-        let files: BTreeSet<FileId> = recorded.files().chain([manifest.state]).collect();
+        let files = recorded.files().chain([manifest.state]).collect_set();
         self.pin(&files);
         Some(PinnedSnapshot { manifest, files })
     }

@@ -22,6 +22,7 @@ use super::extent_map::{Extents, MappedRead};
 use super::manifest::{Manifest, State};
 use super::op::bytes_of;
 use super::segment::Segment;
+use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::limits::{COPIED_STATE_BYTES_MAX, COPY_PULLS_MAX};
@@ -557,8 +558,7 @@ impl SnapshotReceiver {
         }
         match &self.stage {
             Stage::Sync => {
-                let files: BTreeSet<FileId> =
-                    self.items.iter().map(|item| item.file).chain(self.reused_files()).collect();
+                let files = self.items.iter().map(|item| item.file).chain(self.reused_files()).collect_set();
                 if files.is_empty() {
                     self.store(ids);
                     return self.commands(ids, out);
@@ -603,7 +603,7 @@ impl SnapshotReceiver {
         };
         let result = if let Op::ReadLocal { mapped: Some(read), .. } = &op { read.finish(result) } else { result };
         match (op, result) {
-            (Op::Stale { reads: Some(file) }, _) => local.unpin(&BTreeSet::from([file])),
+            (Op::Stale { reads: Some(file) }, _) => local.unpin(&[file].into_iter().collect_set()),
             (Op::Remove | Op::Stale { reads: None }, Ok(_) | Err(DiskError::Missing | DiskError::Full)) => {}
             (Op::Allocate(_) | Op::AllocateState, Err(DiskError::Full)) => self.full = true,
             (Op::Write { item, bytes }, Err(DiskError::Full)) => {

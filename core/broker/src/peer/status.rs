@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::members::{self, MembersStatus};
 use super::moves::{self, MovesStatus};
+use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 
@@ -103,14 +104,14 @@ impl BrokerStatus {
             lists_all_leaders,
             out_of_sync: out_of_sync.collect(),
             high_watermarks,
-            controller_log_ends: log_ends.collect(),
+            controller_log_ends: log_ends.collect_map(),
             ..Wire::default()
         };
         let deleted = self.deleted_below.iter().map(|(group, end)| (group.0, end.0));
         if level < FeatureLevel::SCALING {
             wire.controller_log_ends.extend(deleted.map(|(group, end)| (group | DELETED_BELOW, end.cast_unsigned())));
         } else {
-            wire.deleted_below = deleted.collect();
+            wire.deleted_below = deleted.collect_map();
             wire.members = self.members.to_wire();
             wire.moves = self.moves.to_wire();
         }

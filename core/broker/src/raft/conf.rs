@@ -4,12 +4,11 @@
 //! The fields follow raft-rs's model of joint consensus (Ongaro's dissertation, section 4.3). Decoding accepts only
 //! configurations that raft-rs can restore.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::ConfState;
 
+use crate::collections::{CollectTree, SharedSort, sorted_distinct};
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::halt::decode_exact;
@@ -73,15 +72,14 @@ fn ids(raw: Vec<u64>) -> Vec<ReplicaId> {
 }
 
 fn sorted(raw: &[u64]) -> Vec<ReplicaId> {
-    let set: BTreeSet<ReplicaId> = raw.iter().copied().map(ReplicaId).collect();
-    set.into_iter().collect()
+    sorted_distinct(raw.iter().copied().map(ReplicaId))
 }
 
 impl Conf {
     /// Builds a non-joint configuration from (node, replica id, is voter) tuples.
     pub fn of(members: &[(NodeId, ReplicaId, bool)]) -> Self {
         let mut nodes: Vec<_> = members.iter().map(|(node, replica, _)| (*node, *replica)).collect();
-        nodes.sort_unstable_by_key(|(_, replica)| *replica);
+        nodes.shared_sort_by_key(|(_, replica)| *replica);
         let with_role = |votes: bool| members.iter().filter(move |member| member.2 == votes).map(|member| member.1);
         Self { nodes, voters: with_role(true).collect(), learners: with_role(false).collect(), ..Self::default() }
     }
@@ -142,7 +140,7 @@ impl Conf {
             return Err("the Raft configuration has too many replicas, or their ids are not positive and ascending");
         }
         let distinct = |ids: &[ReplicaId]| {
-            let set: BTreeSet<ReplicaId> = ids.iter().copied().collect();
+            let set = ids.iter().map(|id| id.0).collect_set();
             (set.len() == ids.len()).then_some(set).ok_or("the Raft configuration lists a replica twice")
         };
         let (voters, learners) = (distinct(&self.voters)?, distinct(&self.learners)?);
@@ -159,8 +157,8 @@ impl Conf {
         if self.auto_leave && outgoing.is_empty() {
             return Err("the Raft configuration sets auto_leave but is not joint");
         }
-        let members: BTreeSet<ReplicaId> = voters.union(&learners).chain(&outgoing).copied().collect();
-        if !members.iter().copied().eq(self.nodes.iter().map(|(_, replica)| *replica)) {
+        let members = voters.union(&learners).chain(&outgoing).copied().collect_set();
+        if !members.iter().copied().eq(self.nodes.iter().map(|(_, replica)| replica.0)) {
             return Err("the node list of the Raft configuration does not match its members");
         }
         Ok(())
@@ -188,8 +186,7 @@ impl Conf {
             auto_leave: state.auto_leave,
             asked,
         };
-        let members: BTreeSet<ReplicaId> =
-            conf.voters.iter().chain(&conf.learners).chain(&conf.outgoing).copied().collect();
+        let members = sorted_distinct(conf.voters.iter().chain(&conf.learners).chain(&conf.outgoing).copied());
         conf.nodes = members.into_iter().map(|id| (node_of(id).unwrap_or(NodeId(0)), id)).collect();
         conf
     }

@@ -26,6 +26,7 @@ use super::adapter;
 use super::conf::Conf;
 use super::types::{Committed, Output, Recovered, Role, Setup, Token};
 use super::window::Window;
+use crate::collections::VecMap;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
@@ -80,10 +81,10 @@ pub struct RaftGroup {
     /// If the latest configuration entry changed no member: the controller log index that it was based on. Otherwise 0.
     confirmed_at: Index,
     /// The node of each replica that this one may exchange messages with: the members, and other replicas learned of.
-    addresses: BTreeMap<ReplicaId, NodeId>,
+    addresses: VecMap<ReplicaId, NodeId>,
     /// The addresses known only from the replica's own messages. Limited to one per node, so that the size of the
     /// cluster bounds the map.
-    unconfirmed: BTreeMap<NodeId, ReplicaId>,
+    unconfirmed: VecMap<NodeId, ReplicaId>,
     /// Whether the checkpoint record of a received snapshot is being written.
     frozen: bool,
     /// Whether the replica has left its Raft group for good.
@@ -204,7 +205,7 @@ impl RaftGroup {
             conf_index: if recovered_conf { checkpoint.0 } else { Index(0) },
             confirmed_at: Index(0),
             addresses,
-            unconfirmed: BTreeMap::new(),
+            unconfirmed: VecMap::new(),
             frozen: false,
             stopped: false,
             campaign_disabled: false,

@@ -16,6 +16,7 @@ use std::ops::Bound;
 
 use super::transfer::message;
 use super::{Cx, Replica, Replicas};
+use crate::collections::VecMap;
 use crate::compute::{Job, Output};
 use crate::coverage;
 use crate::effect::Effects;
@@ -67,7 +68,7 @@ pub(super) struct Compactions {
 #[derive(Default, Debug)]
 pub(super) struct Horizon {
     /// The compacted offset that each other replica reported to this leader.
-    reported: BTreeMap<ReplicaId, Offset>,
+    reported: VecMap<ReplicaId, Offset>,
     /// Offsets that all replicas have been compacted up to, each with the time when that was first observed. Both
     /// ascend.
     since: VecDeque<(Offset, Instant)>,

@@ -1,6 +1,7 @@
 //! Rewrites the controller's replica in an offline recovery, after the majority of its voters was lost.
 
 use super::{Cx, Replicas, committed};
+use crate::collections::CollectTree;
 use crate::config::Config;
 use crate::halt::Halt;
 use crate::id::{Index, RaftGroupId, ReplicaId, Term};
@@ -43,7 +44,7 @@ impl Replicas {
             cluster: image.cluster(),
             last_term,
             last_index,
-            members: image.controllers().iter().map(|(node, member)| (*node, member.voter)).collect(),
+            members: image.controllers().iter().map(|(node, member)| (*node, member.voter)).collect_map(),
             topics: image.topics_by_name().map(|topic| topic.name.clone()).collect(),
         })
     }

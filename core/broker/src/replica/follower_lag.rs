@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::Replicas;
+use crate::collections::VecMap;
 use crate::config::Settings;
 use crate::coverage;
 use crate::effect::Effects;
@@ -40,7 +41,7 @@ struct BrokerLag {
 pub(crate) struct FollowerLag {
     /// The lagging followers of each Raft group that has any, with their lag in bytes.
     groups: BTreeMap<RaftGroupId, Vec<(NodeId, u64)>>,
-    brokers: BTreeMap<NodeId, BrokerLag>,
+    brokers: VecMap<NodeId, BrokerLag>,
 }
 
 fn lagging_followers(raft: &RaftGroup) -> Vec<(NodeId, u64)> {
@@ -55,7 +56,7 @@ impl FollowerLag {
         self.remove(raft.id());
         let lags = lagging_followers(raft);
         for (node, bytes) in &lags {
-            self.brokers.entry(*node).or_default().bytes += bytes;
+            self.brokers.get_or_default(*node).bytes += bytes;
         }
         if !lags.is_empty() {
             self.groups.insert(raft.id(), lags);
@@ -143,9 +144,9 @@ impl Replicas {
 
     /// Asserts between steps that the totals are correct, and that waiting is bounded in time and in memory.
     pub(super) fn check_follower_lag(&self, settings: &Settings) {
-        let mut totals = BTreeMap::new();
+        let mut totals = VecMap::new();
         for (node, bytes) in self.iter().flat_map(|(_, replica)| lagging_followers(&replica.raft)) {
-            *totals.entry(node).or_default() += bytes;
+            *totals.get_or_default(node) += bytes;
         }
         let budget = settings.window_bytes;
         for (node, lag) in &self.follower_lag.brokers {

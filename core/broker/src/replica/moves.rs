@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Cx, Replica, Replicas};
+use crate::collections::{CollectTree, VecMap};
 use crate::controller::image::Image;
 use crate::controller::move_queries::Owner;
 use crate::controller::moves::Recovery;
@@ -60,10 +61,10 @@ impl Replicas {
         self.throttle_tick(cx);
         self.recovery_tick(cx);
         let led = std::mem::take(&mut self.moves.led);
-        let mut learners: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut learners: VecMap<NodeId, usize> = VecMap::new();
         for conf in led.keys().filter_map(|group| self.get(*group)).map(|replica| replica.raft.conf()) {
             for (node, _) in conf.nodes.iter().filter(|(_, replica)| conf.learners.contains(replica)) {
-                *learners.entry(*node).or_default() += 1;
+                *learners.get_or_default(*node) += 1;
             }
         }
         for group in led.into_keys() {
@@ -80,7 +81,7 @@ impl Replicas {
         &mut self,
         group: RaftGroupId,
         health: &impl BrokerHealth,
-        learners: &mut BTreeMap<NodeId, usize>,
+        learners: &mut VecMap<NodeId, usize>,
         cx: &Cx<'_>,
     ) -> Option<(Index, MoveStep)> {
         let image = self.image()?;
@@ -99,7 +100,7 @@ impl Replicas {
         let goal = MoveGoal { target: &target, index, image_index, damaged: &damaged };
         let step = replica.raft.advance_move(&goal, may_join, |node| !health.has_full_disk(node));
         if let Some(node) = joining {
-            *learners.entry(node).or_default() += 1;
+            *learners.get_or_default(node) += 1;
         }
         Some((index, step))
     }
@@ -126,6 +127,6 @@ impl Replicas {
             let bytes = download.and_then(|files| files.held_bytes()).unwrap_or(replica.machine.log.total_bytes());
             (group, CopyReport { bytes, is_queued: download.is_none() && self.throttles.has_queued(group) })
         };
-        local.filter(|replica| !replica.raft.votes()).map(report).collect()
+        local.filter(|replica| !replica.raft.votes()).map(report).collect_map()
     }
 }

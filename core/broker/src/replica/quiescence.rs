@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Replica, Replicas};
+use crate::collections::VecMap;
 use crate::config::Config;
 use crate::id::{NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
@@ -39,11 +40,11 @@ pub(super) struct Quiescence {
     /// The quiescent Raft groups that this broker leads.
     led: BTreeSet<RaftGroupId>,
     /// The cached list for each other broker. Cleared whenever `led` changes.
-    lists: BTreeMap<NodeId, QuiescentList>,
+    lists: VecMap<NodeId, QuiescentList>,
     /// The brokers to which the last list sent was nonempty.
     notified: BTreeSet<NodeId>,
     /// The brokers that were alive within the minimum election timeout.
-    peers: BTreeMap<NodeId, Peer>,
+    peers: VecMap<NodeId, Peer>,
 }
 
 impl Quiescence {
@@ -131,7 +132,7 @@ impl Replicas {
     /// Records that `node` sent an envelope. If it leads quiescent Raft groups here, only a list resets its timer,
     /// because other messages are not heartbeats for them.
     pub(crate) fn peer_active(&mut self, node: NodeId, mutants: Mutants) {
-        let peer = self.quiescence.peers.entry(node).or_default();
+        let peer = self.quiescence.peers.get_or_default(node);
         if peer.leads.is_empty() || mutants.planted(Mutant::AnyWordIsList) {
             peer.silent_ticks = 0;
         }
@@ -156,7 +157,7 @@ impl Replicas {
     pub(super) fn quiescence_tick(&mut self, config: &Config) {
         let limit = config.settings.election_ticks_min;
         let mut timed_out = Vec::new();
-        for (node, peer) in &mut self.quiescence.peers {
+        for (node, peer) in self.quiescence.peers.iter_mut() {
             peer.silent_ticks += 1;
             if peer.silent_ticks >= limit {
                 timed_out.push(*node);

@@ -14,6 +14,7 @@ use std::ops::{Range, RangeInclusive};
 use std::task::Poll;
 
 use super::{Cx, Replicas};
+use crate::collections::SharedSort;
 use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use crate::effect::Effects;
@@ -76,7 +77,7 @@ pub(crate) struct Reclaimer {
 
 /// Returns the whole sectors of a file that no live range touches, except for the header's.
 fn dead_ranges(mut live: Vec<Range<u64>>, len: u64, sector: u64) -> Vec<Range<u64>> {
-    live.sort_unstable_by_key(|range| range.start);
+    live.shared_sort_by_key(|range| range.start);
     let (mut dead, mut from) = (Vec::new(), sector);
     for range in live.into_iter().chain(std::iter::once(len..len)) {
         let gap = from.next_multiple_of(sector)..range.start.min(len) / sector * sector;

@@ -19,10 +19,9 @@
 //! A sole replica cannot be repaired. Clients of that partition get a storage error, and other partitions are
 //! unaffected. The operator can delete the records up to the end of the [`Damage`], or the topic.
 
-use std::collections::BTreeMap;
-
 use super::transfer::message;
 use super::{Cx, Replica, Replicas};
+use crate::collections::VecMap;
 use crate::config::Config;
 use crate::coverage;
 use crate::event::Event;
@@ -55,7 +54,7 @@ pub(crate) struct Repair {
     /// Ticks since the replica started requesting a snapshot.
     ticks: u32,
     /// Leader only: the members that recently reported damaged files, with the time of the report.
-    damaged_members: BTreeMap<ReplicaId, Instant>,
+    damaged_members: VecMap<ReplicaId, Instant>,
 }
 
 impl Repair {

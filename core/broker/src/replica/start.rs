@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::checkpoint_body::CheckpointBody;
 use super::{Cx, Recovering, Replica, Replicas};
+use crate::collections::CollectTree;
 use crate::config::Config;
 use crate::controller::command::TopicKind;
 use crate::controller::configs::TopicConfig;
@@ -226,6 +227,6 @@ impl Replicas {
             replica.machine.log.files().chain(replica.transfer.files()).collect::<Vec<_>>()
         };
         let retiring = self.retiring.values().flat_map(|retiring| retiring.files.iter().copied());
-        recovering.chain(self.iter().flat_map(running)).chain(retiring).collect()
+        recovering.chain(self.iter().flat_map(running)).chain(retiring).collect_set()
     }
 }

@@ -16,6 +16,7 @@
 use std::collections::BTreeSet;
 
 use super::{Cx, Replicas};
+use crate::collections::CollectTree;
 use crate::controller::command::Lost;
 use crate::controller::image::{Applied, Rejection};
 use crate::coverage;
@@ -40,7 +41,7 @@ pub(crate) struct Suspended {
 
 impl Suspended {
     fn of(recovered: &Recovered) -> Self {
-        let all_but = recovered.all_suspended.then(|| recovered.groups.keys().copied().collect());
+        let all_but = recovered.all_suspended.then(|| recovered.groups.keys().copied().collect_set());
         Self { groups: recovered.suspended.clone(), all_but, ..Self::default() }
     }
 
@@ -167,7 +168,7 @@ impl Replicas {
             let remedy = "the partition is unavailable, and obsolete files are not removed, until you delete the topic";
             cx.out.event(Event::Note(format!("broker {node}, {name}: {detail}: {remedy}")));
         }
-        self.suspended.unrecoverable = unrecoverable.into_iter().collect();
+        self.suspended.unrecoverable = unrecoverable.into_iter().collect_set();
         true
     }
 }

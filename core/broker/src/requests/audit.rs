@@ -7,6 +7,7 @@ use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
 
 use super::elections::Mode;
 use super::{Caller, Cx};
+use crate::collections::CollectTree;
 use crate::controller::members::DrainAction;
 use crate::event::Event;
 use crate::kafka::messages::{
@@ -73,14 +74,14 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
         | RequestBody::DeleteGroups(_)
         | RequestBody::WriteTxnMarkers(_) => Some(Details::new()),
         RequestBody::CreatePartitions(request) if !request.validate_only => {
-            Some(request.topics.iter().map(|it| (it.name.clone(), format!("{} partitions", it.count))).collect())
+            Some(request.topics.iter().map(|it| (it.name.clone(), format!("{} partitions", it.count))).collect_map())
         }
         RequestBody::AlterConfigs(request) if !request.validate_only => {
             let resources = request.resources.iter();
             Some(
                 resources
                     .map(|it| (it.resource_name.clone(), join(&mut it.configs.iter().map(|it| &*it.name))))
-                    .collect(),
+                    .collect_map(),
             )
         }
         RequestBody::IncrementalAlterConfigs(request) if !request.validate_only => {
@@ -88,7 +89,7 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
             Some(
                 resources
                     .map(|it| (it.resource_name.clone(), join(&mut it.configs.iter().map(|it| &*it.name))))
-                    .collect(),
+                    .collect_map(),
             )
         }
         RequestBody::AlterPartitionReassignments(request) => Some(reassignment_details(request)),

@@ -16,6 +16,7 @@ use super::pending::{Key, Table, Wait};
 use super::unsupported::build;
 use super::view::View;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
+use crate::collections::{CollectTree, SharedSort};
 use crate::controller::image::{Image, PartitionInfo, Rejection};
 use crate::controller::moves::MoveChange;
 use crate::controller::survivors::{self, Reports};
@@ -198,7 +199,7 @@ impl Election {
         if !queued.is_empty() && self.at(Step::Inquiry).next().is_none() {
             self.call = cx.ids.next_call_id();
             let next_replica = |group: &RaftGroupId| Some((*group, image.partition_of(*group)?.2.next_replica));
-            self.next_replicas = queued.iter().filter_map(next_replica).collect();
+            self.next_replicas = queued.iter().filter_map(next_replica).collect_map();
             queued.into_iter().for_each(|group| self.set_step(group, Step::Inquiry));
         }
     }
@@ -342,7 +343,7 @@ impl Elections {
                 status.inquiries.insert(election.call, inquired);
             }
         }
-        status.elections.sort_unstable();
+        status.elections.shared_sort();
         status.elections.dedup();
         status
     }

@@ -3,11 +3,10 @@
 //! Every broker reports the highest level that it supports. The controller leader proposes a new level only if all
 //! registered brokers support it. A level can never be lowered.
 
-use std::collections::BTreeSet;
-
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, members};
+use crate::collections::sorted_distinct;
 use crate::controller::command::{Command, RaiseLevel};
 use crate::controller::image::{Image, Rejection};
 use crate::id::NodeId;
@@ -128,7 +127,7 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
         return reject(message);
     }
     // Include the controller's members: any of them, even the leader, may not have registered yet.
-    let brokers: BTreeSet<&NodeId> = image.brokers().keys().chain(image.controllers().keys()).collect();
+    let brokers = sorted_distinct(image.brokers().keys().chain(image.controllers().keys()));
     for node in brokers {
         let newest = if *node == cx.config.node { Some(cx.config.newest_level) } else { cx.view.newest_level(*node) };
         match newest {

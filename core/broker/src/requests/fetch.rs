@@ -22,6 +22,7 @@ use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
 use super::view::{PartitionView, READ_COMMITTED, View};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, follower_fetch, leader_epoch};
+use crate::collections::{CollectTree, SharedSort};
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{ConnId, NodeId, Offset, RaftGroupId, TopicId};
@@ -423,7 +424,7 @@ impl Handler for Fetches {
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Fetch::waits, all);
-        let active: BTreeSet<ConnId> = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect();
+        let active = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect_set();
         assert_eq!(active.len(), self.requests.iter().count(), "a connection must have at most one active fetch");
         let shares = self.memory.check();
         assert!(active.is_subset(&shares), "an active fetch must hold a share of the memory pool");
@@ -650,7 +651,7 @@ impl Fetch {
 fn aborted_list(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
     let entry = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer.0, first_offset: txn.first_offset.0 };
     let mut list: Vec<AbortedTransaction> = aborted.iter().map(entry).collect();
-    list.sort_by_key(|txn| txn.first_offset);
+    list.shared_sort_by_key(|txn| txn.first_offset);
     list
 }
 

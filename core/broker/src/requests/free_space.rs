@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::view::View;
+use crate::collections::VecMap;
 use crate::controller::image::{Image, PartitionInfo, Rejection};
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -14,7 +15,7 @@ use crate::kafka::ErrorCode;
 #[derive(Debug, Default)]
 pub(super) struct FreeSpace {
     /// The free bytes of each broker, after its reserve and the moves that are running or planned.
-    available: BTreeMap<NodeId, u64>,
+    available: VecMap<NodeId, u64>,
     sizes: BTreeMap<RaftGroupId, u64>,
 }
 
@@ -48,7 +49,9 @@ impl FreeSpace {
     }
 
     fn take(&mut self, node: NodeId, bytes: u64) {
-        self.available.entry(node).and_modify(|available| *available = available.saturating_sub(bytes));
+        if let Some(available) = self.available.get_mut(&node) {
+            *available = available.saturating_sub(bytes);
+        }
     }
 
     /// Returns whether a broker has the space for a new replica of a partition.

@@ -4,14 +4,13 @@
 //! With `read_committed`, the latest offset is the last stable offset. As in Kafka, a timestamp lookup searches the
 //! whole log, and finds nothing if its result is not stable (KAFKA-5522).
 
-use std::collections::BTreeMap;
-
 use super::fetch::read_error;
 use super::handler::Handler;
 use super::pending::{Key, NEXT_SLICE, Table, Wait};
 use super::unfinished::Unfinished;
 use super::view::READ_COMMITTED;
 use super::{Action, Caller, Cx, Kind, Outcome, Search, Waiter, leader_epoch};
+use crate::collections::count_each;
 use crate::compute::{Job, Output};
 use crate::id::{ConnId, Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -164,8 +163,7 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
 impl OffsetLookups {
     pub(super) fn list(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ListOffsetsRequest) {
         let partitions = || request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
-        let mut occurrences: BTreeMap<(&String, i32), usize> = BTreeMap::new();
-        partitions().for_each(|(topic, it)| *occurrences.entry((topic, it.partition_index)).or_default() += 1);
+        let occurrences = count_each(partitions().map(|(topic, it)| (topic, it.partition_index)));
         let version = caller.header.api_version;
         let requested = partitions().map(|(topic, partition)| PartitionQuery {
             topic: topic.clone(),

@@ -2,9 +2,8 @@
 //!
 //! Handlers fill in the default address of each broker. This module replaces it just before the response is sent.
 
-use std::collections::BTreeSet;
-
 use super::{Caller, Cx};
+use crate::collections::CollectTree;
 use crate::controller::image::Image;
 use crate::id::NodeId;
 use crate::kafka::messages::{FindCoordinatorResponse, MetadataResponse, NodeEndpoint};
@@ -86,7 +85,7 @@ impl Addresses<'_> {
 
     fn metadata(&self, response: &mut MetadataResponse, version: i16) {
         let unreachable = response.brokers.extract_if(.., |it| !self.set(it.node_id, &mut it.host, &mut it.port));
-        let unreachable: BTreeSet<i32> = unreachable.map(|it| it.node_id).collect();
+        let unreachable = unreachable.map(|it| it.node_id).collect_set();
         self.controller(&mut response.controller_id);
         let error =
             if version < LISTENER_NOT_FOUND_FROM { ErrorCode::LeaderNotAvailable } else { ErrorCode::ListenerNotFound };

@@ -7,6 +7,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::collections::CollectTree;
 use crate::id::ConnId;
 use crate::limits::{FETCH_SHARE, FETCH_SMALL};
 
@@ -95,6 +96,6 @@ impl<T> MemoryPool<T> {
     pub(super) fn check(&self) -> BTreeSet<ConnId> {
         let bytes: u64 = self.shares.values().map(|share| share.bytes).sum();
         assert_eq!(self.bytes, bytes, "the pool's byte count must equal the sum of its shares");
-        self.shares.keys().copied().collect()
+        self.shares.keys().copied().collect_set()
     }
 }

@@ -1,12 +1,13 @@
 //! Requests served directly from the metadata image (Metadata, ApiVersions and DescribeCluster), and automatic
 //! topic creation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::handler::Handler;
 use super::pending::{Key, Wait};
 use super::view::ViewRoutes;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, features};
+use crate::collections::{CollectTree, SharedSort};
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::responses;
 use crate::id::RaftGroupId;
@@ -31,10 +32,10 @@ impl AutoCreates {
         let mut response = result.response;
         if cx.planted(Mutant::PreferredUntold) {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            partitions.for_each(|partition| partition.replica_nodes.sort_unstable());
+            partitions.for_each(|partition| partition.replica_nodes.shared_sort());
         }
         if cx.config.auto_create {
-            let missing: BTreeSet<String> = result.missing.into_iter().collect();
+            let missing = result.missing.into_iter().collect_set();
             let created = |name: &Option<String>| name.as_ref().is_some_and(|name| missing.contains(name));
             for topic in response.topics.iter_mut().filter(|topic| created(&topic.name)) {
                 topic.error_code = ErrorCode::LeaderNotAvailable.code();

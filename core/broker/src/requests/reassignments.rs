@@ -14,6 +14,7 @@ use super::pending::{Key, Table, Wait};
 use super::unsupported::build;
 use super::view::View;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
+use crate::collections::{CollectTree, group_by_key};
 use crate::controller::balance::Brokers;
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo, Rejection};
@@ -287,15 +288,15 @@ impl Handler for Reassignments {
     }
 }
 
-type Moving<'a> = BTreeMap<&'a str, Vec<(OngoingPartitionReassignment, RaftGroupId, &'a Move)>>;
+type Moving<'a> = Vec<(&'a str, Vec<(OngoingPartitionReassignment, RaftGroupId, &'a Move)>)>;
 
 /// Returns the running moves of the requested partitions, or all, by topic.
 fn moving<'a>(view: &dyn View, image: &'a Image, topics: Option<&[ListPartitionReassignmentsTopics]>) -> Moving<'a> {
     let requested: Option<BTreeSet<RaftGroupId>> = topics.map(|topics| {
         let partitions = topics.iter().flat_map(|it| it.partition_indexes.iter().map(|index| (&it.name, *index)));
-        partitions.filter_map(|(topic, index)| view.group_of(topic, index)).collect()
+        partitions.filter_map(|(topic, index)| view.group_of(topic, index)).collect_set()
     });
-    let mut moving = Moving::new();
+    let mut moving = Vec::new();
     for (group, running) in image.moves().filter(|(group, _)| requested.as_ref().is_none_or(|it| it.contains(group))) {
         let Some((topic, partition_index, partition)) = image.partition_of(group) else { continue };
         let listed = OngoingPartitionReassignment {
@@ -304,9 +305,9 @@ fn moving<'a>(view: &dyn View, image: &'a Image, topics: Option<&[ListPartitionR
             adding_replicas: partition.nodes().filter(|node| image.is_adding(group, *node)).map(broker_id).collect(),
             removing_replicas: running.removing.iter().map(|(node, _)| broker_id(*node)).collect(),
         };
-        moving.entry(&topic.name).or_default().push((listed, group, running));
+        moving.push((topic.name.as_str(), (listed, group, running)));
     }
-    moving
+    group_by_key(moving)
 }
 
 pub(super) fn list(cx: &mut Cx<'_>, caller: &Caller, request: &ListPartitionReassignmentsRequest) {

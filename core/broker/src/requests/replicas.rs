@@ -1,8 +1,9 @@
 //! DescribeLogDirs and DescribeProducers: reports on this broker's replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{Caller, Cx};
+use crate::collections::{CollectTree, SharedSort, group_by_key};
 use crate::controller::names;
 use crate::disk::DiskSpace;
 use crate::id::{ProducerId, RaftGroupId};
@@ -16,7 +17,7 @@ use crate::partition::producers::Producers;
 use crate::requests::view::Damage;
 use crate::time::Timestamp;
 
-type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;
+type ByTopic<'a> = Vec<(&'a str, DescribeLogDirsPartition)>;
 
 /// Reports the size of the requested local replicas, or of all of them.
 ///
@@ -28,7 +29,7 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
     };
     let requested: Option<BTreeSet<RaftGroupId>> = request.topics.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.topic, *index)));
-        partitions.filter_map(|(topic, index)| cx.view.group_of(topic, index)).collect()
+        partitions.filter_map(|(topic, index)| cx.view.group_of(topic, index)).collect_set()
     });
     let mut intact = ByTopic::new();
     let mut damaged = ByTopic::new();
@@ -46,14 +47,15 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
             Some(Damage::RecordsBelow(end)) => (&mut damaged, end.0),
             Some(Damage::Whole) => (&mut damaged, -1),
         };
-        topics.entry(&topic.name).or_default().push(DescribeLogDirsPartition {
+        let described = DescribeLogDirsPartition {
             partition_index: partition,
             partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
             offset_lag,
             is_future_key: false,
             compacted_to: compacted_to.0,
             compacted_bytes: i64::try_from(compacted_bytes).unwrap_or(i64::MAX),
-        });
+        };
+        topics.push((&topic.name, described));
     }
     let space =
         |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
@@ -76,8 +78,8 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
 }
 
 fn sorted(topics: ByTopic<'_>) -> Vec<DescribeLogDirsTopic> {
-    let topics = topics.into_iter().map(|(name, mut partitions)| {
-        partitions.sort_unstable_by_key(|partition| partition.partition_index);
+    let topics = group_by_key(topics).into_iter().map(|(name, mut partitions)| {
+        partitions.shared_sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_owned(), partitions }
     });
     topics.collect()

@@ -13,6 +13,7 @@ use super::pending::{Key, Table, Wait};
 use super::resend::Resend;
 use super::unsupported::build;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
+use crate::collections::SharedSort;
 use crate::controller::command::TopicKind;
 use crate::coordinator::groups::share_topics::ShareTopics;
 use crate::coordinator::groups::state::State;
@@ -133,7 +134,7 @@ impl Query {
         for (result, _) in self.results.iter_mut().zip(&self.groups).filter(|(_, group)| group.topics.is_none()) {
             result.topics.retain_mut(|topic| {
                 topic.partitions.retain(|it| it.start_offset >= 0 || it.error_code != 0);
-                topic.partitions.sort_by_key(|it| it.partition_index);
+                topic.partitions.shared_sort_by_key(|it| it.partition_index);
                 !topic.partitions.is_empty()
             });
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use crate::collections::VecMap;
 use tidelog_protocol::security::{PatternType, ResourceType};
 
 use super::acl::{Acl, AclFilter, WILDCARD};
@@ -14,7 +15,7 @@ type ByName = BTreeMap<String, ByPrincipal>;
 /// A set of ACLs. None of its inner maps is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AclTable {
-    patterns: BTreeMap<(ResourceType, PatternType), ByName>,
+    patterns: VecMap<(ResourceType, PatternType), ByName>,
     bytes: usize,
 }
 
@@ -26,7 +27,7 @@ impl AclTable {
 
     pub(crate) fn insert(&mut self, acl: Acl) {
         let bytes = acl.bytes();
-        let names = self.patterns.entry((acl.kinds.resource, acl.kinds.pattern)).or_default();
+        let names = self.patterns.get_or_default((acl.kinds.resource, acl.kinds.pattern));
         if names.entry(acl.name.clone()).or_default().entry(acl.principal.clone()).or_default().insert(acl) {
             self.bytes += bytes;
         }

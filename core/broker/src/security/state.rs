@@ -10,6 +10,7 @@ use super::acl_table::AclTable;
 use super::host::Endpoint;
 use super::quota::{QuotaChange, Quotas};
 use super::{ACL_BYTES_MAX, QUOTAS_MAX, USERS_MAX};
+use crate::collections::CollectTree;
 use crate::id::NodeId;
 
 /// The settings of a broker that other brokers need to know.
@@ -65,7 +66,7 @@ impl SecurityState {
             return Err(format!("The ACLs would exceed {ACL_BYTES_MAX} bytes. Use prefixed ACLs, or delete some."));
         }
         let users = change.credentials.iter().filter(|it| it.credential.is_some()).map(|it| &it.user);
-        let new_users: BTreeSet<_> = users.filter(|user| !self.credentials.contains_key(*user)).collect();
+        let new_users = users.filter(|user| !self.credentials.contains_key(*user)).collect_set();
         if self.credentials.len() + new_users.len() > USERS_MAX {
             return Err(format!("A cluster can store at most {USERS_MAX} users. Delete some first."));
         }
@@ -97,7 +98,7 @@ impl SecurityState {
         let exists =
             |it: &CredentialChange| self.credentials.get(&it.user).is_some_and(|own| own.contains_key(&it.mechanism));
         let missing = changes.iter().filter(|it| it.credential.is_none() && !exists(it));
-        let unchanged: BTreeSet<String> = missing.map(|it| it.user.clone()).collect();
+        let unchanged = missing.map(|it| it.user.clone()).collect_set();
         for CredentialChange { user, mechanism, credential } in
             changes.into_iter().filter(|it| !unchanged.contains(&it.user))
         {

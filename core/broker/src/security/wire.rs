@@ -11,6 +11,7 @@ use super::acl::{Acl, AclFilter, Kinds};
 use super::host::Endpoint;
 use super::quota::{EntityName, QuotaChange, QuotaEntity, QuotaType};
 use super::state::{BrokerListeners, CredentialChange, SecurityChange, SecurityState};
+use crate::collections::CollectTree;
 use crate::id::NodeId;
 
 #[derive(Clone, PartialEq, Message)]
@@ -28,7 +29,7 @@ impl StateRecord {
     pub(crate) fn new(state: &SecurityState) -> Option<Self> {
         let record = Self {
             contents: ChangeRecord::new(&state.as_change()),
-            brokers: state.brokers.iter().map(|(node, broker)| (node.0, ListenersRecord::new(broker))).collect(),
+            brokers: state.brokers.iter().map(|(node, broker)| (node.0, ListenersRecord::new(broker))).collect_map(),
             requires_authorizer: state.requires_authorizer,
         };
         (record != Self::default()).then_some(record)
@@ -36,7 +37,8 @@ impl StateRecord {
 
     pub(crate) fn parse(self) -> Option<SecurityState> {
         let brokers = self.brokers.into_iter().map(|(node, broker)| Some((NodeId(node), broker.parse()?)));
-        let (brokers, requires_authorizer) = (brokers.collect::<Option<_>>()?, self.requires_authorizer);
+        let brokers = brokers.collect::<Option<Vec<_>>>()?.into_iter().collect_map();
+        let requires_authorizer = self.requires_authorizer;
         let mut state = SecurityState { brokers, requires_authorizer, ..SecurityState::default() };
         state.apply(self.contents.parse()?);
         (state != SecurityState::default()).then_some(state)

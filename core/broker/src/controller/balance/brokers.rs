@@ -1,8 +1,7 @@
 //! The load of each broker, and the choice of the broker that gains or loses a replica.
 
-use std::collections::BTreeMap;
-
 use super::{Disk, Obstacle, Policy, Usage};
+use crate::collections::VecMap;
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo};
 use crate::id::NodeId;
@@ -52,7 +51,7 @@ impl Broker {
 /// The registered brokers, as they will be once the running and the planned moves have finished.
 #[derive(Debug)]
 pub(crate) struct Brokers {
-    pub(super) all: BTreeMap<NodeId, Broker>,
+    pub(super) all: VecMap<NodeId, Broker>,
     /// `None` if disks and the number of moves do not matter.
     limits: Option<Policy>,
     /// Whether [`Policy::disk_percent_max`] applies to the moves that are being planned.

@@ -20,6 +20,7 @@ pub(crate) use brokers::Brokers;
 use super::configs::dynamic::{BALANCER_DELAY, BALANCER_DISK_PERCENT, BALANCER_ENABLE, BALANCER_MOVES};
 use super::image::Image;
 use super::moves::MoveChange;
+use crate::collections::VecMap;
 use crate::id::{NodeId, RaftGroupId};
 use crate::time::Duration;
 
@@ -77,7 +78,7 @@ impl Disk {
 /// The disk usage that the brokers have reported to the controller leader.
 #[derive(Default, Debug)]
 pub(crate) struct Usage {
-    pub(crate) disks: BTreeMap<NodeId, Disk>,
+    pub(crate) disks: VecMap<NodeId, Disk>,
     /// The size of each partition that has a leader.
     pub(crate) sizes: BTreeMap<RaftGroupId, u64>,
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::brokers::Brokers;
 use super::{Obstacle, Pause, Plan, Policy, Usage};
+use crate::collections::{SharedSort, VecMap};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::moves::{Cause, MoveChange, PARTITIONS_PER_COMMAND_MAX};
@@ -27,7 +28,7 @@ pub(super) struct Planner<'a> {
 
 /// The replicas of one kind of topic, for evening out their counts.
 struct Placement<'a> {
-    movable: BTreeMap<NodeId, Vec<Partition<'a>>>,
+    movable: VecMap<NodeId, Vec<Partition<'a>>>,
     per_topic: BTreeMap<(TopicId, NodeId), i64>,
 }
 
@@ -261,7 +262,7 @@ impl<'a> Planner<'a> {
     fn most_uneven_pair(&self, kind: TopicKind, exhausted: &BTreeSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
         let hosts = self.brokers.all.iter().filter(|(_, broker)| broker.can_receive());
         let mut counts: Vec<(i64, NodeId)> = hosts.map(|(node, broker)| (broker.replicas.of(kind), *node)).collect();
-        counts.sort_unstable();
+        counts.shared_sort();
         counts.iter().rev().find_map(|(most, from)| {
             let fewer = counts.iter().take_while(|(count, _)| most - count >= 2);
             fewer.map(|(_, to)| (*from, *to)).find(|pair| !exhausted.contains(pair))
@@ -269,12 +270,12 @@ impl<'a> Planner<'a> {
     }
 
     fn placement(&self, kind: TopicKind) -> Placement<'a> {
-        let mut placement = Placement { movable: BTreeMap::new(), per_topic: BTreeMap::new() };
+        let mut placement = Placement { movable: VecMap::new(), per_topic: BTreeMap::new() };
         for (topic, partition) in partitions(self.image).filter(|(topic, _)| topic.kind == kind) {
             let is_movable = self.is_movable(partition.group);
             for node in partition.nodes() {
                 *placement.per_topic.entry((topic.id, node)).or_default() += 1;
-                placement.movable.entry(node).or_default().extend(is_movable.then_some((topic, partition)));
+                placement.movable.get_or_default(node).extend(is_movable.then_some((topic, partition)));
             }
         }
         placement

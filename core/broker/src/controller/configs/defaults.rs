@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::dynamic::dynamic_config;
 use super::values::trim;
 use super::{ConfigError, DEFINITIONS, Definition, Overrides, changed, truncated};
+use crate::collections::CollectTree;
 use crate::controller::command::Change;
 use crate::kafka::batch::{Compression, Compressor};
 use crate::level::FeatureLevel;
@@ -50,7 +51,7 @@ impl<'a> TopicDefaults<'a> {
     /// Returns the effective defaults, keyed by topic config name.
     pub(crate) fn merged(self) -> Overrides {
         let dynamic = self.cluster.into_iter().chain(self.broker).flat_map(by_topic_name);
-        self.startup.clone().into_iter().chain(dynamic).collect()
+        self.startup.clone().into_iter().chain(dynamic).collect_map()
     }
 
     /// Returns the codec and level of a topic with these overrides, or `None` for `compression.type=producer`.
@@ -79,7 +80,7 @@ fn defaulted_by(name: &str) -> Option<&'static Definition> {
 }
 
 fn by_topic_name(configs: &Overrides) -> Overrides {
-    configs.iter().filter_map(|(name, value)| Some((defaulted_by(name)?.name.to_owned(), value.clone()))).collect()
+    configs.iter().filter_map(|(name, value)| Some((defaulted_by(name)?.name.to_owned(), value.clone()))).collect_map()
 }
 
 /// Returns the dynamic broker configs that result from applying `changes` to `configs`. All are keyed by broker config
@@ -118,7 +119,7 @@ pub(crate) fn changed_defaults(
     }
     let configs = changed(&by_topic_name(configs), &topic_changes, level).map_err(with_broker_name)?;
     let set = DEFINITIONS.iter().filter_map(|config| Some((config.broker_name?, configs.get(config.name)?)));
-    Ok(set.map(|(name, value)| (name.to_owned(), value.clone())).chain(others).collect())
+    Ok(set.map(|(name, value)| (name.to_owned(), value.clone())).chain(others).collect_map())
 }
 
 /// Applies Kafka's rule for `log.retention.ms`: zero is invalid, and every negative value means no limit.

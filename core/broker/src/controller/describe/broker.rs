@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{BrokerSettings, Described, Synonym, default_synonyms, other_dynamic_configs};
+use crate::collections::VecMap;
 use crate::controller::command::Defaults;
 use crate::controller::configs::{ConfigType, DEFINITIONS, Definition, Source};
 use crate::controller::group_configs::GroupProtocolSettings;
@@ -122,8 +123,7 @@ impl BrokerDetails<'_> {
         });
         let dynamic = dynamic.chain(other_dynamic_configs(defaults, self));
         // A later entry replaces an earlier one of the same name.
-        let all: BTreeMap<_, _> =
-            unused.chain(own).chain(dynamic).map(|config| (config.name.clone(), config)).collect();
+        let all: VecMap<_, _> = unused.chain(own).chain(dynamic).map(|config| (config.name.clone(), config)).collect();
         all.into_values().collect()
     }
 

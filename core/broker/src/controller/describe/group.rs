@@ -1,6 +1,7 @@
 //! Lists a group's configs for DescribeConfigs, and the resources that have configs for ListConfigResources.
 
 use super::{BROKER, BROKER_LOGGER, BrokerDetails, CLIENT_METRICS, Described, GROUP, Synonym, TOPIC};
+use crate::collections::SharedSort;
 use crate::controller::configs::{ConfigType, Source};
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings, PLAIN_CONFIGS};
 use crate::controller::image::Image;
@@ -32,7 +33,7 @@ pub(super) fn configs(image: &Image, group: &str, details: &BrokerDetails<'_>) -
         Described::new(config.name, config.kind.code(), config.doc, set.into_iter().chain([default]))
     });
     let mut described: Vec<Described> = bounded.chain(plain).collect();
-    described.sort_by(|left, right| left.name.cmp(&right.name));
+    described.shared_sort_by(|left, right| left.name.cmp(&right.name));
     described
 }
 

@@ -5,10 +5,11 @@
 
 pub(super) mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::digest::Digest;
 use super::origin::Origin;
+use crate::collections::VecMap;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::membership::{Application, MembershipChange, Profile};
 
@@ -21,7 +22,7 @@ pub(super) const REMOVED_DIRECTORIES_MAX: usize = 1_000;
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct MembersState {
     /// Omits the members that have the default profile.
-    pub(super) profiles: BTreeMap<NodeId, Profile>,
+    pub(super) profiles: VecMap<NodeId, Profile>,
     /// The members that did not found the cluster.
     pub(super) joined: BTreeSet<NodeId>,
     /// The members that are being decommissioned.

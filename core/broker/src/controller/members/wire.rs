@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{DrainAction, MembersCommand, MembersRequest, MembersState, REMOVED_DIRECTORIES_MAX};
+use crate::collections::CollectTree;
 use crate::controller::origin::OriginRecord;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::membership::wire::{ApplicationRecord, ProfileRecord, parse_voters};
@@ -190,7 +191,7 @@ impl StateRecord {
     /// Returns `None` for the empty state, which is not stored.
     pub(in crate::controller) fn new(state: &MembersState) -> Option<Self> {
         (*state != MembersState::default()).then(|| Self {
-            profiles: state.profiles.iter().map(|(node, profile)| (node.0, ProfileRecord::new(profile))).collect(),
+            profiles: state.profiles.iter().map(|(node, profile)| (node.0, ProfileRecord::new(profile))).collect_map(),
             joined: raw_nodes(&state.joined),
             draining: raw_nodes(&state.draining),
             removed: state.removed.iter().map(|(node, directory)| Member::new(*node, *directory)).collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Cause, History, Move, MoveChange, MovesCommand, MovesState, Recovery};
+use crate::collections::CollectTree;
 use crate::controller::origin::OriginRecord;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 
@@ -171,8 +172,8 @@ impl StateRecord {
     /// Returns `None` for the empty state, which is not stored.
     pub(in crate::controller) fn new(state: &MovesState) -> Option<Self> {
         (*state != MovesState::default()).then(|| Self {
-            running: state.running.iter().map(|(group, it)| (group.0, MoveRecord::new(it))).collect(),
-            histories: state.histories.iter().map(|(group, it)| (group.0, HistoryRecord::new(it))).collect(),
+            running: state.running.iter().map(|(group, it)| (group.0, MoveRecord::new(it))).collect_map(),
+            histories: state.histories.iter().map(|(group, it)| (group.0, HistoryRecord::new(it))).collect_map(),
             pinned: state.pinned.iter().map(|group| group.0).collect(),
             is_upgraded: state.is_upgraded,
         })
@@ -182,9 +183,9 @@ impl StateRecord {
     pub(in crate::controller) fn parse(self) -> Option<MovesState> {
         let running = self.running.iter().map(|(group, record)| Some((RaftGroupId(*group), record.parse()?)));
         Some(MovesState {
-            running: running.collect::<Option<_>>()?,
-            histories: self.histories.iter().map(|(group, record)| (RaftGroupId(*group), record.parse())).collect(),
-            pinned: self.pinned.into_iter().map(RaftGroupId).collect(),
+            running: running.collect::<Option<Vec<_>>>()?.into_iter().collect_map(),
+            histories: self.histories.iter().map(|(group, record)| (RaftGroupId(*group), record.parse())).collect_map(),
+            pinned: self.pinned.into_iter().map(RaftGroupId).collect_set(),
             is_upgraded: self.is_upgraded,
         })
     }

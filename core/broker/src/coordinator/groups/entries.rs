@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::kind::GroupType;
 use super::partitions::{Partition, Partitions, by_topic};
 use super::share_topics::ShareTopics;
+use crate::collections::CollectTree;
 use crate::id::{Index, TopicId};
 use crate::kafka::Flaw;
 use crate::kafka::wire::{Reader, Wire, Writer};
@@ -213,7 +214,7 @@ impl Entry {
         let entry = match key {
             Key::Assignment(member) => Self::Assignment(member, Some(Arc::new(Assignment::read(kind, &mut r)?))),
             Key::Target(member) => {
-                let partitions = read_owned(&mut r, 0)?.into_keys().collect();
+                let partitions = read_owned(&mut r, 0)?.into_keys().collect_set();
                 r.no_tags()?;
                 Self::Target(member, Some(Arc::new(partitions)))
             }
@@ -311,7 +312,7 @@ impl Member {
             rack: r.get()?,
             client_id: r.get()?,
             client_host: r.get()?,
-            topics: r.get::<Vec<String>>()?.into_iter().collect(),
+            topics: r.get::<Vec<String>>()?.into_iter().collect_set(),
             pattern: r.get_if::<Option<String>>(is_consumer, None)?.unwrap_or_default(),
             rebalance_timeout_ms: r.get_if(is_consumer, 0)?,
             assignor: r.get_if(is_consumer, None)?,
@@ -416,7 +417,7 @@ impl Wire for Matches {
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
         let read = Self {
-            topics: r.get::<Vec<String>>()?.into_iter().collect(),
+            topics: r.get::<Vec<String>>()?.into_iter().collect_set(),
             image: Index(r.get::<i64>()?.cast_unsigned()),
             computed_at: Timestamp(r.get()?),
         };
@@ -450,7 +451,7 @@ fn read_owned(r: &mut Reader, default_epoch: i32) -> Result<Owned, Flaw> {
         let epochs = Option::unwrap_or_default(epochs).into_iter().chain(std::iter::repeat(default_epoch));
         partitions.into_iter().map(move |index| (id, index)).zip(epochs)
     };
-    Ok(r.get::<Vec<WireTopic>>()?.into_iter().flat_map(partitions).collect())
+    Ok(r.get::<Vec<WireTopic>>()?.into_iter().flat_map(partitions).collect_map())
 }
 
 /// Reads the tagged fields of a struct that has only the one with tag 0.

@@ -8,6 +8,7 @@ use super::entries::{Matches, Member};
 use super::partitions::Partitions;
 use super::pattern;
 use super::share_topics::ShareTopics;
+use crate::collections::{CollectTree, SharedSort, VecMap, sorted_distinct};
 use crate::id::{Index, TopicId};
 
 /// A computation for a group coordinator.
@@ -64,7 +65,7 @@ impl GroupJob {
             Task::Match { pattern, names, image } => {
                 let regex = pattern::compile(&pattern).ok();
                 let matches = |name: &&String| regex.as_ref().is_some_and(|regex| regex.is_match(name));
-                Computed::Matched { topics: names.iter().filter(matches).cloned().collect(), pattern, image }
+                Computed::Matched { topics: names.iter().filter(matches).cloned().collect_set(), pattern, image }
             }
         })
     }
@@ -72,7 +73,7 @@ impl GroupJob {
 
 impl AssignmentInput {
     pub(crate) fn assign(mut self) -> Targets {
-        self.topics.sort_unstable();
+        self.topics.shared_sort();
         let targets = match &self.share_topics {
             Some(known) => {
                 let ready = |id: TopicId| known.get(id).into_iter().flat_map(|it| it.ready()).map(move |it| (id, *it));
@@ -87,15 +88,15 @@ impl AssignmentInput {
     }
 
     fn spec(&self) -> Spec {
-        let positions: BTreeMap<&String, usize> = self.topics.iter().map(|(_, name, _)| name).zip(0..).collect();
+        let positions: VecMap<&String, usize> = self.topics.iter().map(|(_, name, _)| name).zip(0..).collect();
         // Most members have the same subscription, which is resolved only once.
         let mut subscriptions: BTreeMap<(&String, &BTreeSet<String>), Arc<[usize]>> = BTreeMap::new();
         let mut members = Vec::new();
         for (id, member, previous) in &self.members {
             let topics = subscriptions.entry((&member.pattern, &member.topics)).or_insert_with(|| {
                 let matched = self.patterns.get(&member.pattern).into_iter().flat_map(|matches| &matches.topics);
-                let found = member.topics.iter().chain(matched).filter_map(|name| positions.get(name).copied());
-                found.collect::<BTreeSet<usize>>().into_iter().collect()
+                let found = member.topics.iter().chain(matched).filter_map(|name| positions.get(&name).copied());
+                sorted_distinct(found).into()
             });
             members.push(MemberSpec {
                 id: id.clone(),

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::partitions::Partition;
+use crate::collections::CollectTree;
 use crate::id::{Offset, TopicId};
 use crate::kafka::Flaw;
 use crate::kafka::wire::{Reader, Wire, Writer};
@@ -185,7 +186,7 @@ impl Wire for ShareTopics {
             topics.entry(id).or_default().name = name;
         }
         for WirePartitions(WireName(id, name), ready) in r.get::<Vec<_>>()? {
-            topics.insert(id, ShareTopic { name, ready: ready.into_iter().collect(), ..ShareTopic::default() });
+            topics.insert(id, ShareTopic { name, ready: ready.into_iter().collect_set(), ..ShareTopic::default() });
         }
         for WireName(id, name) in r.get::<Vec<_>>()? {
             topics.entry(id).or_default().name = name;
@@ -195,7 +196,7 @@ impl Wire for ShareTopics {
                 for WireIntents { id, first_count, intents } in r.get::<Vec<_>>()? {
                     let topic = topics.get_mut(&id).ok_or(Flaw::Trailing)?;
                     topic.first_count = first_count;
-                    topic.intents = intents.into_iter().map(|WireIntent(index, change)| (index, change)).collect();
+                    topic.intents = intents.into_iter().map(|WireIntent(index, change)| (index, change)).collect_map();
                 }
             }
             Ok(tag == INTENTS_TAG)

@@ -12,6 +12,7 @@ use super::kind::GroupType;
 use super::partitions::{Partition, Partitions};
 use super::share_topics::ShareTopics;
 use super::subscription::Subscribed;
+use crate::collections::sorted_distinct;
 use crate::kafka::ErrorCode;
 
 /// The epoch of a new group and of its empty target assignment. It is not 0, because that member epoch means "join".
@@ -77,7 +78,7 @@ impl Indexes {
         adjust(&mut self.member_bytes, member_bytes(id, member));
         if let Some(classic) = &member.classic {
             adjust(&mut self.classic_members, 1);
-            let names: BTreeSet<&String> = classic.protocols.iter().map(|(name, _)| name).collect();
+            let names = sorted_distinct(classic.protocols.iter().map(|(name, _)| name));
             self.classic_protocols.count(names, adds);
         }
         if !member.pattern.is_empty() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::CollectTree;
 use crate::halt::Unreadable;
 use crate::id::{ProducerId, RaftGroupId};
 use crate::time::Timestamp;
@@ -203,7 +204,7 @@ pub(super) fn partitions_to_wire(partitions: &Partitions) -> Vec<WirePartition> 
 }
 
 pub(super) fn partitions_from_wire(wire: Vec<WirePartition>) -> Partitions {
-    wire.into_iter().map(|it| (RaftGroupId(it.group), (it.topic, it.index))).collect()
+    wire.into_iter().map(|it| (RaftGroupId(it.group), (it.topic, it.index))).collect_map()
 }
 
 /// Groups partitions by topic name, in ascending order.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use crate::collections::SharedSort;
 use crate::disk::FileRange;
 use crate::id::{FileId, Index, RaftGroupId};
 use crate::journal::base::{Run, UsedFile};
@@ -117,7 +118,7 @@ impl LiveEntries {
     /// Defers files until the loaded entries fit the limit.
     fn defer_largest_files(&mut self, table: &Table) {
         let mut loaded: Vec<(&u64, &mut ScannedFile)> = self.files.iter_mut().filter(|it| !it.1.is_deferred).collect();
-        loaded.sort_by_key(|(_, file)| file.bytes);
+        loaded.shared_sort_by_key(|(_, file)| file.bytes);
         let mut total = 0_u64;
         for (sequence, file) in loaded {
             total += file.bytes;

@@ -27,6 +27,7 @@ use super::frame::{Body, Salt, Stamp};
 use super::table::Table;
 use super::writer::{Bulk, InUse, Writer, relocation_limit};
 use super::{Cut, Damage, Done, FORMAT_VERSION, Identity, Recovered, Settings};
+use crate::collections::{CollectTree, SharedSort};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::id::FileId;
 use crate::mutants::{Mutant, Mutants};
@@ -212,7 +213,7 @@ impl Recovery {
             settings,
             identity,
             salt: Salt::of(&identity),
-            files: files.into_iter().collect(),
+            files: files.into_iter().collect_map(),
             stage: Stage::Sync,
             todo: Vec::new(),
             reading: Vec::new(),
@@ -246,7 +247,7 @@ impl Recovery {
     /// The files that can be the head or newer.
     fn possible_heads(&self) -> BTreeSet<FileId> {
         let bulk = self.files.keys().rev().copied().filter(|file| file.is_bulk()).take(NEWEST_BULK_FILES);
-        self.recycled_files().map(|(file, _)| file).chain(bulk).collect()
+        self.recycled_files().map(|(file, _)| file).chain(bulk).collect_set()
     }
 
     pub(super) fn commands(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
@@ -344,7 +345,7 @@ impl Recovery {
                 Stage::Headerless => {
                     self.stage = Stage::Candidates;
                     let mut newest: Vec<_> = self.headers.iter().map(|(file, h)| (h.sequence, *file)).collect();
-                    newest.sort_unstable();
+                    newest.shared_sort();
                     newest.into_iter().map(|(_, file)| file).collect()
                 }
                 // An older file with a valid header that the head does not list is free. It cannot hold anything newer
@@ -384,7 +385,7 @@ impl Recovery {
                 // corrupt, not torn.
                 if let Some(sequence) = found.iter().map(|item| item.stamp.sequence).max() {
                     let newest = found.iter().filter(|item| item.stamp.sequence == sequence);
-                    let blocks: BTreeSet<_> = newest.map(|item| item.stamp.block).collect();
+                    let blocks = newest.map(|item| item.stamp.block).collect_set();
                     // A read error also rules out a torn write, which leaves each sector readable with its old or new
                     // data.
                     if blocks.len() > 1 || !unreadable.is_empty() {

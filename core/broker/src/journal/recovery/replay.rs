@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Head, Recovery};
+use crate::collections::CollectTree;
 use crate::id::{FileId, RaftGroupId};
 use crate::journal::base::UsedFile;
 use crate::journal::classify::{Classification, FileEnd, Piece, classify};
@@ -181,7 +182,7 @@ impl Recovery {
     pub(super) fn finish(&mut self) -> (Writer, Recovered, Deferred) {
         let intact = self.table.groups().filter(|(_, group)| !group.suspended);
         let incomplete = intact.filter(|(id, group)| !self.entries.has_found_all(*id, group));
-        let incomplete: BTreeSet<RaftGroupId> = incomplete.map(|(id, _)| id).collect();
+        let incomplete = incomplete.map(|(id, _)| id).collect_set();
         // These groups have lost acknowledged entries. Suspend them rather than return a shortened log.
         incomplete.iter().for_each(|id| self.table.suspend(*id));
         if !incomplete.is_empty() {
@@ -203,15 +204,14 @@ impl Recovery {
             let entries = entries.remove(&id).unwrap_or_default();
             (id, RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries })
         });
-        let groups: BTreeMap<RaftGroupId, RecoveredGroup> = groups.collect();
+        let groups: BTreeMap<RaftGroupId, RecoveredGroup> = groups.collect_map();
         let recovered = Recovered { groups, suspended, all_suspended: self.table.all_suspended, cut: self.cut };
         let mut bulk = std::mem::take(&mut self.bulk);
         bulk.locations.retain(|_, (_, range)| self.is_used(range.file));
         let released = self.files.iter().filter(|(file, _)| file.is_bulk() && !self.is_used(**file));
         bulk.released = released.map(|(file, len)| (*file, *len)).collect();
         let slots = self.recycled_files().filter(|(file, _)| !self.is_used(*file));
-        let slots: BTreeSet<Slot> =
-            slots.map(|(file, len)| Slot { file, len, allocated: false, blank: false }).collect();
+        let slots = slots.map(|(file, len)| Slot { file, len, allocated: false, blank: false }).collect_set();
         let slots = if self.mutants.planted(Mutant::FreeFilesUnused) { BTreeSet::new() } else { slots };
         // After damage, keep all files until the suspension is durable: they may hold the proof that it was not a torn
         // write.

@@ -1,9 +1,10 @@
 //! Invariants of the writer that hold after [`Writer::commands`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Writer;
 use super::files::SPARES;
+use crate::collections::CollectTree;
 use crate::id::{Index, RaftGroupId};
 use crate::journal::HardState;
 use crate::journal::frame::{Body, Draft};
@@ -81,7 +82,7 @@ impl Writer {
             "a file must count as opened exactly when its base record is durable"
         );
         assert!(self.pinned.is_empty() && self.cut.is_none(), "the first base record must clear the recovery state");
-        let free: BTreeSet<_> = self.free.iter().map(|slot| slot.file).collect();
+        let free = self.free.iter().map(|slot| slot.file).collect_set();
         assert_eq!(free.len(), self.free.len(), "a file is in the free list twice");
         let old = self.in_use.keys().filter(|old| *old < sequence && self.table.needs(**old)).count();
         assert_eq!(self.needed(), old + 1, "the count of needed files is wrong");
@@ -116,7 +117,7 @@ impl Writer {
             assert!(self.relocatable.is_empty(), "relocatable entries are tracked although no relocation is planned");
             return;
         }
-        let tracked: BTreeSet<_> = self.relocatable.iter().map(|item| (item.group, item.append)).collect();
+        let tracked = self.relocatable.iter().map(|item| (item.group, item.append)).collect_set();
         for (id, group) in self.table.groups() {
             let mut in_current = group.runs().filter(|run| Some(run.sequence) == self.current);
             assert!(

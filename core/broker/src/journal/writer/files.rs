@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::Writer;
+use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, RaftGroupId, ReplicaId};
 use crate::journal::Done;
@@ -249,7 +250,7 @@ impl Writer {
         }
         let mut unneeded = self.in_use.keys().filter(|sequence| **sequence != current && !self.table.needs(**sequence));
         if unneeded.any(|sequence| self.is_quiet() || self.is_bulk(*sequence) || lacks_file || self.is_over_budget()) {
-            let needed: BTreeSet<u64> = self.in_use.keys().copied().filter(|it| self.table.needs(*it)).collect();
+            let needed = self.in_use.keys().copied().filter(|it| self.table.needs(*it)).collect_set();
             self.release(&needed);
             self.trim_free_files(out);
         }
@@ -267,7 +268,7 @@ impl Writer {
             let fitting = self.free_non_spares().filter(|slot| slot.len <= budget);
             kept.extend(fitting.max_by_key(|slot| (slot.len, slot.allocated, slot.blank)));
         }
-        let kept: BTreeSet<Slot> = kept.into_iter().collect();
+        let kept = kept.into_iter().collect_set();
         for slot in std::mem::replace(&mut self.free, kept.clone()).difference(&kept) {
             self.remove(*slot, out);
         }

@@ -18,6 +18,7 @@ use super::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BY
 use super::gather::{Gather, round_up};
 use super::table::Table;
 use super::{Cut, DataCrcs, Done, Entry, HardState, Identity, Locations, Mark, Settings, Ticket};
+use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileIds, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
@@ -319,8 +320,7 @@ impl Writer {
         }
         let old = self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
         // Suspended groups have no runs, so they never appear here.
-        let groups: BTreeSet<RaftGroupId> =
-            old.take(excess_files).flat_map(|sequence| self.table.groups_in(sequence)).collect();
+        let groups = old.take(excess_files).flat_map(|sequence| self.table.groups_in(sequence)).collect_set();
         groups.into_iter().collect()
     }
 

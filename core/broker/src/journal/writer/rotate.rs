@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{InUse, SPARES, Slot};
 use super::{Item, Writer, entries_bytes};
+use crate::collections::{CollectTree, SharedSort};
 use crate::disk::DiskCommand;
 use crate::id::{FileIds, FileKind, RaftGroupId};
 use crate::journal::Entry;
@@ -54,13 +55,13 @@ pub(in crate::journal) fn relocation_limit(file_bytes: u64) -> u64 {
 /// fits in the largest free file.
 pub(in crate::journal) fn sparse_files(bytes_in: BTreeMap<u64, u64>, free_bytes_max: u64) -> BTreeSet<u64> {
     let mut files: Vec<(u64, u64)> = bytes_in.into_iter().map(|(sequence, bytes)| (bytes, sequence)).collect();
-    files.sort_unstable();
+    files.shared_sort();
     let mut available = relocation_limit(free_bytes_max);
     let fits = files.into_iter().map_while(|(bytes, sequence)| {
         available = available.checked_sub(bytes)?;
         Some(sequence)
     });
-    fits.collect()
+    fits.collect_set()
 }
 
 impl Writer {
@@ -107,7 +108,7 @@ impl Writer {
         // Length zero means that the file's allocation failed.
         let is_spare = |slot: &&Slot| if self.full { slot.len > 0 } else { (required..=max_len).contains(&slot.len) };
         let mut spares: Vec<Slot> = self.free.iter().filter(is_spare).copied().collect();
-        spares.sort_by_key(|slot| (slot.len < required, slot.len.abs_diff(required), slot.file));
+        spares.shared_sort_by_key(|slot| (slot.len < required, slot.len.abs_diff(required), slot.file));
         spares.truncate(SPARES);
         spares
     }
@@ -141,8 +142,7 @@ impl Writer {
 
     /// The files that the next base record lists.
     fn listed(&self) -> BTreeSet<u64> {
-        let mut listed: BTreeSet<u64> =
-            self.in_use.keys().copied().filter(|sequence| self.table.needs(*sequence)).collect();
+        let mut listed = self.in_use.keys().copied().filter(|sequence| self.table.needs(*sequence)).collect_set();
         if self.mutants.planted(Mutant::RecycleEarly) {
             listed.pop_first();
         }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collections::CollectTree;
 use crate::id::RaftGroupId;
 
 /// A group is busy if its entries are at least one in this many bytes. Six groups that share a load evenly stay busy
@@ -34,7 +35,7 @@ impl Shares {
         if self.all_bytes >= window_bytes {
             let bytes_min = std::mem::take(&mut self.all_bytes) / SHARE_DIVISOR;
             let groups = std::mem::take(&mut self.eligible_bytes).into_iter();
-            self.busy = groups.filter(|(_, bytes)| *bytes >= bytes_min).map(|(group, _)| group).collect();
+            self.busy = groups.filter(|(_, bytes)| *bytes >= bytes_min).map(|(group, _)| group).collect_set();
             self.is_rate_high = true;
         }
     }

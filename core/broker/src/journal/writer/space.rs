@@ -9,6 +9,7 @@
 
 use super::Writer;
 use super::files::{SPARES, Slot};
+use crate::collections::SharedSort;
 use crate::disk::DiskCommand;
 use crate::journal::Done;
 
@@ -195,7 +196,7 @@ impl Writer {
         }
         let required = self.spare_bytes();
         let mut files: Vec<Slot> = self.free.iter().copied().collect();
-        files.sort_by_key(|slot| (slot.len < required, slot.len.abs_diff(required), !slot.blank));
+        files.shared_sort_by_key(|slot| (slot.len < required, slot.len.abs_diff(required), !slot.blank));
         for slot in files.split_off(files.len().min(SPARES + 1)) {
             self.free.remove(&slot);
             self.remove(slot, out);

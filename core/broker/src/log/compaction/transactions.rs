@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 
+use crate::collections::{CollectTree, SharedSort};
 use crate::id::{Offset, ProducerId};
 use crate::kafka::batch::{Check, StoredView, views};
 use crate::log::aborted::AbortedTxn;
@@ -40,14 +41,14 @@ impl TransactionFilter {
 
     /// Starts an input. `aborted` lists the transactions that overlap it, including those with a later marker.
     pub(super) fn start_input(&mut self, aborted: Vec<AbortedTxn>) {
-        self.aborted = Some(aborted.into_iter().map(|txn| ((txn.producer, txn.marker_offset), txn)).collect());
+        self.aborted = Some(aborted.into_iter().map(|txn| ((txn.producer, txn.marker_offset), txn)).collect_map());
     }
 
     /// Ends the input, and returns the index entries of its surviving abort markers in order. `end` is its end offset.
     pub(super) fn end_input(&mut self, end: Offset) -> Vec<AbortedTxn> {
         let entries = self.aborted.take().unwrap_or_default().into_values();
         let mut entries: Vec<AbortedTxn> = entries.filter(|txn| txn.marker_offset < end).collect();
-        entries.sort_by_key(|txn| txn.marker_offset);
+        entries.shared_sort_by_key(|txn| txn.marker_offset);
         entries
     }
 

@@ -9,6 +9,7 @@ use prost::Message as _;
 use super::ShareState;
 use super::operation::{Lock, LockId, StateEpoch, WireEpoch, decode_ranges, encode_ranges};
 use super::records::{ShareRecords, Unfinished};
+use crate::collections::CollectTree;
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::Offset;
 
@@ -63,11 +64,12 @@ impl ShareState {
     /// The inverse of [`Self::encode`].
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, Unreadable> {
         let wire: WireState = decode_exact(bytes)?;
-        let groups: Option<_> = wire.groups.into_iter().map(decode_group).collect();
+        let groups: Option<Vec<_>> = wire.groups.into_iter().map(decode_group).collect();
         let watermarks = wire.watermarks.into_iter().map(StateEpoch::from);
+        let groups = groups.ok_or_else(|| Unreadable::malformed("the state of a share group is invalid"))?;
         Ok(Self {
-            groups: groups.ok_or_else(|| Unreadable::malformed("the state of a share group is invalid"))?,
-            watermarks: watermarks.map(|epoch| (epoch.coordinator, epoch.write)).collect(),
+            groups: groups.into_iter().collect_map(),
+            watermarks: watermarks.map(|epoch| (epoch.coordinator, epoch.write)).collect_map(),
             next_lock: LockId(wire.next_lock),
         })
     }

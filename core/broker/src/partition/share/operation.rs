@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::collections::CollectTree;
 use crate::coordinator::groups::write::WriteId;
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Offset, RaftGroupId};
@@ -312,7 +313,7 @@ impl Operation {
             4 => OperationKind::Acquire { lock: lock()?, steps: decode_ranges(&wire.ranges, step)? },
             5 => OperationKind::Acknowledge { lock: lock()?, ranges: decode_ranges(&wire.ranges, acknowledge_type)? },
             6 => OperationKind::Release { member: wire.member.as_str().into() },
-            7 => OperationKind::ExpireLocks { locks: wire.locks.iter().copied().map(LockId).collect() },
+            7 => OperationKind::ExpireLocks { locks: wire.locks.iter().copied().map(LockId).collect_set() },
             8 => OperationKind::Withdraw { lock: LockId(*wire.locks.first()?) },
             _ => return None,
         };

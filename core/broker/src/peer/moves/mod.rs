@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 pub(super) use wire::Wire;
 
 use super::CallId;
+use crate::collections::VecMap;
 use crate::controller::balance::Disk;
 use crate::controller::survivors::ReplicaReport;
 use crate::id::{Index, NodeId, RaftGroupId};
@@ -99,7 +100,7 @@ impl MoveState {
 
 /// The latest [`MovesStatus`] of each broker that has sent one recently, this broker included.
 #[derive(Default, Debug)]
-pub(crate) struct MoveReports(BTreeMap<NodeId, (Instant, MovesStatus)>);
+pub(crate) struct MoveReports(VecMap<NodeId, (Instant, MovesStatus)>);
 
 impl MoveReports {
     pub(crate) fn insert(&mut self, node: NodeId, status: MovesStatus, now: Instant) {

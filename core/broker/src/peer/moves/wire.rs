@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{CopyReport, MoveProgress, MoveState, MovesStatus};
+use crate::collections::CollectTree;
 use crate::controller::balance::Disk;
 use crate::controller::survivors::ReplicaReport;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
@@ -122,11 +123,11 @@ fn states(node: NodeId) -> [MoveState; 10] {
 }
 
 fn encode_map<T, W>(map: &BTreeMap<RaftGroupId, T>, encode: impl Fn(&T) -> W) -> BTreeMap<u64, W> {
-    map.iter().map(|(group, value)| (group.0, encode(value))).collect()
+    map.iter().map(|(group, value)| (group.0, encode(value))).collect_map()
 }
 
 fn decode_map<T, W>(map: BTreeMap<u64, W>, decode: impl Fn(W) -> T) -> BTreeMap<RaftGroupId, T> {
-    map.into_iter().map(|(group, value)| (RaftGroupId(group), decode(value))).collect()
+    map.into_iter().map(|(group, value)| (RaftGroupId(group), decode(value))).collect_map()
 }
 
 fn encode_groups(groups: &[RaftGroupId]) -> Vec<u64> {
@@ -167,8 +168,14 @@ impl MovesStatus {
             progress: decode_map(wire.progress, WireProgress::parse),
             copies: decode_map(wire.copies, |WireCopy { bytes, is_queued }| CopyReport { bytes, is_queued }),
             elections: decode_groups(wire.elections),
-            inquiries: wire.inquiries.into_iter().map(|it| ((it.boot, it.call), decode_groups(it.groups))).collect(),
-            replicas: replicas.map(|it| ((it.boot, it.call), decode_map(it.replicas, WireReplica::parse))).collect(),
+            inquiries: wire
+                .inquiries
+                .into_iter()
+                .map(|it| ((it.boot, it.call), decode_groups(it.groups)))
+                .collect_map(),
+            replicas: replicas
+                .map(|it| ((it.boot, it.call), decode_map(it.replicas, WireReplica::parse)))
+                .collect_map(),
             balancer: wire.balancer,
             is_balancer_blocked: wire.is_balancer_blocked,
             wants_usage: wire.wants_usage,

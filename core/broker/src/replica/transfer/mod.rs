@@ -14,9 +14,10 @@ mod receive;
 mod send;
 mod throttle;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{Cx, Replica, Replicas};
+use crate::collections::{CollectTree, SharedSort, VecMap};
 use crate::config::Config;
 use crate::disk::DiskCommand;
 use crate::event::Event;
@@ -35,7 +36,7 @@ pub(crate) use throttle::Throttles;
 /// The snapshot transfers of one replica, as leader or as follower.
 #[derive(Debug, Default)]
 pub(crate) struct Transfer {
-    leases: BTreeMap<ReplicaId, Lease>,
+    leases: VecMap<ReplicaId, Lease>,
     download: Option<Box<Download>>,
     installing: Option<Box<Installing>>,
 }
@@ -98,7 +99,7 @@ impl Transfer {
     /// Returns the files of snapshots that are being downloaded or installed.
     pub(crate) fn files(&self) -> BTreeSet<FileId> {
         let downloading = self.download.iter().flat_map(|download| download.files.files());
-        downloading.chain(self.installing.iter().flat_map(|installing| installing.received.files())).collect()
+        downloading.chain(self.installing.iter().flat_map(|installing| installing.received.files())).collect_set()
     }
 
     /// Appends the download's pending disk commands to `out`.
@@ -215,7 +216,7 @@ impl Replicas {
             return;
         }
         let mut sizes: Vec<u64> = self.running.values().map(|replica| replica.raft.window_bytes()).collect();
-        sizes.sort_unstable();
+        sizes.shared_sort();
         // Trim to three quarters of the budget, so that this does not run for every entry.
         let (mut left, mut cap) = (budget / 4 * 3, 0);
         for (at, size) in sizes.iter().enumerate() {

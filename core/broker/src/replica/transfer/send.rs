@@ -155,7 +155,7 @@ impl Replicas {
         let leading = replica.raft.leading();
         let never_ends = cx.config.mutants.planted(Mutant::LeaseNeverEnds);
         let (mut ended, mut to_reoffer) = (Vec::new(), Vec::new());
-        for (to, lease) in &mut replica.transfer.leases {
+        for (to, lease) in replica.transfer.leases.iter_mut() {
             lease.silent_ticks += 1;
             if never_ends {
                 continue;

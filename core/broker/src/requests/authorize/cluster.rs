@@ -1,10 +1,9 @@
 //! Authorizes the config APIs, and builds the denials of cluster-wide changes that report an error for each item.
 
-use std::collections::BTreeSet;
-
 use tidelog_protocol::security::AclOperation::{AlterConfigs, DescribeConfigs};
 
 use super::check::{Check, Decision, message};
+use crate::collections::sorted_distinct;
 use crate::kafka::messages::*;
 use crate::requests::audit::config_resource;
 use crate::requests::unsupported::build;
@@ -62,7 +61,7 @@ pub(super) fn users(request: &AlterUserScramCredentialsRequest, code: i16) -> Al
     let users = request.deletions.iter().map(|it| &it.name).chain(request.upsertions.iter().map(|it| &it.name));
     let result =
         |user: &String| build::<AlterUserScramCredentialsResult>(|it| (it.user, it.error_code) = (user.clone(), code));
-    let results = BTreeSet::from_iter(users).into_iter().map(result).collect();
+    let results = sorted_distinct(users).into_iter().map(result).collect();
     build::<AlterUserScramCredentialsResponse>(|it| it.results = results)
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tidelog_protocol::security::AclOperation::{Delete, Describe, Read};
 
 use super::check::{Access, Check, Decision, denied, message};
+use crate::collections::CollectTree;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
 use crate::requests::unsupported::build;
@@ -111,7 +112,8 @@ pub(super) fn append_offsets(
     response: &mut DescribeShareGroupOffsetsResponse,
     denied: DescribeShareGroupOffsetsResponse,
 ) {
-    let positions: BTreeMap<String, usize> = response.groups.iter().map(|it| it.group_id.clone()).zip(0..).collect();
+    let positions: BTreeMap<String, usize> =
+        response.groups.iter().map(|it| it.group_id.clone()).zip(0..).collect_map();
     for group in denied.groups {
         match positions.get(&group.group_id).map(|position| &mut response.groups[*position]) {
             Some(handled) if handled.error_code == 0 => handled.topics.extend(group.topics),

@@ -8,6 +8,7 @@ use tidelog_protocol::security::ResourceType::{self, Cluster, Group, Topic, Tran
 
 use super::group_protocols;
 use super::topics::failed_fetch;
+use crate::collections::CollectTree;
 use crate::kafka::messages::{FetchResponse, OffsetFetchResponse};
 use crate::kafka::{ErrorCode, ResponseBody};
 use crate::mutants::Mutant;
@@ -193,7 +194,8 @@ pub(super) fn append(body: &mut ResponseBody, denied: ResponseBody) {
 
 fn append_offsets(response: &mut OffsetFetchResponse, denied: OffsetFetchResponse) {
     response.topics.extend(denied.topics);
-    let positions: BTreeMap<String, usize> = response.groups.iter().map(|it| it.group_id.clone()).zip(0..).collect();
+    let positions: BTreeMap<String, usize> =
+        response.groups.iter().map(|it| it.group_id.clone()).zip(0..).collect_map();
     for group in denied.groups {
         match positions.get(&group.group_id) {
             Some(position) => response.groups[*position].topics.extend(group.topics),

@@ -2,6 +2,7 @@
 
 use super::Cx;
 use super::modern::modern_config;
+use crate::collections::CollectTree;
 use crate::coordinator::groups::entries::Member;
 use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::partitions::{Partitions, by_topic};
@@ -42,7 +43,7 @@ fn member(cx: &Cx<'_>, state: &State, id: &str, member: &Member) -> DescribedCon
         it.subscribed_topic_names = member.topics.iter().cloned().collect();
         it.subscribed_topic_regex = Some(member.pattern.clone());
         // As in Kafka, a partition is the member's until it has confirmed the revocation.
-        it.assignment = assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect());
+        it.assignment = assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect_set());
         it.target_assignment = state.target(id).map(|target| assignment(cx, target)).unwrap_or_default();
         it.member_type = i8::from(member.classic.is_none());
     })

@@ -1,6 +1,7 @@
 //! Converts between ConsumerGroupHeartbeat and the version-independent types of the group state machine.
 
 use super::{Caller, Cx};
+use crate::collections::CollectTree;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::modern::{Accepted, Heartbeat, JOIN_EPOCH, MEMBER_ID_BYTES_MAX, STATIC_LEAVE_EPOCH};
 use crate::coordinator::groups::partitions::{Partitions, by_topic};
@@ -70,7 +71,7 @@ pub(super) fn parse(
         return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
     }
     let partitions = |topics: Vec<GroupHeartbeatTopic>| -> Partitions {
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect_set()
     };
     let heartbeat = Heartbeat {
         conn: caller.conn,
@@ -81,7 +82,7 @@ pub(super) fn parse(
         instance: request.instance_id,
         rack: request.rack_id,
         rebalance_timeout_ms: (request.rebalance_timeout_ms != -1).then_some(request.rebalance_timeout_ms),
-        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect()),
+        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect_set()),
         pattern: request.subscribed_topic_regex,
         assignor: request.server_assignor,
         owned: request.topic_partitions.map(partitions),

@@ -1,7 +1,6 @@
 //! The warnings that report that a consumer group has reached a limit.
 
-use std::collections::BTreeMap;
-
+use crate::collections::VecMap;
 use crate::config::GroupSettings;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::modern::PATTERNS_MAX;
@@ -73,7 +72,7 @@ impl Limit {
 
 /// When each limit was last reported.
 #[derive(Debug, Default)]
-pub(super) struct LimitWarnings(BTreeMap<Limit, Instant>);
+pub(super) struct LimitWarnings(VecMap<Limit, Instant>);
 
 impl LimitWarnings {
     /// Returns the warning to log, unless this limit was reported recently.

@@ -12,6 +12,7 @@ use super::{
     Caller, Cx, GroupCoordinator, Key, Outcome, View, Wait, Waiter, consumer_describe, group_config, offset_fetch,
     partition_of, share,
 };
+use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::classic::Group;
@@ -92,7 +93,7 @@ pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &Requ
         RequestBody::ConsumerGroupDescribe(request) => partitions_of(view, kind, &request.group_ids),
         RequestBody::ShareGroupDescribe(request) => partitions_of(view, kind, &request.group_ids),
         RequestBody::DeleteGroups(request) => partitions_of(view, kind, &request.groups_names),
-        _ => partitions(view, kind).iter().map(|partition| partition.group).collect(),
+        _ => partitions(view, kind).iter().map(|partition| partition.group).collect_set(),
     }
 }
 

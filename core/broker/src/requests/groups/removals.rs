@@ -3,11 +3,10 @@
 //! Each deletion is guarded by the versions of the state that it read. If any of that state changes before the write is
 //! applied, the whole write is rejected and the deletion is evaluated again.
 
-use std::collections::BTreeSet;
-
 use super::offsets::RECORD_BYTES;
 use super::shard::{Shard, Tombstones, WriteWaiter};
 use super::{Caller, Cx, GroupCoordinator, Key, served};
+use crate::collections::sorted_distinct;
 use crate::controller::command::TopicKind;
 use crate::controller::image::TopicInfo;
 use crate::coordinator::groups::kind::GroupType;
@@ -150,8 +149,9 @@ impl GroupCoordinator {
             Target::Offsets(response) => {
                 let subscribed = if has_members { subscription(shard, table, group)? } else { Subscribed::default() };
                 let deletable = validate_partitions(cx, response, &subscribed);
-                let offsets =
-                    table.offsets(group).filter(|(topic, partition, _)| deletable.contains(&(*topic, *partition)));
+                let offsets = table
+                    .offsets(group)
+                    .filter(|(topic, partition, _)| deletable.binary_search(&(*topic, *partition)).is_ok());
                 build_tombstones(table, group, offsets, false, cx.now.wall)
             }
         };
@@ -211,13 +211,13 @@ fn subscription(shard: &Shard, table: &table::Groups, name: &str) -> Result<Subs
     Ok(stored.filter(|stored| !stored.members.is_empty()).map_or_else(Subscribed::everything, subscribed_by))
 }
 
-/// Sets the error code of each partition, and returns those whose offsets may be deleted.
+/// Sets the error code of each partition, and returns those whose offsets may be deleted, in order.
 fn validate_partitions<'a>(
     cx: &Cx<'_>,
     response: &'a mut OffsetDeleteResponse,
     subscribed: &Subscribed,
-) -> BTreeSet<(&'a str, i32)> {
-    let mut deletable = BTreeSet::new();
+) -> Vec<(&'a str, i32)> {
+    let mut deletable = Vec::new();
     for OffsetDeleteResponseTopic { name, partitions } in &mut response.topics {
         let name: &'a str = name;
         let known = cx.view.image().and_then(|image| image.topic_named(name)).map_or(0, TopicInfo::partition_count);
@@ -227,13 +227,13 @@ fn validate_partitions<'a>(
             } else if subscribed.covers(name) {
                 ErrorCode::GroupSubscribedToTopic
             } else {
-                deletable.insert((name, partition.partition_index));
+                deletable.push((name, partition.partition_index));
                 ErrorCode::None
             };
             partition.error_code = error.code();
         }
     }
-    deletable
+    sorted_distinct(deletable)
 }
 
 /// Builds a write with tombstones for as many of `selected` as fit in an entry. If that is all of them and

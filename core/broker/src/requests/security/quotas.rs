@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_protocol::security::AclOperation;
 
 use super::{Alteration, error_fields, invalid};
+use crate::collections::group_by_key;
 use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
@@ -73,12 +74,11 @@ pub(in crate::requests) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &
         request.components.iter().all(has) && (!request.strict || entry.entity.len() == request.components.len())
     };
     let entries = validate_filter(&request.components).map(|()| {
-        let mut values: BTreeMap<&QuotaEntity, Vec<ValueData>> = BTreeMap::new();
-        for ((entity, kind), rate) in &image.security().quotas {
+        let values = image.security().quotas.iter().map(|((entity, kind), rate)| {
             let value = (*rate as f64).to_bits().cast_signed();
-            values.entry(entity).or_default().push(ValueData { key: kind.key().to_owned(), value });
-        }
-        values
+            (entity, ValueData { key: kind.key().to_owned(), value })
+        });
+        group_by_key(values)
             .into_iter()
             .map(|(entity, values)| EntryData { entity: entity_data(entity), values })
             .filter(matches)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tidelog_protocol::security::{AclOperation, SCRAM_ITERATIONS, ScramCredential, ScramMechanism, Secret};
 
 use super::{Alteration, error_fields};
+use crate::collections::count_each;
 use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
@@ -36,10 +37,10 @@ pub(in crate::requests) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &
     if users.is_empty() {
         users.extend(stored.keys());
     }
-    let mut occurrences: BTreeMap<&String, usize> = BTreeMap::new();
-    users.iter().for_each(|user| *occurrences.entry(user).or_default() += 1);
-    let result = |user: &String| {
-        let own = if occurrences.remove(user)? > 1 { Err(repeated()) } else { stored.get(user).ok_or_else(not_found) };
+    let mut occurrences = count_each(users.iter().copied());
+    let result = |user| {
+        let own =
+            if occurrences.take_count(&user)? > 1 { Err(repeated()) } else { stored.get(user).ok_or_else(not_found) };
         let (error_code, error_message) = error_fields(own.as_ref());
         let infos = own.into_iter().flatten().map(|(mechanism, credential)| CredentialInfo {
             mechanism: mechanism.code(),

@@ -11,6 +11,7 @@ use super::messages::{Acknowledgements, Incoming, Rejection, TOO_MANY_PARTITIONS
 use super::request::{Part, PendingRequests, Request};
 use super::sessions::{PartitionId, Session};
 use super::writer::Owner;
+use crate::collections::CollectTree;
 use crate::controller::image::{Image, TopicInfo};
 use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
@@ -46,7 +47,7 @@ pub(super) fn parts(
     session: &mut Session,
     incoming: &Incoming,
 ) -> Vec<Part> {
-    let mut is_fetched: BTreeMap<PartitionId, bool> = incoming.partitions.keys().map(|id| (*id, false)).collect();
+    let mut is_fetched: BTreeMap<PartitionId, bool> = incoming.partitions.keys().map(|id| (*id, false)).collect_map();
     if incoming.fetches() {
         is_fetched.extend(session.partitions.iter().map(|id| (*id, true)));
     }

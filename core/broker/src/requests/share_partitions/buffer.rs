@@ -10,6 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::request::FetchLimits;
+use crate::collections::CollectTree;
 use crate::id::Offset;
 use crate::kafka::batch::Header;
 use crate::log::{AbortedTxn, Fetched};
@@ -69,7 +70,7 @@ pub(super) struct Choice {
 impl Buffer {
     /// Indexes the result of a read of `requested`. Returns `None` if it has no batches.
     pub(super) fn new(requested: OffsetRange, is_committed: bool, fetched: Fetched) -> Option<Self> {
-        let aborted = fetched.aborted.iter().map(|txn| ((txn.producer.0, txn.marker_offset.0), *txn)).collect();
+        let aborted = fetched.aborted.iter().map(|txn| ((txn.producer.0, txn.marker_offset.0), *txn)).collect_map();
         let mut batches: Vec<BufferedBatch> = Vec::new();
         let mut slices = Vec::new();
         // A batch may span slices, but its header does not.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::request::{FetchLimits, Part, Request};
 use super::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
+use crate::collections::CollectTree;
 use crate::id::{Offset, TopicId};
 use crate::kafka::messages::{
     AcknowledgementBatch, AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, ShareAcknowledgePartitionResponse,
@@ -134,7 +135,7 @@ impl Incoming {
             forgotten: forgotten
                 .iter()
                 .flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index)))
-                .collect(),
+                .collect_set(),
             ..incoming
         })
     }

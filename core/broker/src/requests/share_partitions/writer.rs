@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::metrics::SharePartitionMetrics;
 use super::request::PendingRequests;
+use crate::collections::CollectTree;
 use crate::id::{NodeId, Offset, RaftGroupId, Term};
 use crate::kafka::ErrorCode;
 use crate::partition::share::{
@@ -267,7 +268,7 @@ impl Writer {
 
     fn locks(&self) -> BTreeMap<LockId, Arc<str>> {
         let groups = self.projected.groups();
-        groups.flat_map(|(group, records)| records.locks().map(|(_, lock)| (lock.id, Arc::clone(group)))).collect()
+        groups.flat_map(|(group, records)| records.locks().map(|(_, lock)| (lock.id, Arc::clone(group)))).collect_map()
     }
 
     fn start_missing_timers(&mut self, cx: &Cx<'_>) {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::CollectTree;
 use crate::coordinator::transactions::metadata::{Metadata, ProducerIdAndEpoch, State};
 use crate::coverage;
 use crate::event::Event;
@@ -52,7 +53,7 @@ impl PendingMarkers {
         partitions: impl Iterator<Item = RaftGroupId>,
     ) -> Self {
         let (producer, committed) = (metadata.owner(), metadata.state == State::PrepareCommit);
-        let partitions = partitions.map(|partition| (partition, Resend::default())).collect();
+        let partitions = partitions.map(|partition| (partition, Resend::default())).collect_map();
         let mut markers = Self { coordinator, sequence, producer, committed, partitions };
         markers.poll(cx);
         markers

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use regex_lite::{Regex, RegexBuilder};
 
 use super::{TransactionCoordinator, validate_id};
+use crate::collections::{CollectTree, sorted_distinct};
 use crate::controller::command::TopicKind;
 use crate::coordinator::transactions::metadata::{State, by_topic};
 use crate::coordinator::transactions::table::Transaction;
@@ -47,7 +48,7 @@ impl TransactionCoordinator {
             RequestBody::DescribeTransactions(it) => {
                 partitions_of(cx.view, TopicKind::Transactions, &it.transactional_ids)
             }
-            _ => partitions(cx.view, TopicKind::Transactions).iter().map(|partition| partition.group).collect(),
+            _ => partitions(cx.view, TopicKind::Transactions).iter().map(|partition| partition.group).collect_set(),
         };
         let leadership = Leadership::confirm(cx, Kind::TransactionsQuery, key, needed);
         let (conn, is_known) = (caller.conn, leadership.is_known());
@@ -73,7 +74,7 @@ impl TransactionCoordinator {
             RequestBody::DescribeTransactions(request) => {
                 // Each id is described once, so that a small request cannot cause a huge response.
                 let mut seen = BTreeSet::new();
-                let states = request.transactional_ids.iter().filter(|id| seen.insert(*id)).map(|id| {
+                let states = request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())).map(|id| {
                     let mut state = self
                         .describe(cx, &leadership, id)
                         .unwrap_or_else(|error| build::<DescribedTransaction>(|it| it.error_code = error.code()));
@@ -132,13 +133,13 @@ fn list(
     }
     let filters = &request.state_filters;
     let states = State::ALL.map(|state| filters.is_empty() || filters.iter().any(|name| name == state.name()));
-    let producers: BTreeSet<i64> = request.producer_id_filters.into_iter().collect();
+    let producers = sorted_distinct(request.producer_id_filters);
     let tables = leadership.confirmed().filter_map(|partition| cx.view.transactions(partition));
     let mut response = ListTransactionsResponse::default();
     for (id, Transaction { metadata, .. }) in tables.flat_map(|table| table.iter()) {
         let (producer, age) = (metadata.owner().id.0, cx.now.wall.0.saturating_sub(metadata.started.0));
         let is_listed = states[metadata.state as usize]
-            && (producers.is_empty() || producers.contains(&producer))
+            && (producers.is_empty() || producers.binary_search(&producer).is_ok())
             && (request.duration_filter < 0 || age > request.duration_filter)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
         if is_listed {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::markers::PendingMarkers;
 use super::validate_id;
+use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
 use crate::coordinator::TransactionMetrics;
 use crate::coordinator::transactions::draft::{Conditions, Draft, NewProducerId, Refusal};
@@ -241,8 +242,8 @@ impl Shard {
         Self {
             partition,
             term,
-            active: table.open().map(|id| (id.clone(), Active::default())).collect(),
-            busy: table.open().cloned().collect(),
+            active: table.open().map(|id| (id.clone(), Active::default())).collect_map(),
+            busy: table.open().cloned().collect_set(),
             timeouts: BTreeSet::new(),
             paused: Duration::ZERO,
             connections: NewestConnections::new(cx),

@@ -1,6 +1,7 @@
 //! The `range` assignor. It splits each topic into consecutive ranges, and the first members get the longer ones.
 
 use super::Spec;
+use crate::collections::SharedSort;
 use crate::coordinator::groups::partitions::Partitions;
 
 pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
@@ -10,7 +11,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     }
     // Static members come first, by instance id, so that they keep their ranges when their member ids change.
     let mut order: Vec<_> = spec.members.iter().enumerate().collect();
-    order.sort_by_key(|(_, member)| (member.instance.is_none(), member.instance.as_ref().unwrap_or(&member.id)));
+    order.shared_sort_by_key(|(_, member)| (member.instance.is_none(), member.instance.as_ref().unwrap_or(&member.id)));
     let mut next = vec![0_i32; spec.topics.len()];
     let mut targets = vec![Partitions::new(); spec.members.len()];
     for (at, member) in order {

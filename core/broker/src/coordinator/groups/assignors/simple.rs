@@ -5,9 +5,10 @@
 //! by at most one. Otherwise it holds for each topic. Members keep what they can of their previous targets.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Spec;
+use crate::collections::{SharedSort, VecMap};
 use crate::coordinator::groups::partitions::{Partition, Partitions};
 
 /// Returns the partitions of each member. `ready` holds the partitions to assign, for each of [`Spec::topics`].
@@ -37,10 +38,10 @@ fn share_out(spec: &Spec, partitions: &[Partition], mut members: Vec<usize>, tar
     }
     let sharing = members.len().div_ceil(partitions.len());
     let places = sharing * partitions.len();
-    let mut vacancies: BTreeMap<Partition, usize> = partitions.iter().map(|partition| (*partition, sharing)).collect();
+    let mut vacancies: VecMap<Partition, usize> = partitions.iter().map(|partition| (*partition, sharing)).collect();
     let previous = |member: usize| spec.members[member].current.range(first..=last);
     // The members that may keep one partition more are those that have the most.
-    members.sort_by_cached_key(|member| Reverse(previous(*member).count()));
+    members.shared_sort_by_cached_key(|member| Reverse(previous(*member).count()));
     // Each member by its number of these partitions, and then by that of the topics before.
     let mut loads = BTreeSet::new();
     for (rank, &member) in members.iter().enumerate() {
@@ -71,6 +72,7 @@ fn share_out(spec: &Spec, partitions: &[Partition], mut members: Vec<usize>, tar
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use super::super::MemberSpec;

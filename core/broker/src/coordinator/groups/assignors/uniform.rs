@@ -4,10 +4,11 @@
 //! moves fewer partitions. Otherwise partitions move until no member could pass one to a subscriber that has at least
 //! two fewer, or until [`PASSES_MAX`] is reached.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Spec;
+use crate::collections::{CollectTree, SharedSort};
 use crate::coordinator::groups::partitions::Partitions;
 
 /// How often all topics are balanced at most.
@@ -81,7 +82,7 @@ fn fill_quotas(owners: &mut Owners, topics: &[usize], members: usize) {
             }
         }
     }
-    surplus.sort_unstable();
+    surplus.shared_sort();
     let free = unassigned.into_iter().chain(surplus.into_iter().map(|(_, topic, index)| (topic, index)));
     let takers = vacancies.into_iter().enumerate().flat_map(|(member, count)| std::iter::repeat_n(member, count));
     for ((topic, index), member) in free.zip(takers) {
@@ -97,7 +98,7 @@ fn balance(spec: &Spec, owners: &mut Owners) {
     }
     // The topics with the most partitions for each subscriber come first, because they leave the least choice.
     let mut order: Vec<usize> = (0..owners.len()).filter(|topic| !subscribers[*topic].is_empty()).collect();
-    order.sort_by(|&a, &b| {
+    order.shared_sort_by(|&a, &b| {
         let weight = |topic: usize, other: usize| owners[topic].len() as u64 * subscribers[other].len() as u64;
         weight(b, a).cmp(&weight(a, b)).then(subscribers[a].len().cmp(&subscribers[b].len()))
     });
@@ -118,7 +119,7 @@ fn assign_free(owners: &mut [Option<usize>], subscribers: &[usize], loads: &mut 
     if owners.iter().all(Option::is_some) {
         return;
     }
-    let mut by_load: BTreeSet<(usize, usize)> = subscribers.iter().map(|member| (loads[*member], *member)).collect();
+    let mut by_load = subscribers.iter().map(|member| (loads[*member], *member)).collect_set();
     for owner in owners.iter_mut().filter(|owner| owner.is_none()) {
         let (_, member) = by_load.pop_first().expect("the topic has a subscriber");
         *owner = Some(member);
@@ -139,8 +140,8 @@ fn level(owners: &mut [Option<usize>], subscribers: &[usize], loads: &mut [usize
     if spare.is_empty() {
         return 0;
     }
-    let mut givers: BTreeSet<(usize, usize)> = spare.keys().map(|member| (loads[*member], *member)).collect();
-    let mut takers: BTreeSet<(usize, usize)> = subscribers.iter().map(|member| (loads[*member], *member)).collect();
+    let mut givers = spare.keys().map(|member| (loads[*member], *member)).collect_set();
+    let mut takers = subscribers.iter().map(|member| (loads[*member], *member)).collect_set();
     let mut moved = 0;
     while let Some(((most, giver), &(fewest, taker))) = givers.pop_last().zip(takers.first()) {
         if most <= fewest + 1 {

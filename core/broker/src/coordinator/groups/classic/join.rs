@@ -1,12 +1,11 @@
 //! JoinGroup handling: admits members, completes the join phase of a rebalance, and replaces restarted static members
 //! (KIP-345).
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::members::{Member, Profile, Session};
 use super::{Group, Join, Joined, Output, PendingChange, Phase, Reply, Ticket};
+use crate::collections::count_each;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::write::Identity;
 use crate::event::Missed;
@@ -288,12 +287,10 @@ impl Group {
     /// Selects the protocol by vote, as Kafka does: each member votes for its most preferred protocol that all members
     /// support.
     fn choose_protocol(&self) -> Option<String> {
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for member in self.members.values() {
-            if let Some((name, _)) = member.profile.protocols.iter().find(|(name, _)| self.members.all_support(name)) {
-                *votes.entry(name).or_default() += 1;
-            }
-        }
+        let choices = self.members.values().filter_map(|member| {
+            member.profile.protocols.iter().map(|(name, _)| name.as_str()).find(|name| self.members.all_support(name))
+        });
+        let votes = count_each(choices);
         let max_votes = votes.values().max().copied()?;
         votes.into_iter().find(|(_, count)| *count == max_votes).map(|(name, _)| name.to_owned())
     }

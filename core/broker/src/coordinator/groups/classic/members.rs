@@ -9,6 +9,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 
 use super::Ticket;
+use crate::collections::CollectTree;
 use crate::coordinator::groups::write::Identity;
 use crate::kafka::ErrorCode;
 use crate::time::{Duration, Instant};
@@ -38,7 +39,7 @@ impl Profile {
     }
 
     fn protocol_names(&self) -> BTreeSet<&String> {
-        self.protocols.iter().map(|(name, _)| name).collect()
+        self.protocols.iter().map(|(name, _)| name).collect_set()
     }
 }
 

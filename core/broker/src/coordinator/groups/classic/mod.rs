@@ -23,6 +23,7 @@ use super::limit::Limit;
 use super::records::{GroupMember, GroupMetadata};
 use super::table::Generation;
 use super::write::Identity;
+use crate::collections::SharedSort;
 use crate::event::Missed;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
@@ -302,7 +303,7 @@ impl Group {
     pub(crate) fn export(&self) -> (i32, Vec<ExportedMember>) {
         let export = |(id, Member { profile, session }): (&String, &Member)| {
             let mut protocols = profile.protocols.clone();
-            protocols.sort_by_key(|(name, _)| Some(name) != self.protocol.as_ref());
+            protocols.shared_sort_by_key(|(name, _)| Some(name) != self.protocol.as_ref());
             let join = Join {
                 identity: Identity { member: id.clone(), instance: profile.instance.clone() },
                 new_member_id: String::new(),

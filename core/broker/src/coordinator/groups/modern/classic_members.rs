@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::heartbeat::Update;
 use super::{Env, Group, Output, Reply};
+use crate::collections::CollectTree;
 use crate::coordinator::groups::classic::{self, Event, Join, Joined, Sync};
 use crate::coordinator::groups::entries::{Assignment, ClassicMember, Member, Progress};
 use crate::coordinator::groups::kind::GroupType;
@@ -29,7 +30,7 @@ pub(super) fn member_of(join: &Join, subscription: Subscription) -> Member {
         rack: subscription.rack,
         client_id: join.client_id.clone(),
         client_host: join.client_host.clone(),
-        topics: subscription.topics.into_iter().collect(),
+        topics: subscription.topics.into_iter().collect_set(),
         pattern: String::new(),
         rebalance_timeout_ms: millis(join.rebalance_timeout),
         assignor: None,

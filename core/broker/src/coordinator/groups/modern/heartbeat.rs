@@ -8,6 +8,7 @@ use super::{
     Accepted, Assigning, Env, Group, Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, MEMBER_ID_BYTES_MAX, Output, PATTERNS_MAX,
     Reply, STATIC_LEAVE_EPOCH,
 };
+use crate::collections::CollectTree;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::classic::Ticket;
 use crate::coordinator::groups::entries::{Assignment, Entry, Member, Owned, Progress};
@@ -230,7 +231,7 @@ impl Group {
         } else if is_waiting || self.awaits_share_state() {
             interval = interval.min(WAITING_INTERVAL_MAX);
         }
-        let assignment = sends_assignment.then(|| current.assigned.keys().copied().collect());
+        let assignment = sends_assignment.then(|| current.assigned.keys().copied().collect_set());
         Accepted { member: id.clone(), epoch: current.epoch, interval, assignment }
     }
 
@@ -304,5 +305,5 @@ impl Group {
 
 /// The same partitions with assignment epoch 0, so that the next member of an instance has held them from its start.
 fn from_start(owned: &Owned) -> Owned {
-    owned.keys().map(|partition| (*partition, 0)).collect()
+    owned.keys().map(|partition| (*partition, 0)).collect_map()
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::classic_members::member_of;
 use super::{Env, Group, Heartbeat, MEMBER_ID_BYTES_MAX, Output};
+use crate::collections::CollectTree;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::classic::{self, ExportedMember};
 use crate::coordinator::groups::entries::{Assignment, Entry, GroupEpoch, Progress, TargetEpoch};
@@ -68,7 +69,7 @@ impl Group {
         // A cooperative member may still own partitions of an earlier generation.
         let claimed = resolve(env.image, &subscription.owned);
         let assigned: Partitions = if assignment.is_empty() && !is_stable {
-            claimed.iter().copied().filter(|partition| self.state.holders(*partition) == 0).collect()
+            claimed.iter().copied().filter(|partition| self.state.holders(*partition) == 0).collect_set()
         } else if assignment.is_empty() {
             Partitions::new()
         } else {
@@ -83,8 +84,8 @@ impl Group {
             epoch: generation,
             previous_epoch: generation,
             progress: if revoking.is_empty() { Progress::Stable } else { Progress::Unrevoked },
-            assigned: assigned.iter().map(|partition| (*partition, generation)).collect(),
-            revoking: revoking.into_iter().collect(),
+            assigned: assigned.iter().map(|partition| (*partition, generation)).collect_map(),
+            revoking: revoking.into_iter().collect_map(),
         };
         self.put(Entry::Member(id.clone(), Some(Arc::new(member_of(join, subscription)))));
         self.put(Entry::Target(id.clone(), Some(Arc::new(assigned))));

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::{Env, Group};
+use crate::collections::CollectTree;
 use crate::coordinator::groups::entries::{Assignment, Entry, Member, Owned, Progress};
 use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::partitions::{Partition, Partitions};
@@ -108,6 +109,6 @@ impl Group {
             last.take_if(|(last, _)| last != topic);
             last.get_or_insert_with(|| (*topic, is_subscribed(*topic))).1
         });
-        subscribed.collect()
+        subscribed.collect_set()
     }
 }

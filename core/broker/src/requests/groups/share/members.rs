@@ -1,5 +1,6 @@
 //! Converts ShareGroupHeartbeat and ShareGroupDescribe to and from the types of the group state machine.
 
+use crate::collections::CollectTree;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::modern::{Heartbeat, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::coordinator::groups::share_topics::SHARE_TOPICS_MAX;
@@ -50,7 +51,7 @@ pub(super) fn parse(
         instance: None,
         rack: request.rack_id,
         rebalance_timeout_ms: None,
-        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect()),
+        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect_set()),
         pattern: None,
         assignor: None,
         owned: None,
@@ -78,7 +79,7 @@ pub(in crate::requests::groups) fn describe(cx: &Cx<'_>, found: Result<&State, R
             it.client_id.clone_from(&member.client_id);
             it.client_host.clone_from(&member.client_host);
             it.subscribed_topic_names = member.topics.iter().cloned().collect();
-            it.assignment = assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect());
+            it.assignment = assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect_set());
         })
     });
     build::<DescribedShareGroup>(|it| {
