@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use tidelog_protocol::collections::SharedSort;
 use tidelog_protocol::kafka::batch::{Marker, StoredView};
 use tidelog_protocol::kafka::messages::AbortedTransaction;
 
@@ -19,7 +20,7 @@ pub(super) struct AbortedTransactions {
 impl AbortedTransactions {
     pub(super) fn new(list: &[AbortedTransaction]) -> Self {
         let mut ahead: Vec<_> = list.iter().map(|aborted| (aborted.first_offset, aborted.producer_id)).collect();
-        ahead.sort_unstable_by_key(|aborted| Reverse(*aborted));
+        ahead.shared_sort_by_key(|aborted| Reverse(*aborted));
         Self { ahead, producers: BTreeSet::new() }
     }
 

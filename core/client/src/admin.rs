@@ -18,6 +18,7 @@ use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::security_admin;
 use super::topics::{self, TopicRequest};
 use super::transaction_admin::{self, TransactionRequest};
+use tidelog_protocol::collections::{SharedSort, VecMap};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, CreatableTopic, CreatableTopicConfig,
@@ -487,7 +488,7 @@ fn registered_brokers(response: &DescribeQuorumResponse) -> Outcome {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let members = partitions.flat_map(|partition| partition.current_voters.iter().chain(&partition.observers));
     let contacts = members.filter(|member| member.last_fetch_timestamp >= 0);
-    let contacts: BTreeMap<i32, i64> = contacts.map(|it| (it.replica_id, it.last_fetch_timestamp)).collect();
+    let contacts: VecMap<i32, i64> = contacts.map(|it| (it.replica_id, it.last_fetch_timestamp)).collect();
     // The responding broker reports its own clock for itself, so the client's clock does not matter.
     let now = contacts.values().copied().max().unwrap_or(0);
     let brokers = response.nodes.iter().filter_map(|node| {
@@ -497,7 +498,7 @@ fn registered_brokers(response: &DescribeQuorumResponse) -> Outcome {
         Some((broker, contacts.get(&node.node_id).map(|at| Duration::from_millis(now.abs_diff(*at)))))
     });
     let mut brokers: Vec<_> = brokers.collect();
-    brokers.sort_by_key(|(broker, _)| broker.id);
+    brokers.shared_sort_by_key(|(broker, _)| broker.id);
     Outcome::RegisteredBrokers { brokers }
 }
 
@@ -545,7 +546,7 @@ fn upgraded(response: &UpdateFeaturesResponse) -> AdminReply {
 }
 
 fn cluster(response: &MetadataResponse) -> Outcome {
-    let brokers: BTreeMap<i32, Broker> = (response.brokers.iter())
+    let brokers: VecMap<i32, Broker> = (response.brokers.iter())
         .map(|broker| (broker.node_id, Broker { id: broker.node_id, host: broker.host.clone(), port: broker.port }))
         .collect();
     Outcome::Cluster {
@@ -579,7 +580,7 @@ fn sorted_topics(response: &MetadataResponse) -> Vec<Topic> {
                     in_sync: partition.isr_nodes.clone(),
                 })
                 .collect();
-            partitions.sort_by_key(|partition| partition.partition);
+            partitions.shared_sort_by_key(|partition| partition.partition);
             Topic {
                 name: topic.name.clone().unwrap_or_default(),
                 id: topic.topic_id,
@@ -588,6 +589,6 @@ fn sorted_topics(response: &MetadataResponse) -> Vec<Topic> {
             }
         })
         .collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.shared_sort_by(|a, b| a.name.cmp(&b.name));
     topics
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::api::Assignor;
 use super::producer::TopicPartition;
+use tidelog_protocol::collections::{CollectTree, group_by_key};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::wire::{Reader, Writer};
 use tidelog_protocol::mutants::{Mutant, Mutants};
@@ -29,10 +30,7 @@ const VERSION_WITH_GENERATION: i16 = 2;
 const VERSION_WITH_OWNED: i16 = 1;
 
 fn put_partitions(w: &mut Writer, tps: &BTreeSet<TopicPartition>) {
-    let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in tps {
-        topics.entry(topic).or_default().push(*partition);
-    }
+    let topics = group_by_key(tps.iter().map(|(topic, partition)| (topic, *partition)));
     w.put(&i32::try_from(topics.len()).expect("the topic count fits an i32"));
     for (topic, partitions) in topics {
         w.put(topic);
@@ -144,7 +142,7 @@ pub(super) fn assign(
     mutants: Mutants,
 ) -> BTreeMap<String, BTreeSet<TopicPartition>> {
     let mut assignments: BTreeMap<String, BTreeSet<TopicPartition>> =
-        members.keys().map(|id| (id.clone(), BTreeSet::new())).collect();
+        members.keys().map(|id| (id.clone(), BTreeSet::new())).collect_map();
     let mut give = |id: &String, tp: TopicPartition| {
         assignments.get_mut(id).expect("every member has an assignment").insert(tp);
     };
@@ -205,7 +203,7 @@ fn assign_sticky(
     }
     let owner = |tp: &TopicPartition| owners.get(tp).and_then(|owner| owner.1).filter(|id| subscribes(id, tp));
     let mut assignments: BTreeMap<&String, BTreeSet<TopicPartition>> =
-        members.keys().map(|id| (id, BTreeSet::new())).collect();
+        members.keys().map(|id| (id, BTreeSet::new())).collect_map();
     let (kept, free): (Vec<TopicPartition>, Vec<TopicPartition>) =
         all_partitions(counts).partition(|tp| owner(tp).is_some());
     for tp in kept {
@@ -229,7 +227,7 @@ fn assign_sticky(
         }
         assignment.retain(|tp| owner(tp).is_none_or(|owner| owner == *id));
     }
-    assignments.into_iter().map(|(id, assignment)| (id.clone(), assignment)).collect()
+    assignments.into_iter().map(|(id, assignment)| (id.clone(), assignment)).collect_map()
 }
 
 /// Finds a partition that can move to a subscriber with at least two partitions fewer than its owner.

@@ -9,7 +9,7 @@
 
 mod stream;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use super::authenticator::{Authenticator, KeyCache, Progress};
 use super::limits;
 pub(super) use stream::{GroupApi, RequestTag};
 use stream::{Session, Stream};
+use tidelog_protocol::collections::VecMap;
 use tidelog_protocol::kafka::messages::ApiVersionsResponse;
 use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, SUPPORTED, decode_response};
 use tidelog_protocol::mutants::{Mutant, Mutants};
@@ -82,7 +83,7 @@ enum State {
     Idle,
     Connecting { conn: u64, deadline: Instant },
     Negotiating { conn: u64, stream: Stream },
-    Ready { conn: u64, stream: Stream, versions: BTreeMap<ApiKey, (i16, i16)>, transaction_version: i16 },
+    Ready { conn: u64, stream: Stream, versions: VecMap<ApiKey, (i16, i16)>, transaction_version: i16 },
 }
 
 #[derive(Debug)]
@@ -105,9 +106,9 @@ pub(super) struct Connections {
     mutants: Mutants,
     rng: Rng,
     last_conn: u64,
-    addresses: BTreeMap<Node, (String, u16)>,
-    connections: BTreeMap<(Node, Channel), Connection>,
-    by_conn: BTreeMap<u64, (Node, Channel)>,
+    addresses: VecMap<Node, (String, u16)>,
+    connections: VecMap<(Node, Channel), Connection>,
+    by_conn: VecMap<u64, (Node, Channel)>,
     results: VecDeque<RequestResult>,
     keys: KeyCache,
 }
@@ -123,15 +124,15 @@ impl Connections {
             rng: Rng::stream(config.seed, &[super::STREAM_BACKOFF]),
             last_conn: 0,
             addresses: bootstrap.map(|(i, address)| (-1 - i as i32, address.clone())).collect(),
-            connections: BTreeMap::new(),
-            by_conn: BTreeMap::new(),
+            connections: VecMap::new(),
+            by_conn: VecMap::new(),
             results: VecDeque::new(),
             keys: KeyCache::default(),
         }
     }
 
     /// Replaces the list of brokers. Closes the connections to brokers that were removed or changed their address.
-    pub(super) fn set_brokers(&mut self, now: Instant, brokers: &BTreeMap<Node, (String, u16)>, out: &mut Vec<Effect>) {
+    pub(super) fn set_brokers(&mut self, now: Instant, brokers: &VecMap<Node, (String, u16)>, out: &mut Vec<Effect>) {
         let moved: Vec<Node> = (self.addresses.iter())
             .filter(|(node, address)| **node >= 0 && brokers.get(node) != Some(address))
             .map(|(node, _)| *node)
@@ -186,7 +187,7 @@ impl Connections {
         let Some((host, port)) = self.addresses.get(&node) else {
             return false;
         };
-        let connection = self.connections.entry((node, channel)).or_insert_with(|| Connection {
+        let connection = self.connections.get_or_insert_with((node, channel), || Connection {
             state: State::Idle,
             failures: 0,
             not_before: Instant(0),
@@ -531,7 +532,7 @@ impl Connection {
         let State::Negotiating { conn, stream } = &mut self.state else {
             return Err("the broker sent an unexpected ApiVersions response".to_owned());
         };
-        let mut versions = BTreeMap::new();
+        let mut versions = VecMap::new();
         for (ours, ..) in SUPPORTED {
             for entry in response.api_keys.iter().filter(|entry| entry.api_key == ours.code()) {
                 let low = entry.min_version.max(*ours.served().start());

@@ -14,6 +14,7 @@ use super::api::{
 use super::calls::Owner;
 use super::decode::{Fetched, decode};
 use super::producer::{Completion, TopicPartition};
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::PartitionData;
@@ -125,7 +126,7 @@ impl Consumer {
 
     /// Returns the last stable offsets in the latest Fetch responses.
     pub(super) fn last_stable_offsets(&self) -> BTreeMap<TopicPartition, Offset> {
-        self.assigned.iter().filter_map(|(tp, state)| Some((tp.clone(), state.last_stable?))).collect()
+        self.assigned.iter().filter_map(|(tp, state)| Some((tp.clone(), state.last_stable?))).collect_map()
     }
 
     /// Returns the position and the last stable offset of an assigned partition.

@@ -1,11 +1,10 @@
 //! A group member's connection to its coordinator: the lookup, the backoff after errors, and the requests in flight.
 
-use std::collections::BTreeMap;
-
 use super::api::{Config, Effect};
 use super::connections::{Channel, Connections, GroupApi, Node, Outgoing, RequestTag};
 use super::coordinator::CoordinatorKey;
 use super::metadata::{BrokerRotation, Metadata};
+use tidelog_protocol::collections::VecMap;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::FindCoordinatorResponse;
 use tidelog_protocol::rng::Rng;
@@ -17,7 +16,7 @@ pub(super) struct CoordinatorLink {
     retry_backoff: Duration,
     coordinator: Option<Node>,
     /// The number of the latest request in flight for each API. Responses to earlier requests are ignored.
-    in_flight: BTreeMap<GroupApi, u64>,
+    in_flight: VecMap<GroupApi, u64>,
     last: u64,
     not_before: Instant,
     rotation: BrokerRotation,
@@ -33,7 +32,7 @@ impl CoordinatorLink {
             group,
             retry_backoff: client.retry_backoff,
             coordinator: None,
-            in_flight: BTreeMap::new(),
+            in_flight: VecMap::new(),
             last,
             not_before: Instant(0),
             rotation: BrokerRotation::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),

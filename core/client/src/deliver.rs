@@ -13,6 +13,7 @@ use super::limits;
 use super::metadata::{BrokerRotation, Metadata};
 use super::producer::{Completion, Hold, Identity, Producer, Ready, TopicPartition};
 use super::settle::Reply;
+use tidelog_protocol::collections::{VecMap, group_by_key};
 use tidelog_protocol::id::ProducerId;
 use tidelog_protocol::kafka::messages::{
     InitProducerIdRequest, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
@@ -36,7 +37,7 @@ pub(super) struct Delivery {
     requests: BTreeMap<u64, InFlightRequest>,
     last_request: u64,
     /// Produce requests in flight by broker.
-    load: BTreeMap<Node, usize>,
+    load: VecMap<Node, usize>,
     identity: Option<Identity>,
     identity_requested: bool,
     identity_not_before: Instant,
@@ -58,7 +59,7 @@ impl Delivery {
             retry_backoff: config.retry_backoff,
             requests: BTreeMap::new(),
             last_request: 0,
-            load: BTreeMap::new(),
+            load: VecMap::new(),
             identity: None,
             identity_requested: false,
             identity_not_before: Instant(0),
@@ -96,14 +97,14 @@ impl Delivery {
             }
         }
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
-        let mut by_leader: BTreeMap<Node, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_leader: VecMap<Node, Vec<TopicPartition>> = VecMap::new();
         self.producer.close_flushed_batches();
         self.unadded.clear();
         let mut rejected = Vec::new();
         for tp in self.producer.due(now) {
             match metadata.leader(now, &tp.0, tp.1) {
                 Some(_) if self.producer.must_add(tp) => self.unadded.push(tp.clone()),
-                Some((leader, _)) => by_leader.entry(leader).or_default().push(tp.clone()),
+                Some((leader, _)) => by_leader.get_or_default(leader).push(tp.clone()),
                 None => rejected.extend(metadata.topic_rejection(&tp.0).map(|rejection| (tp.clone(), rejection))),
             }
         }
@@ -149,15 +150,15 @@ impl Delivery {
         done: &mut Vec<Completion>,
         out: &mut Vec<Effect>,
     ) {
-        let mut topics: BTreeMap<String, Vec<PartitionProduceData>> = BTreeMap::new();
+        let mut partitions = Vec::new();
         let mut pending = InFlightRequest { node: leader, batches: Vec::new() };
         for Ready { tp, batch, bytes } in batches {
             let records: Option<Records> = Some(Bytes::into(bytes));
             let data = PartitionProduceData { index: tp.1, records };
-            topics.entry(tp.0.clone()).or_default().push(data);
+            partitions.push((tp.0.clone(), data));
             pending.batches.push((tp, batch));
         }
-        let topics = topics.into_iter().map(|(name, partition_data)| TopicProduceData {
+        let topics = group_by_key(partitions).into_iter().map(|(name, partition_data)| TopicProduceData {
             name,
             partition_data,
             ..TopicProduceData::default()
@@ -182,7 +183,7 @@ impl Delivery {
                 self.producer.settle(now, &tp, batch, Reply::Sent, done);
             }
         } else {
-            *self.load.entry(leader).or_default() += 1;
+            *self.load.get_or_default(leader) += 1;
             self.requests.insert(self.last_request, pending);
         }
     }
@@ -210,13 +211,13 @@ impl Delivery {
             Err(Lost::Rejected(rejection)) => Reply::Rejected(rejection.clone()),
             Err(lost @ Lost::Connection(_)) => Reply::Lost(lost.to_string()),
         };
-        let mut by_partition: BTreeMap<(&str, i32), &PartitionProduceResponse> = BTreeMap::new();
+        let mut parts = Vec::new();
         if let Ok(ResponseBody::Produce(response)) = &result {
             for topic in &response.responses {
-                by_partition
-                    .extend(topic.partition_responses.iter().map(|part| ((topic.name.as_str(), part.index), part)));
+                parts.extend(topic.partition_responses.iter().map(|part| ((topic.name.as_str(), part.index), part)));
             }
         }
+        let by_partition = VecMap::from(parts);
         for (tp, batch) in pending.batches {
             let reply = match by_partition.get(&(tp.0.as_str(), tp.1)) {
                 None => fallback.clone(),

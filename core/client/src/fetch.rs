@@ -9,9 +9,10 @@ use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag}
 use super::consumer::{Consumer, FetchTarget};
 use super::limits;
 use super::metadata::Metadata;
+use tidelog_protocol::collections::VecMap;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ResponseBody;
-use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic};
 use tidelog_protocol::time::{Duration, Instant};
 
 #[derive(Debug)]
@@ -59,10 +60,10 @@ impl Fetcher {
         net: &mut Connections,
         out: &mut Vec<Effect>,
     ) {
-        let mut by_leader: BTreeMap<Node, Vec<(FetchTarget, i32)>> = BTreeMap::new();
+        let mut by_leader: VecMap<Node, Vec<(FetchTarget, i32)>> = VecMap::new();
         for wanted in consumer.wanted(now) {
             if let Some((leader, epoch)) = metadata.leader(now, &wanted.tp.0, wanted.tp.1) {
-                by_leader.entry(leader).or_default().push((wanted, epoch));
+                by_leader.get_or_default(leader).push((wanted, epoch));
             }
         }
         for (leader, wanted) in by_leader {
@@ -129,7 +130,7 @@ impl Fetcher {
                 .iter()
                 .for_each(|wanted| consumer.on_rejected(now, wanted, rejection.clone().into()));
         }
-        let mut by_partition: BTreeMap<(&str, i32), (TopicId, &PartitionData)> = BTreeMap::new();
+        let mut parts = Vec::new();
         if let Ok(ResponseBody::Fetch(response)) = result
             && response.error_code == 0
         {
@@ -139,9 +140,10 @@ impl Fetcher {
                     continue;
                 };
                 let id = topic.topic_id;
-                by_partition.extend(topic.partitions.iter().map(|part| ((name, part.partition_index), (id, part))));
+                parts.extend(topic.partitions.iter().map(|part| ((name, part.partition_index), (id, part))));
             }
         }
+        let by_partition = VecMap::from(parts);
         let mut budget = limits::FETCHED_BYTES_MAX;
         let mut stale = false;
         let mut hints = Vec::new();

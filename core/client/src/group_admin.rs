@@ -3,8 +3,7 @@
 //! Each type of group has its own API for descriptions, which fails for the other types. A description therefore tries
 //! them in turn.
 
-use std::collections::BTreeMap;
-
+use tidelog_protocol::collections::{SharedSort, group_by_key};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
@@ -164,18 +163,22 @@ fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
 }
 
 fn alter_offsets(group: &str, offsets: &[(String, i32, Offset)]) -> AlterShareGroupOffsetsRequest {
-    let mut topics: BTreeMap<&String, AlterShareGroupOffsetsRequestTopic> = BTreeMap::new();
+    let mut partitions = Vec::new();
     for (name, index, start) in offsets {
         let mut partition = AlterShareGroupOffsetsRequestPartition::default();
         partition.partition_index = *index;
         partition.start_offset = start.0;
-        let topic = topics.entry(name).or_default();
-        topic.topic_name.clone_from(name);
-        topic.partitions.push(partition);
+        partitions.push((name, partition));
     }
+    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
+        let mut topic = AlterShareGroupOffsetsRequestTopic::default();
+        topic.topic_name.clone_from(name);
+        topic.partitions = partitions;
+        topic
+    });
     let mut request = AlterShareGroupOffsetsRequest::default();
     group.clone_into(&mut request.group_id);
-    request.topics = topics.into_values().collect();
+    request.topics = topics.collect();
     request
 }
 
@@ -205,7 +208,7 @@ fn listings(response: &ListGroupsResponse) -> Outcome {
         state: group.group_state.clone(),
     };
     let mut groups: Vec<GroupListing> = response.groups.iter().map(listing).collect();
-    groups.sort_unstable();
+    groups.shared_sort();
     Outcome::GroupListings { groups }
 }
 
@@ -213,7 +216,7 @@ fn partitions(assignment: &DescribedAssignment) -> Vec<(String, i32)> {
     let topics = assignment.topic_partitions.iter();
     let mut all: Vec<_> =
         topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_name.clone(), *index))).collect();
-    all.sort_unstable();
+    all.shared_sort();
     all
 }
 
@@ -279,6 +282,6 @@ fn share_offsets(group: &DescribeShareGroupOffsetsResponseGroup) -> Outcome {
             error: ErrorCode::from_code(it.error_code).unwrap_or(ErrorCode::UnknownServerError),
         }));
     }
-    offsets.sort_by(|left, right| (&left.topic, left.partition).cmp(&(&right.topic, right.partition)));
+    offsets.shared_sort_by(|left, right| (&left.topic, left.partition).cmp(&(&right.topic, right.partition)));
     Outcome::ShareOffsets { offsets }
 }

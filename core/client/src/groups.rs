@@ -1,10 +1,9 @@
 //! Builds the admin requests for consumer groups and interprets their responses.
 
-use std::collections::BTreeMap;
-
 use super::api::{GroupMember, GroupOffset, Outcome};
 use super::assignors::decode_assignment;
 use super::replies::{AdminReply, classify_error, incomplete_response};
+use tidelog_protocol::collections::{SharedSort, group_by_key};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
     DeleteGroupsRequest, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, OffsetCommitRequest,
@@ -66,16 +65,16 @@ pub(super) fn to_body(request: &GroupRequest) -> RequestBody {
                 .into()
         }
         GroupRequest::SetOffsets { group, offsets } => {
-            let mut topics: BTreeMap<&String, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-            for GroupOffset { topic, partition, next, metadata } in offsets {
-                topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
+            let partitions = offsets.iter().map(|GroupOffset { topic, partition, next, metadata }| {
+                let partition = OffsetCommitRequestPartition {
                     partition_index: *partition,
                     committed_offset: next.0,
                     committed_leader_epoch: -1,
                     committed_metadata: metadata.clone(),
-                });
-            }
-            let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+                };
+                (topic, partition)
+            });
+            let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
                 name: name.clone(),
                 topic_id: TopicId::ZERO,
                 partitions,
@@ -83,10 +82,9 @@ pub(super) fn to_body(request: &GroupRequest) -> RequestBody {
             OffsetCommitRequest { group_id: group.clone(), topics: topics.collect(), ..Default::default() }.into()
         }
         GroupRequest::DeleteOffsets { group, places } => {
-            let mut topics: BTreeMap<&String, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-            for (topic, partition) in places {
-                topics.entry(topic).or_default().push(OffsetDeleteRequestPartition { partition_index: *partition });
-            }
+            let topics = group_by_key(
+                places.iter().map(|(topic, index)| (topic, OffsetDeleteRequestPartition { partition_index: *index })),
+            );
             let topic = |(name, partitions): (&String, _)| OffsetDeleteRequestTopic { name: name.clone(), partitions };
             OffsetDeleteRequest { group_id: group.clone(), topics: topics.into_iter().map(topic).collect() }.into()
         }
@@ -106,7 +104,7 @@ pub(super) fn interpret(request: &GroupRequest, body: &ResponseBody) -> AdminRep
                 let mut groups: Vec<_> = groups
                     .map(|group| (group.group_id.clone(), group.protocol_type.clone(), group.group_state.clone()))
                     .collect();
-                groups.sort_unstable();
+                groups.shared_sort();
                 AdminReply::Done(Outcome::Groups { groups })
             }),
         (GroupRequest::Describe { .. }, ResponseBody::DescribeGroups(response)) => {

@@ -12,6 +12,7 @@ use super::coordinator_link::{CoordinatorLink, error_of};
 use super::member::Event;
 use super::metadata::Metadata;
 use super::producer::TopicPartition;
+use tidelog_protocol::collections::{CollectTree, group_by_key};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatRequest, GroupHeartbeatAssignment, GroupHeartbeatTopic, ShareGroupHeartbeatRequest,
@@ -151,7 +152,7 @@ impl HeartbeatMember {
         let Some(assignment) = &self.assignment else { return (BTreeMap::new(), false) };
         let named =
             assignment.iter().filter_map(|(id, index)| Some(((metadata.resolve(*id)?.to_owned(), *index), *id)));
-        let named: BTreeMap<TopicPartition, TopicId> = named.collect();
+        let named: BTreeMap<TopicPartition, TopicId> = named.collect_map();
         let is_complete = named.len() == assignment.len();
         (named, is_complete)
     }
@@ -261,7 +262,7 @@ impl HeartbeatMember {
         self.next_heartbeat = now + Duration::from_millis(reply.interval_ms.try_into().unwrap_or(0)).max(INTERVAL_MIN);
         let topics = reply.assignment?.topic_partitions;
         let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-        let assignment = Some(partitions.collect());
+        let assignment = Some(partitions.collect_set());
         if self.assignment == assignment {
             return None;
         }
@@ -307,11 +308,11 @@ impl HeartbeatMember {
 }
 
 fn by_topic(partitions: &BTreeSet<PartitionId>) -> Vec<GroupHeartbeatTopic> {
-    let mut topics: BTreeMap<TopicId, GroupHeartbeatTopic> = BTreeMap::new();
-    for (id, index) in partitions {
-        let topic = topics.entry(*id).or_default();
-        topic.topic_id = *id;
-        topic.partitions.push(*index);
-    }
-    topics.into_values().collect()
+    let topics = group_by_key(partitions.iter().copied()).into_iter().map(|(id, indexes)| {
+        let mut topic = GroupHeartbeatTopic::default();
+        topic.topic_id = id;
+        topic.partitions = indexes;
+        topic
+    });
+    topics.collect()
 }

@@ -118,6 +118,7 @@ use transaction_admin::TransactionRequest;
 use transactions::Transactions;
 use validate::validate;
 
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::Compressor;
@@ -236,7 +237,7 @@ impl Client {
     /// Returns the admin calls that a broker is working on. The other pending ones are waiting for a leader, a
     /// connection or a retry.
     pub fn admin_calls_in_flight(&self) -> BTreeSet<CallId> {
-        self.calls.in_flight().collect()
+        self.calls.in_flight().collect_set()
     }
 
     /// Returns whether a broker is delaying the client's requests because it has exceeded a quota.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::api::{Config, Effect, Rejection, RetriableError};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
+use tidelog_protocol::collections::{CollectTree, VecMap};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{LeaderIdAndEpoch, MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -36,7 +37,7 @@ pub(super) struct Metadata {
     retry_backoff: Duration,
     age_max: Duration,
     auto_create: bool,
-    brokers: BTreeMap<Node, (String, u16)>,
+    brokers: VecMap<Node, (String, u16)>,
     controller: Option<Node>,
     topics: BTreeMap<String, Topic>,
     names: BTreeMap<TopicId, String>,
@@ -110,7 +111,7 @@ impl Metadata {
             retry_backoff: config.retry_backoff,
             age_max: config.metadata_max_age,
             auto_create: config.allow_auto_topic_creation,
-            brokers: BTreeMap::new(),
+            brokers: VecMap::new(),
             controller: None,
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -381,7 +382,7 @@ impl Metadata {
         out: &mut Vec<Effect>,
     ) {
         let brokers = response.brokers.iter().filter(|broker| broker.node_id >= 0);
-        let brokers: BTreeMap<Node, (String, u16)> = brokers
+        let brokers: VecMap<Node, (String, u16)> = brokers
             .filter_map(|broker| Some((broker.node_id, (broker.host.clone(), u16::try_from(broker.port).ok()?))))
             .collect();
         if brokers.is_empty() {
@@ -423,7 +424,7 @@ impl Metadata {
             }
         }
         let ids = self.topics.iter().filter(|(_, topic)| topic.id != TopicId::ZERO);
-        self.names = ids.map(|(name, topic)| (topic.id, name.clone())).collect();
+        self.names = ids.map(|(name, topic)| (topic.id, name.clone())).collect_map();
     }
 }
 

@@ -1,13 +1,12 @@
 //! Builds the requests that move replicas and elect leaders, and interprets their responses.
 
-use std::collections::BTreeMap;
-
 use super::api::{
     BrokerConfig, Candidate, ConfigSource, Election, Moves, Outcome, PartitionMove, PartitionOperation,
     PartitionResult, Reassignment,
 };
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{alter_configs, describe_configs};
+use tidelog_protocol::collections::{CollectTree, SharedSort, group_by_key};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     AlterPartitionReassignmentsRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -92,7 +91,7 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
 }
 
 fn reassign_request(changes: &[(String, i32, Reassignment)], timeout_ms: i32) -> AlterPartitionReassignmentsRequest {
-    let mut topics: BTreeMap<&String, ReassignableTopic> = BTreeMap::new();
+    let mut partitions = Vec::new();
     for (name, index, change) in changes {
         let mut partition = ReassignablePartition::default();
         partition.partition_index = *index;
@@ -103,26 +102,31 @@ fn reassign_request(changes: &[(String, i32, Reassignment)], timeout_ms: i32) ->
             Reassignment::Cancel => partition.replicas = None,
             Reassignment::Unpin => partition.unpin = true,
         }
-        let topic = topics.entry(name).or_default();
-        topic.name.clone_from(name);
-        topic.partitions.push(partition);
+        partitions.push((name, partition));
     }
+    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
+        let mut topic = ReassignableTopic::default();
+        topic.name.clone_from(name);
+        topic.partitions = partitions;
+        topic
+    });
     let mut request = AlterPartitionReassignmentsRequest::default();
     request.timeout_ms = timeout_ms;
-    request.topics = topics.into_values().collect();
+    request.topics = topics.collect();
     request
 }
 
 fn elect_request(election: Election, partitions: Option<&[(String, i32)]>, timeout_ms: i32) -> ElectLeadersRequest {
-    let mut topics: BTreeMap<&String, ElectLeadersTopic> = BTreeMap::new();
-    for (name, index) in partitions.unwrap_or_default() {
-        let topic = topics.entry(name).or_default();
+    let named = partitions.unwrap_or_default().iter().map(|(name, index)| (name, *index));
+    let topics = group_by_key(named).into_iter().map(|(name, partitions)| {
+        let mut topic = ElectLeadersTopic::default();
         topic.topic.clone_from(name);
-        topic.partitions.push(*index);
-    }
+        topic.partitions = partitions;
+        topic
+    });
     let mut request = ElectLeadersRequest::default();
     request.timeout_ms = timeout_ms;
-    request.topic_partitions = partitions.map(|_| topics.into_values().collect());
+    request.topic_partitions = partitions.map(|_| topics.collect());
     request.election_type = match election {
         Election::Preferred => 0,
         Election::Unclean { is_dry_run: false, may_be_empty: false } => 1,
@@ -161,7 +165,7 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
             let Some(result) = response.results.first() else { return incomplete_response() };
             let outcome = if result.resource_name.is_empty() {
                 let values = result.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
-                Outcome::ClusterConfigs { values: values.collect() }
+                Outcome::ClusterConfigs { values: values.collect_map() }
             } else {
                 Outcome::BrokerConfigs { configs: result.configs.iter().map(broker_config).collect() }
             };
@@ -233,7 +237,7 @@ fn partition_move(topic: &str, partition: i32, replicas: &[i32], adding: &[i32],
 
 fn sorted(moves: impl Iterator<Item = PartitionMove>) -> Vec<PartitionMove> {
     let mut moves: Vec<PartitionMove> = moves.collect();
-    moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    moves.shared_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     moves
 }
 

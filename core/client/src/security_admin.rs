@@ -2,6 +2,7 @@
 
 use super::api::{Acl, AclFilter, Outcome, QuotaEntity, Quotas, SecurityOperation};
 use super::replies::{AdminReply, classify_error, incomplete_response};
+use tidelog_protocol::collections::{CollectTree, SharedSort};
 use tidelog_protocol::kafka::messages::{
     AclCreation, AlterClientQuotasRequest, AlterUserScramCredentialsRequest, ClientQuotaAlteration,
     ClientQuotaOperation, ComponentData, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse,
@@ -163,7 +164,7 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
 /// Interprets a bit field of authorized operations (KIP-430).
 fn rights(bits: i32) -> Outcome {
     let is_set = |it: &AclOperation| bits & (1 << it.code()) != 0;
-    Outcome::Rights { operations: AclOperation::VALUES.iter().copied().filter(is_set).collect() }
+    Outcome::Rights { operations: AclOperation::VALUES.iter().copied().filter(is_set).collect_set() }
 }
 
 type Interpreted<T> = Result<T, Box<AdminReply>>;
@@ -193,7 +194,7 @@ fn acl([resource, pattern, operation, permission]: [i8; 4], [name, principal, ho
 
 fn sorted_acls(acls: impl Iterator<Item = Option<Acl>>) -> Option<Outcome> {
     let mut acls: Vec<Acl> = acls.collect::<Option<_>>()?;
-    acls.sort();
+    acls.shared_sort();
     acls.dedup();
     Some(Outcome::Acls { acls })
 }
@@ -228,18 +229,18 @@ fn users(response: &DescribeUserScramCredentialsResponse) -> Interpreted<Outcome
     let users = response.results.iter().map(|user| {
         let infos = user.credential_infos.iter();
         let known = infos.filter_map(|it| ScramMechanism::from_code(it.mechanism).zip(it.iterations.try_into().ok()));
-        (user.user.clone(), known.collect())
+        (user.user.clone(), known.collect_map())
     });
-    Ok(Outcome::Users { users: users.collect() })
+    Ok(Outcome::Users { users: users.collect_map() })
 }
 
 fn quotas(response: &DescribeClientQuotasResponse) -> Interpreted<Outcome> {
     check(response.error_code, &response.error_message)?;
     let quotas = response.entries.iter().flatten().map(|entry| Quotas {
-        entity: entry.entity.iter().map(|it| (it.entity_type.clone(), it.entity_name.clone())).collect(),
-        bits: entry.values.iter().map(|it| (it.key.clone(), it.value.cast_unsigned())).collect(),
+        entity: entry.entity.iter().map(|it| (it.entity_type.clone(), it.entity_name.clone())).collect_map(),
+        bits: entry.values.iter().map(|it| (it.key.clone(), it.value.cast_unsigned())).collect_map(),
     });
     let mut quotas: Vec<Quotas> = quotas.collect();
-    quotas.sort();
+    quotas.shared_sort();
     Ok(Outcome::Quotas { quotas })
 }

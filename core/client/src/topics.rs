@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::api::{ConfigEntry, DamagedReplica, Outcome, PartitionSize};
 use super::replies::{AdminReply, classify_error, incomplete_response};
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -72,7 +73,7 @@ pub(super) fn config_entries(result: &DescribeConfigsResult, own_source: i8) -> 
         is_default: config.config_source == DEFAULT_CONFIG,
     });
     let overrides = result.configs.iter().filter(|it| it.config_source == own_source).map(|it| it.name.clone());
-    (entries.collect(), overrides.collect())
+    (entries.collect(), overrides.collect_set())
 }
 
 /// Builds a request that sets the configs of a resource, or removes those without a value.

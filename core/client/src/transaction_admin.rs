@@ -4,6 +4,7 @@ use super::api::{ActiveProducer, Outcome, TransactionDescription, TransactionFil
 use super::coordinator::CoordinatorKey;
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::transactions::{hint, partition_error, txn_topics};
+use tidelog_protocol::collections::SharedSort;
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::messages::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest, DescribedTransaction,
@@ -153,7 +154,7 @@ fn listing(response: &ListTransactionsResponse) -> AdminReply {
         state: state.transaction_state.clone(),
     });
     let mut transactions: Vec<_> = listed.collect();
-    transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    transactions.shared_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     AdminReply::Done(Outcome::Transactions { transactions })
 }
 
@@ -161,7 +162,7 @@ fn description(state: &DescribedTransaction) -> TransactionDescription {
     let topics = state.topics.iter();
     let mut partitions: Vec<_> =
         topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.name.clone(), *index))).collect();
-    partitions.sort_unstable();
+    partitions.shared_sort();
     TransactionDescription {
         transactional_id: state.transactional_id.clone(),
         coordinator: -1,
@@ -188,7 +189,7 @@ fn producers(response: &DescribeProducersResponse, subject: &str) -> AdminReply 
             transaction_start: Some(Offset(producer.current_txn_start_offset)).filter(|offset| offset.0 >= 0),
         });
         let mut producers: Vec<_> = active.collect();
-        producers.sort_by_key(|producer| producer.producer_id);
+        producers.shared_sort_by_key(|producer| producer.producer_id);
         AdminReply::Done(Outcome::Producers { producers })
     })
 }

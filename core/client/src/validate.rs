@@ -1,9 +1,8 @@
 //! Checks the arguments of an operation before anything is sent.
 
-use std::collections::BTreeSet;
-
 use super::api::{Failure, GroupOffset, GroupOperation, Operation, Resource, ShareConsumerOperation};
 use super::{group_admin, limits, partition_admin, security_admin};
+use tidelog_protocol::collections::sorted_distinct;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -23,7 +22,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),
         Operation::Assign { partitions } | Operation::AssignEach { partitions } => {
             partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
-                let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
+                let distinct = sorted_distinct(partitions.iter().map(|it| (&it.topic, it.partition)));
                 let message = "a partition is assigned twice";
                 (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
             })

@@ -26,6 +26,7 @@ use super::settings::providers::Providers;
 use super::settings::{Settings, count, millis, misspelling_hint};
 use super::worker_options::WorkerOptions;
 use crate::client;
+use crate::collections::{CollectTree, SharedSort};
 use crate::time::Duration;
 
 /// The configuration of a worker.
@@ -184,7 +185,7 @@ impl WorkerConfig {
             all.unknown(&WORKER_KEYS, &[&["config.providers.", "producer.", "consumer."], topics].concat());
         unknown.retain(|key| !unapplied.ignored.contains(key));
         unknown.extend(unapplied.unknown.into_iter().chain(unapplied.unsupported.into_iter().map(|(key, _)| key)));
-        unknown.sort();
+        unknown.shared_sort();
         unknown.dedup();
         unknown.retain(|key| !converter_settings::is_checked(key) && WorkerOptions::keys().all(|known| known != key));
         settings.finish((config, unknown))
@@ -429,7 +430,7 @@ impl ConnectorConfig {
             key,
             value,
             headers,
-            transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map(),
         };
         Some((config, notes))
     }

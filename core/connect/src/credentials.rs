@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::CollectTree;
 use tidelog_config::{Reader, Secret};
 
 const PROTOCOL: &str = "security.protocol";
@@ -60,7 +61,7 @@ pub(super) fn is_reserved(name: &str) -> bool {
 pub(super) fn read(settings: &Reader<'_>, is_sink: bool, worker: &Protocols) -> (Credentials, Option<String>) {
     let of_side = |side: &str| -> Credentials {
         let value = |name| Some((name, Secret::new(settings.get(&format!("{side}override.{name}"))?)));
-        names().filter_map(value).collect()
+        names().filter_map(value).collect_map()
     };
     let (side, protocol) = (SIDES[usize::from(is_sink)], worker.0[usize::from(is_sink)]);
     let own = of_side(side);

@@ -91,7 +91,7 @@ pub use self::{ProviderValues as Values, RestResponse as RestAnswer, SourceOffse
 use std::fmt;
 
 use tidelog_client as client;
-use tidelog_protocol::{id, kafka, mutants, rng, time};
+use tidelog_protocol::{collections, id, kafka, mutants, rng, time};
 use tidelog_spi::contract::{SourceOffset, SourcePartition};
 
 /// The source offset of each source partition.

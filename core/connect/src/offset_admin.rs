@@ -14,6 +14,7 @@ use super::connectors::{Connectors, TargetState};
 use super::overrides::sink_group;
 use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
+use crate::collections::SharedSort;
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::time::{Duration, Instant, Now};
@@ -296,7 +297,7 @@ pub(super) fn source_offsets_response(offsets: SourceOffsets) -> RestResponse {
 
 /// Formats a sink's offsets as Kafka's REST API does.
 fn sink_offsets_json(mut positions: Vec<(String, i32, Offset)>) -> Json {
-    positions.sort_unstable();
+    positions.shared_sort();
     let sink_offsets_json = positions.into_iter().map(|(topic, partition, at)| {
         json!({ "partition": { "kafka_topic": topic, "kafka_partition": partition }, "offset": { "kafka_offset": at.0 } })
     });

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::CollectTree;
 use tidelog_config::definition::Type;
 use tidelog_config::secret::{HIDDEN, has_password, is_secret_key};
 use tidelog_config::{ConfigError, ConfigErrors};
@@ -28,7 +29,7 @@ impl Settings {
             (is_secret(key) || has_password(value)) && !value.is_empty() && !self.is_reference(key)
         };
         let all = self.written().iter();
-        all.map(|(key, value)| (key.as_str(), if hides((key, value)) { HIDDEN } else { value.as_str() })).collect()
+        all.map(|(key, value)| (key.as_str(), if hides((key, value)) { HIDDEN } else { value.as_str() })).collect_map()
     }
 
     /// Makes [`Settings::shown`] hide the passwords of the classes that are not built in. If the registry lacks the
@@ -37,7 +38,7 @@ impl Settings {
         let is_unknown = self.get("connector.class").is_some_and(|class| registry.descriptor(class).is_none());
         let is_secret =
             |key: &&String| (is_unknown && !keys::is_common(key)) || is_password(registry.registered(), key);
-        self.secrets = self.written().keys().filter(is_secret).cloned().collect();
+        self.secrets = self.written().keys().filter(is_secret).cloned().collect_set();
     }
 
     /// Replaces each `[hidden]` value with the value from `previous`. Fails if there is none.

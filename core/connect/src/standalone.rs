@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::{RestRequest, WorkerEffect};
+use crate::collections::CollectTree;
 use crate::connectors::{Connector, Connectors, TargetState, TaskReport};
 use crate::offset_admin::{OffsetAdmin, source_offsets_response};
 use crate::offsets::OffsetWriter;
@@ -42,7 +43,7 @@ impl Tasks for LocalTasks<'_> {
     }
 
     fn topics(&self, connector: &Connector) -> BTreeSet<String> {
-        connector.activity.topics.iter().map(ToString::to_string).collect()
+        connector.activity.topics.iter().map(ToString::to_string).collect_set()
     }
 }
 

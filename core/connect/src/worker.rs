@@ -13,6 +13,7 @@ use super::shared::SharedResponse;
 use super::standalone::Standalone;
 use super::{ExternalCheck, FromTask, ProviderValues, Reference, RestRequest, Settings, State, TaskId, TaskStatus};
 use crate::client;
+use crate::collections::CollectTree;
 use crate::time::{Instant, Now};
 
 /// A Connect worker, standalone or distributed. The host drives it with [`Worker::step`].
@@ -179,7 +180,7 @@ impl Worker {
     pub fn references(&self, body: &[u8]) -> BTreeSet<Reference> {
         let submitted = std::str::from_utf8(body).ok().and_then(|text| Settings::read(text).ok());
         let existing = self.connectors.all().values().map(|connector| &connector.settings);
-        existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect()
+        existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect_set()
     }
 
     /// Returns what a connector's own code must check before the host submits this request. `found` is the same as in

@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::rng::Rng;
@@ -159,7 +160,7 @@ impl Store {
             let topic = self.table.name().to_owned();
             (self.link.call(Operation::Produce { topic, partition: Some(0), record }), nth.checked_sub(1))
         });
-        self.phase = Phase::Producing(self.table.position(), calls.collect());
+        self.phase = Phase::Producing(self.table.position(), calls.collect_map());
     }
 
     /// Advances the current write, and returns its outcome once that is known. Call [`Store::read`] first.

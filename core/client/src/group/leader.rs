@@ -1,12 +1,13 @@
 //! The work of the leader of a classic group: it computes the assignment, and starts a rebalance when a topic changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::api::Assignor;
 use crate::assignors::{Subscription, TopicLayouts, assign, decode_layouts, encode_assignment};
 use crate::metadata::Metadata;
+use tidelog_protocol::collections::{CollectTree, sorted_distinct};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Instant;
@@ -30,7 +31,7 @@ impl LeaderState {
     pub(super) fn on_elected(&mut self, protocol: &str, members: Vec<(String, Bytes)>) {
         let members = members.into_iter().map(|(id, subscription)| (id, Subscription::decode(&subscription)));
         let assignor = Assignor::ALL.into_iter().find(|assignor| assignor.name() == protocol);
-        self.unassigned = Some((assignor.unwrap_or(Assignor::Range), members.collect()));
+        self.unassigned = Some((assignor.unwrap_or(Assignor::Range), members.collect_map()));
     }
 
     /// Returns the assignment of each member, once the topic metadata is current.
@@ -42,13 +43,13 @@ impl LeaderState {
         mutants: Mutants,
     ) -> Option<Vec<(String, Bytes)>> {
         let (assignor, members) = self.unassigned.as_ref()?;
-        let topics: BTreeSet<&String> = members.values().flat_map(|member| &member.topics).collect();
+        let topics = sorted_distinct(members.values().flat_map(|member| &member.topics));
         topics.iter().for_each(|topic| metadata.watch(now, topic));
         if metadata.is_refresh_pending() {
             return None;
         }
-        self.topics = topics.into_iter().map(|topic| (topic.clone(), metadata.layout(topic))).collect();
-        let counts = self.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect();
+        self.topics = topics.into_iter().map(|topic| (topic.clone(), metadata.layout(topic))).collect_map();
+        let counts = self.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect_map();
         let assignments = assign(*assignor, members, &counts, mutants);
         self.unassigned = None;
         let encoded = assignments.into_iter().map(|(id, assignment)| {
@@ -75,7 +76,7 @@ impl LeaderState {
             return false;
         }
         // Without stored layouts, use values that match no topic, which forces a rebalance.
-        let unknown = || subscribed.iter().map(|topic| (topic.clone(), (TopicId::ZERO, -1))).collect();
+        let unknown = || subscribed.iter().map(|topic| (topic.clone(), (TopicId::ZERO, -1))).collect_map();
         self.topics = decode_layouts(bytes).unwrap_or_else(unknown);
         subscribed.iter().any(|topic| !self.topics.contains_key(topic))
     }

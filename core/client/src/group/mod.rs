@@ -28,6 +28,7 @@ use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
 use leader::LeaderState;
 use protocol::AnyMember;
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::messages::OffsetFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -340,8 +341,7 @@ impl GroupConsumer {
             self.stop_fetching_offsets();
         }
         if self.is_consuming() {
-            let new: BTreeSet<TopicPartition> =
-                assigned.into_keys().filter(|tp| !self.owned.contains_key(tp)).collect();
+            let new = assigned.into_keys().filter(|tp| !self.owned.contains_key(tp)).collect_set();
             if !new.is_empty() {
                 self.stage = Stage::FetchingOffsets(new);
                 self.member.link_mut().ignore(GroupApi::OffsetFetch);
@@ -399,7 +399,7 @@ impl GroupConsumer {
                     self.owned.clear();
                     consumer.assign_for_group(now, Vec::new(), done);
                 }
-                let owned = self.owned.keys().cloned().collect();
+                let owned = self.owned.keys().cloned().collect_set();
                 let subscription =
                     Subscription { topics: self.topics.clone(), owned, generation: member.generation() }.encode();
                 let assignors = self.config.assignors.iter();
@@ -421,7 +421,7 @@ impl GroupConsumer {
     fn follow_topics(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata) {
         self.needs_rejoin |= self.leader_state.have_topics_changed(now, metadata);
         let again = self.owned.iter().filter(|(tp, id)| metadata.topic_id(&tp.0).is_some_and(|now| now != **id));
-        let mut again: BTreeSet<TopicPartition> = again.map(|(tp, _)| tp.clone()).collect();
+        let mut again = again.map(|(tp, _)| tp.clone()).collect_set();
         let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.owned.contains_key(tp));
         self.out_of_range.extend(out_of_range.filter(|tp| !again.contains(tp)));
         let positions = self.out_of_range.iter().filter_map(|tp| Some((tp.clone(), consumer.position(tp)?.0)));
@@ -539,7 +539,7 @@ impl GroupConsumer {
         self.owned.retain(|tp, _| assignment.contains(tp));
         // Revoked partitions reach their new owner only in another rebalance (KIP-429).
         self.needs_rejoin |= is_cooperative(&self.config) && self.owned.len() < before;
-        let new: BTreeSet<TopicPartition> = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect();
+        let new = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect_set();
         if new.is_empty() {
             self.read(now, Vec::new(), consumer, done);
         } else {
@@ -593,7 +593,7 @@ impl GroupConsumer {
         consumer: &mut Consumer,
         done: &mut Vec<Completion>,
     ) {
-        let added: BTreeSet<TopicPartition> = partitions.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+        let added = partitions.iter().map(|one| (one.topic.clone(), one.partition)).collect_set();
         let mut kept = consumer.assignments();
         kept.retain(|one| {
             let tp = (one.topic.clone(), one.partition);

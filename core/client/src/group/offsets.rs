@@ -7,6 +7,7 @@ use crate::connections::Outgoing;
 use crate::coordinator_link::error_of;
 use crate::groups::VERSION_WITH_NAMES;
 use crate::producer::TopicPartition;
+use tidelog_protocol::collections::{CollectTree, group_by_key};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::{
@@ -16,8 +17,7 @@ use tidelog_protocol::kafka::messages::{
 };
 
 pub(super) fn fetch_request(group_id: &str, partitions: &BTreeSet<TopicPartition>, level: IsolationLevel) -> Outgoing {
-    let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
-    partitions.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+    let topics = group_by_key(partitions.iter().map(|(topic, partition)| (topic, *partition)));
     let named = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
         name: (*name).clone(),
         topic_id: TopicId::ZERO,
@@ -49,7 +49,7 @@ pub(super) fn fetched(response: &OffsetFetchResponse) -> BTreeMap<TopicPartition
     let one = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
     });
-    several.chain(one).filter(|(_, offset)| *offset >= 0).collect()
+    several.chain(one).filter(|(_, offset)| *offset >= 0).collect_map()
 }
 
 pub(super) fn commit_request(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::TopicId;
 
 /// The most partitions that one scan reads.
@@ -25,7 +26,7 @@ impl Cursor {
             let (partition, offset) = part.split_once('.')?;
             Some((partition.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
         });
-        let offsets = offsets.collect::<Option<_>>()?;
+        let offsets = offsets.collect::<Option<Vec<_>>>()?.into_iter().collect_map();
         parts.next().is_none().then_some(Self { topic_id, offsets })
     }
 

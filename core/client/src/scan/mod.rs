@@ -14,6 +14,7 @@ use std::ops::Range;
 
 pub use cursor::{Cursor, PARTITIONS_MAX};
 use reader::Reader;
+use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 
@@ -130,7 +131,7 @@ impl Scan {
         match result {
             Ok(Outcome::Cluster { topics, .. }) => return self.on_metadata(topics.first()),
             Ok(Outcome::PartitionOffsets { offsets }) => {
-                let mut found: BTreeMap<_, _> = offsets.into_iter().map(|it| (it.partition, it.offset)).collect();
+                let mut found: BTreeMap<_, _> = offsets.into_iter().map(|it| (it.partition, it.offset)).collect_map();
                 for index in pending {
                     match found.remove(&index).unwrap_or_else(|| Err(no_data())) {
                         Ok(offset) => self.on_offset(index, offset.map(|offset| offset.0)),

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::api::{AcknowledgeType, Acknowledgement, CallId, Failure, Outcome};
 use crate::heartbeat::PartitionId;
 use crate::producer::Completion;
+use tidelog_protocol::collections::{CollectTree, SharedSort};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Duration, Instant};
 
@@ -84,7 +85,7 @@ impl Acknowledgements {
         linger: Duration,
         done: &mut Vec<Completion>,
     ) -> Result<(), Failure> {
-        all.sort_by_key(|it| (it.topic_id, it.partition, it.offset));
+        all.shared_sort_by_key(|it| (it.topic_id, it.partition, it.offset));
         let is_same_partition =
             |a: &Acknowledgement, b: &Acknowledgement| (a.topic_id, a.partition) == (b.topic_id, b.partition);
         if let Some([it, _]) =
@@ -178,7 +179,7 @@ impl Acknowledgements {
 
     /// Returns the partitions whose parts a request carries.
     pub(super) fn carried_by(&self, request: u64) -> BTreeSet<PartitionId> {
-        self.queues.iter().filter(|(_, queue)| queue[0].request == Some(request)).map(|(id, _)| *id).collect()
+        self.queues.iter().filter(|(_, queue)| queue[0].request == Some(request)).map(|(id, _)| *id).collect_set()
     }
 
     /// Handles the result of the part that is in flight for a partition.

@@ -8,7 +8,7 @@ mod records;
 mod requests;
 mod sessions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::api::{CallId, Config, Effect, Failure, Outcome, RetriableError, ShareConfig, ShareConsumerOperation};
 use super::connections::{Connections, GroupApi, Lost};
@@ -17,6 +17,7 @@ use super::member::Event;
 use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
 use sessions::{Demand, Sessions};
+use tidelog_protocol::collections::sorted_distinct;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Duration, Instant, Now};
@@ -213,7 +214,7 @@ impl ShareConsumer {
             Ok(records) if records.is_empty() && now < deadline => return,
             Ok(records) => {
                 let leaders = assigned.keys().map(|(topic, index)| Some(metadata.leader(now, topic, *index)?.0));
-                let leaders: Option<BTreeSet<i32>> = leaders.collect();
+                let leaders = leaders.collect::<Option<Vec<i32>>>().map(sorted_distinct);
                 let is_drained = records.is_empty()
                     && *is_complete
                     && leaders.is_some_and(|leaders| self.sessions.take_drained(&leaders));

@@ -7,7 +7,7 @@ use crate::api::{AcknowledgeType, Config, Rejection, ShareConfig};
 use crate::connections::{Lost, Outgoing};
 use crate::coordinator_link::error_of;
 use crate::heartbeat::PartitionId;
-use tidelog_protocol::id::TopicId;
+use tidelog_protocol::collections::group_by_key;
 use tidelog_protocol::kafka::messages::{
     AcknowledgementBatch, LeaderIdAndEpoch, ShareAcknowledgeRequest, ShareFetchPartition, ShareFetchRequest,
     ShareFetchTopic, ShareForgottenTopic,
@@ -76,7 +76,7 @@ impl RequestBuilder {
 }
 
 fn topics(named: Named) -> Vec<ShareFetchTopic> {
-    let mut topics: BTreeMap<TopicId, ShareFetchTopic> = BTreeMap::new();
+    let mut partitions = Vec::new();
     for ((id, index), ranges) in named {
         let mut partition = ShareFetchPartition::default();
         partition.partition_index = index;
@@ -87,11 +87,15 @@ fn topics(named: Named) -> Vec<ShareFetchTopic> {
             batch.acknowledge_types = vec![range.code];
             partition.acknowledgement_batches.push(batch);
         }
-        let topic = topics.entry(id).or_default();
-        topic.topic_id = id;
-        topic.partitions.push(partition);
+        partitions.push((id, partition));
     }
-    topics.into_values().collect()
+    let topics = group_by_key(partitions).into_iter().map(|(id, partitions)| {
+        let mut topic = ShareFetchTopic::default();
+        topic.topic_id = id;
+        topic.partitions = partitions;
+        topic
+    });
+    topics.collect()
 }
 
 /// Returns the error of a request as a whole, with its message.

@@ -3,7 +3,7 @@
 //! A session has at most one ShareFetch and one ShareAcknowledge in flight, which take its epochs in the order in which
 //! they are sent. After an error of a whole request it starts again at epoch 0, and the leader releases its records.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::acknowledgements::Acknowledgements;
 use super::records;
@@ -15,6 +15,7 @@ use crate::heartbeat::PartitionId;
 use crate::limits;
 use crate::metadata::Metadata;
 use crate::producer::{Completion, TopicPartition};
+use tidelog_protocol::collections::{CollectTree, VecMap};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::ShareFetchResponse;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -77,7 +78,7 @@ pub(super) struct Sessions {
     builder: RequestBuilder,
     fetch_max_wait: Duration,
     retry_backoff: Duration,
-    sessions: BTreeMap<Node, Session>,
+    sessions: VecMap<Node, Session>,
     last_request: u64,
     /// The leader that got the latest fetch. The next one starts after it, for fairness.
     served: Option<Node>,
@@ -100,7 +101,7 @@ impl Sessions {
             fetch_max_wait: client.fetch_max_wait,
             // A request that cannot be sent fails at once, and would be repeated forever without a backoff.
             retry_backoff: client.retry_backoff.max(Duration::from_millis(1)),
-            sessions: BTreeMap::new(),
+            sessions: VecMap::new(),
             last_request,
             served: None,
             acknowledgements: Acknowledgements::new(client.delivery_timeout),
@@ -129,7 +130,7 @@ impl Sessions {
     }
 
     /// Returns whether each of the leaders has found no record since the last time that this was true.
-    pub(super) fn take_drained(&mut self, leaders: &BTreeSet<Node>) -> bool {
+    pub(super) fn take_drained(&mut self, leaders: &[Node]) -> bool {
         let is_drained = |node| self.sessions.get(node).is_some_and(|session| session.is_drained);
         let are_drained = !leaders.is_empty() && leaders.iter().all(is_drained);
         self.sessions.values_mut().for_each(|session| session.is_drained &= !are_drained);
@@ -189,10 +190,10 @@ impl Sessions {
         (metadata, net): (&mut Metadata, &mut Connections),
         out: &mut Vec<Effect>,
     ) {
-        let mut by_leader: BTreeMap<Node, BTreeMap<PartitionId, String>> = BTreeMap::new();
+        let mut by_leader: VecMap<Node, BTreeMap<PartitionId, String>> = VecMap::new();
         for ((topic, index), id) in demand.partitions {
             if let Some((leader, _)) = metadata.leader(now, topic, *index) {
-                by_leader.entry(leader).or_default().insert((*id, *index), topic.clone());
+                by_leader.get_or_default(leader).insert((*id, *index), topic.clone());
             }
         }
         let share = demand.max_records / by_leader.len().max(1);
@@ -204,7 +205,7 @@ impl Sessions {
         let served = leaders.partition_point(|(node, _)| Some(*node) <= self.served);
         leaders.rotate_left(served);
         for (node, wanted) in leaders {
-            let session = self.sessions.entry(node).or_default();
+            let session = self.sessions.get_or_default(node);
             let is_free = session.fetch.is_none() && session.takes_requests(now);
             if left == 0 || !is_free || !metadata.reach(now, net, node, Channel::Fetch, out) {
                 continue;
@@ -223,13 +224,13 @@ impl Sessions {
     /// Builds a fetch after which the session has exactly the `wanted` partitions. It carries their acknowledgements.
     fn fetch(&mut self, node: Node, wanted: BTreeMap<PartitionId, String>, limits: (usize, Duration)) -> Outgoing {
         self.last_request += 1;
-        let session = self.sessions.entry(node).or_default();
+        let session = self.sessions.get_or_default(node);
         let epoch = session.take_epoch();
         if epoch == OPEN_EPOCH {
             session.partitions.clear();
         }
         let added = wanted.keys().filter(|id| !session.partitions.contains_key(id));
-        let mut named: Named = added.map(|id| (*id, Vec::new())).collect();
+        let mut named: Named = added.map(|id| (*id, Vec::new())).collect_map();
         let forgotten: Vec<_> = session.partitions.keys().filter(|id| !wanted.contains_key(id)).copied().collect();
         // A request that opens a session must not acknowledge, and one that renews must not fetch.
         let unsent = self.acknowledgements.unsent().filter(|(id, part)| wanted.contains_key(id) && !part.has_renewal());
@@ -248,16 +249,16 @@ impl Sessions {
         (metadata, net): (&mut Metadata, &mut Connections),
         out: &mut Vec<Effect>,
     ) {
-        let mut by_leader: BTreeMap<Node, Vec<PartitionId>> = BTreeMap::new();
+        let mut by_leader: VecMap<Node, Vec<PartitionId>> = VecMap::new();
         for (id, part) in self.acknowledgements.unsent() {
             if (self.is_closing || part.due_at <= now || part.has_renewal())
                 && let Some((leader, _)) = metadata.leader(now, &part.topic, id.1)
             {
-                by_leader.entry(leader).or_default().push(id);
+                by_leader.get_or_default(leader).push(id);
             }
         }
         for (node, partitions) in by_leader {
-            let session = self.sessions.entry(node).or_default();
+            let session = self.sessions.get_or_default(node);
             let is_free = session.acknowledge.is_none() && session.takes_requests(now);
             if !is_free || !metadata.reach(now, net, node, Channel::Fetch, out) {
                 continue;
@@ -269,8 +270,8 @@ impl Sessions {
             }
             self.last_request += 1;
             let named = partitions.into_iter().map(|id| (id, self.acknowledgements.send(id, self.last_request)));
-            let named: Named = named.collect();
-            let session = self.sessions.entry(node).or_default();
+            let named: Named = named.collect_map();
+            let session = self.sessions.get_or_default(node);
             session.acknowledge = Some(self.last_request);
             let request = self.builder.acknowledge(session.take_epoch(), named);
             net.send(now, (node, Channel::Fetch), RequestTag::Share(self.last_request), request, out);

@@ -2,13 +2,12 @@
 //!
 //! The version of a request selects the transaction protocol, so each protocol has its own version ranges (KIP-890).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::api::{GroupMetadata, OffsetToCommit, TransactionConfig, TransactionProtocol};
 use crate::connections::{Lost, Outgoing};
 use crate::coordinator::CoordinatorKey;
 use crate::coordinator_link::error_of;
 use crate::producer::{Identity, TopicPartition};
+use tidelog_protocol::collections::{group_by_key, sorted_distinct};
 use tidelog_protocol::id::ProducerId;
 use tidelog_protocol::kafka::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
@@ -61,10 +60,12 @@ impl Request {
 
     /// Adds to the message of an authorization error the resources that it may refer to.
     pub(super) fn name_denied(&self, error: ErrorCode, message: String) -> String {
-        let names: BTreeSet<&str> = match (error, self) {
-            (ErrorCode::TopicAuthorizationFailed, Self::AddPartitions(all)) => all.iter().map(|it| &*it.0).collect(),
+        let names: Vec<&str> = match (error, self) {
+            (ErrorCode::TopicAuthorizationFailed, Self::AddPartitions(all)) => {
+                sorted_distinct(all.iter().map(|it| &*it.0))
+            }
             (ErrorCode::TopicAuthorizationFailed, Self::CommitOffsets { offsets, .. }) => {
-                offsets.iter().map(|it| &*it.topic).collect()
+                sorted_distinct(offsets.iter().map(|it| &*it.topic))
             }
             (ErrorCode::GroupAuthorizationFailed, Self::AddOffsets { group }) => [group.as_str()].into(),
             (ErrorCode::GroupAuthorizationFailed, Self::CommitOffsets { group, .. }) => [group.group.as_str()].into(),
@@ -127,25 +128,30 @@ impl Request {
 
 /// Groups partitions by topic.
 pub(crate) fn txn_topics(partitions: &[TopicPartition]) -> Vec<TxnTopic> {
-    let mut topics: BTreeMap<&String, TxnTopic> = BTreeMap::new();
-    for (name, partition) in partitions {
-        let topic = topics.entry(name).or_default();
+    let named = partitions.iter().map(|(name, index)| (name, *index));
+    let topics = group_by_key(named).into_iter().map(|(name, partitions)| {
+        let mut topic = TxnTopic::default();
         topic.name.clone_from(name);
-        topic.partitions.push(*partition);
-    }
-    topics.into_values().collect()
+        topic.partitions = partitions;
+        topic
+    });
+    topics.collect()
 }
 
 fn offset_topics(offsets: &[OffsetToCommit]) -> Vec<TxnOffsetCommitRequestTopic> {
-    let mut topics: BTreeMap<&String, TxnOffsetCommitRequestTopic> = BTreeMap::new();
+    let mut partitions = Vec::new();
     for offset in offsets {
         let mut partition = TxnOffsetCommitRequestPartition::default();
         (partition.partition_index, partition.committed_offset) = (offset.partition, offset.next.0);
-        let topic = topics.entry(&offset.topic).or_default();
-        topic.name.clone_from(&offset.topic);
-        topic.partitions.push(partition);
+        partitions.push((&offset.topic, partition));
     }
-    topics.into_values().collect()
+    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
+        let mut topic = TxnOffsetCommitRequestTopic::default();
+        topic.name.clone_from(name);
+        topic.partitions = partitions;
+        topic
+    });
+    topics.collect()
 }
 
 /// Classifies the result of a request that was sent with `protocol`.

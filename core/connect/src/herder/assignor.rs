@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::members::Member;
 use super::records::{Assignment, AssignmentState, Assignments, assignments_of, worker_transactional_id};
 use crate::TaskId;
+use crate::collections::{SharedSort, VecMap};
 use crate::connectors::{Connector, Layout};
 
 pub(super) struct Input<'a> {
@@ -39,14 +40,14 @@ struct Load<'a> {
 
 pub(super) fn plan(input: &Input<'_>) -> Changes {
     let Input { connectors, assignments, members, is_free, .. } = *input;
-    let index: BTreeMap<&str, usize> = members.iter().enumerate().map(|(nth, it)| (it.id.as_str(), nth)).collect();
+    let index: VecMap<&str, usize> = members.iter().enumerate().map(|(nth, it)| (it.id.as_str(), nth)).collect();
     let mut loads: Vec<Load<'_>> = members.iter().map(|_| Load::default()).collect();
     let (mut changes, mut kept) = (Changes::new(), BTreeSet::new());
     for (task, assignment) in assignments {
         let current = connectors
             .get(&task.connector)
             .filter(|it| assignment.version == Some(it.version) && task.nth < it.tasks());
-        match (index.get(assignment.member.as_str()), current.and_then(|it| it.layout.as_ref())) {
+        match (index.get(&assignment.member.as_str()), current.and_then(|it| it.layout.as_ref())) {
             (None, _) if assignment.is_held() => {
                 _ = changes.insert(task.clone(), Some(assignment.with_state(AssignmentState::Lost)))
             }
@@ -127,11 +128,11 @@ fn least_loaded(
 /// Returns the running tasks that must move, so that no task could go to a member that has two tasks fewer.
 fn moves<'a>(members: &[Member], loads: &mut [Load<'a>]) -> Vec<&'a TaskId> {
     // Taking the highest task numbers first spreads each connector over the members.
-    loads.iter_mut().for_each(|load| load.running.sort_by_key(|(task, _)| task.nth));
+    loads.iter_mut().for_each(|load| load.running.shared_sort_by_key(|(task, _)| task.nth));
     let mut moved = Vec::new();
     loop {
         let mut donors: Vec<usize> = (0..loads.len()).collect();
-        donors.sort_by_key(|nth| Reverse(loads[*nth].count));
+        donors.shared_sort_by_key(|nth| Reverse(loads[*nth].count));
         let found = donors.into_iter().find_map(|from| {
             loads[from].running.iter().enumerate().rev().find_map(|(nth, (_, layout))| {
                 let to = least_loaded(members, loads, layout, None)?;

@@ -13,6 +13,7 @@ use crate::api::WorkerEffect;
 use crate::client::compacted::{End, Problem, RETRY, Table, Ticket, is_fencing};
 use crate::client::coverage::Reached;
 use crate::client::{CallId, Failure, Operation, Outcome, Record, TransactionConfig};
+use crate::collections::SharedSort;
 use crate::coverage;
 use crate::kafka::ErrorCode;
 use crate::link::Link;
@@ -161,7 +162,7 @@ impl Committer {
     }
 
     fn commit(&mut self, now: Instant) {
-        self.queue.make_contiguous().sort_by_key(|commit| now < commit.not_before);
+        self.queue.make_contiguous().shared_sort_by_key(|commit| now < commit.not_before);
         self.in_flight = self.queue.iter().take_while(|commit| commit.not_before <= now).count();
         if self.in_flight == 0 {
             return;

@@ -9,6 +9,7 @@ use super::tables;
 use crate::client::compacted::{self, Store, Table};
 use crate::client::{self, IsolationLevel};
 use crate::cluster_config::ClusterConfig;
+use crate::collections::SharedSort;
 use crate::mutants::Mutant;
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -49,7 +50,7 @@ impl Marker {
         }
         let mut writers: Vec<(i64, &str)> =
             store.table.with_prefix(WRITER).map(|(id, entry)| (entry.offset, id)).collect();
-        writers.sort_unstable();
+        writers.shared_sort();
         writers.truncate(writers.len().saturating_sub(WRITERS_MAX));
         let obsolete = writers.into_iter().map(|(_, id)| format!("{WRITER}{id}")).filter(|key| *key != self.0.0);
         let updates = updates.iter().map(encode).chain(obsolete.map(|key| (key.into(), None))).collect();

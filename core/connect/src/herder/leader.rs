@@ -15,6 +15,7 @@ use crate::client::compacted::Problem;
 use crate::client::coverage::Reached;
 use crate::client::{CallId, Failure, Operation};
 use crate::cluster_config::ClusterConfig;
+use crate::collections::CollectTree;
 use crate::connectors::Connectors;
 use crate::coverage;
 use crate::kafka::ErrorCode;
@@ -112,7 +113,7 @@ impl Leader {
         self.fence(view);
         let lost = view.assignments.values().filter(|it| it.state == AssignmentState::Lost);
         let delay = |member: &String| self.delays.get(member).copied().unwrap_or(now + self.reassign_delay);
-        self.delays = lost.map(|it| (it.member.clone(), delay(&it.member))).collect();
+        self.delays = lost.map(|it| (it.member.clone(), delay(&it.member))).collect_map();
         self.next_delay = self.delays.values().copied().filter(|at| now < *at).min();
         let changes = self.plan(now, view);
         let is_revoking =

@@ -13,6 +13,7 @@ use crate::api::WorkerEffect;
 use crate::client::compacted::Problem;
 use crate::client::{CallId, Failure, GroupConfig, Membership, MembershipConfig, Operation};
 use crate::cluster_config::ClusterConfig;
+use crate::collections::SharedSort;
 use crate::kafka::ErrorCode;
 use crate::link::Link;
 use crate::time::{Duration, Instant};
@@ -171,7 +172,7 @@ impl Members {
             };
             let role = if state.is_leader { "the leader" } else { "a follower" };
             self.all = state.members.iter().map(parse).collect();
-            self.all.sort_by(|a, b| (&a.worker, &a.id).cmp(&(&b.worker, &b.id)));
+            self.all.shared_sort_by(|a, b| (&a.worker, &a.id).cmp(&(&b.worker, &b.id)));
             let workers = self.all.iter().map(|member| member.worker.escape_debug().to_string());
             let (group, workers) = (&self.config.group.group, workers.collect::<Vec<_>>().join(", "));
             out.push(WorkerEffect::Note(format!(

@@ -10,6 +10,7 @@ use super::requests::{self, STARTUP_WAIT};
 use crate::TaskId;
 use crate::api::WorkerEffect;
 use crate::client::compacted::{End, Ticket, Written};
+use crate::collections::CollectTree;
 use crate::connectors::{Change, Connectors};
 use crate::offset_admin::REQUEST_TIMEOUT;
 use crate::rest::Tasks;
@@ -75,7 +76,7 @@ impl SharedRequests {
             }
             match updates(&pending.request, cluster, connectors) {
                 Ok(updates) => {
-                    let names = pending.request.connectors.keys().cloned().collect();
+                    let names = pending.request.connectors.keys().cloned().collect_set();
                     self.writing = Some((pending, updates.len()));
                     return (updates, names);
                 }
@@ -217,7 +218,7 @@ fn state(cluster: &Cluster, connectors: &Connectors, tasks: &impl Tasks) -> Shar
     SharedState {
         version: version(cluster),
         records: records.map(|(key, entry)| (key.to_owned(), entry.value.clone())).collect(),
-        tasks: connectors.all().keys().map(task).collect(),
+        tasks: connectors.all().keys().map(task).collect_map(),
         stopping: assigned.filter(|name| connectors.get(name).is_none()).cloned().collect(),
         worker: cluster.worker.clone(),
         workers: cluster.members.all().iter().map(|member| member.worker.clone()).collect(),

@@ -10,6 +10,7 @@ use crate::api::WorkerEffect;
 use crate::client::IsolationLevel;
 use crate::client::compacted::{End, Table, Ticket};
 use crate::cluster_config::InternalTopic;
+use crate::collections::SharedSort;
 use crate::connectors::Connector;
 use crate::delivery::own_offsets_topic;
 use crate::link::Link;
@@ -134,7 +135,7 @@ impl SourceOffsets {
             let keys = keys.get(connector).into_iter().flatten();
             let mut entries: Vec<_> = keys.filter_map(|key| table.entries().get_key_value(key)).collect();
             // Of several spellings of a key, the latest wins.
-            entries.sort_by_key(|(_, entry)| entry.timestamp);
+            entries.shared_sort_by_key(|(_, entry)| entry.timestamp);
             entries.into_iter().for_each(|(key, entry)| stored.add(key, &entry.value));
         }
         stored

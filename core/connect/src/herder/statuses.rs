@@ -15,6 +15,7 @@ use crate::api::WorkerEffect;
 use crate::client::compacted::{Problem, RETRY, Table};
 use crate::client::{CallId, IsolationLevel, Operation, Record};
 use crate::cluster_config::{InternalTopic, group_header};
+use crate::collections::CollectTree;
 use crate::connectors::TaskReport;
 use crate::link::Link;
 use crate::time::{Instant, Timestamp};
@@ -79,7 +80,7 @@ impl Statuses {
 
     pub(super) fn topics(&self, connector: &str) -> BTreeSet<String> {
         let own = self.table.with_prefix(TOPIC).filter_map(|(rest, _)| rest.split_once(OF_CONNECTOR));
-        own.filter(|(_, of)| *of == connector).map(|(topic, _)| topic.to_owned()).collect()
+        own.filter(|(_, of)| *of == connector).map(|(topic, _)| topic.to_owned()).collect_set()
     }
 
     /// Records that a task has used a topic (KIP-558).

@@ -3,7 +3,6 @@
 
 mod unapplied;
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use tidelog_config::definition::nearest;
@@ -15,6 +14,7 @@ use super::schema_converters::SchemaFormat;
 use super::settings::{INT_MAX, Settings};
 use super::worker_options::WorkerOptions;
 use crate::client::{self, IsolationLevel, OffsetSpec};
+use crate::collections::VecMap;
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
 use unapplied::Verdict;
@@ -54,13 +54,13 @@ const ID_BYTES_MAX: usize = 1_000;
 /// Producer and consumer settings that override the defaults of the tasks' Kafka clients.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Overrides {
-    numbers: BTreeMap<&'static str, u64>,
+    numbers: VecMap<&'static str, u64>,
     reset: Option<OffsetSpec>,
     isolation: Option<IsolationLevel>,
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
-    levels: BTreeMap<&'static str, Compressor>,
-    client_ids: BTreeMap<&'static str, String>,
+    levels: VecMap<&'static str, Compressor>,
+    client_ids: VecMap<&'static str, String>,
     /// A sink's consumer group, if it is not the default.
     group: Option<String>,
     /// Empty for a worker, whose credentials only the host reads.
@@ -168,7 +168,7 @@ impl Overrides {
     /// Fills in unset values from `defaults`.
     pub(super) fn or(mut self, defaults: &Self) -> Self {
         defaults.numbers.iter().for_each(|(name, number)| {
-            self.numbers.entry(name).or_insert(*number);
+            self.numbers.get_or_insert_with(name, || *number);
         });
         self.worker = defaults.worker.clone();
         self.reset = self.reset.or(defaults.reset);
@@ -180,17 +180,17 @@ impl Overrides {
     }
 
     fn set<T: TryFrom<u64>>(&self, name: &str, to: &mut T) {
-        let number = self.numbers.get(name).and_then(|number| T::try_from(*number).ok());
+        let number = self.numbers.get(&name).and_then(|number| T::try_from(*number).ok());
         number.into_iter().for_each(|number| *to = number);
     }
 
     fn millis(&self, name: &str, to: &mut Duration) {
-        self.numbers.get(name).into_iter().for_each(|millis| *to = Duration::from_millis(*millis));
+        self.numbers.get(&name).into_iter().for_each(|millis| *to = Duration::from_millis(*millis));
     }
 
     /// Applies the overrides to a client configuration.
     pub(super) fn apply(&self, client: &mut client::Config, is_sink: bool) {
-        if let Some(id) = self.client_ids.get(SIDES[usize::from(is_sink)]) {
+        if let Some(id) = self.client_ids.get(&SIDES[usize::from(is_sink)]) {
             client.client_id.clone_from(id);
         }
         client.allow_auto_topic_creation |= !self.worker.creates_topics;
@@ -205,13 +205,13 @@ impl Overrides {
     /// Returns the `max.message.bytes` for the topics that a source creates, if it must be raised. The producer itself
     /// sends records of any size, so that is all that `max.request.size` has to do.
     pub(super) fn max_message_bytes(&self) -> Option<u64> {
-        self.numbers.get(REQUEST_SIZE).copied().filter(|bytes| *bytes > DEFAULT_MESSAGE_BYTES)
+        self.numbers.get(&REQUEST_SIZE).copied().filter(|bytes| *bytes > DEFAULT_MESSAGE_BYTES)
     }
 
     /// Returns the codec and level for produced batches.
     pub(super) fn compressor(&self) -> Compressor {
         let codec = self.compression.unwrap_or(Compression::None);
-        self.levels.get(codec.name()).copied().unwrap_or(Compressor::new(codec))
+        self.levels.get(&codec.name()).copied().unwrap_or(Compressor::new(codec))
     }
 
     /// Returns the timeout of an exactly-once source's transactions.

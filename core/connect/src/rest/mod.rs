@@ -23,6 +23,7 @@ use super::connectors::{Change, Connector, Connectors, TargetState, TaskReport};
 use super::offset_admin::OffsetRequest;
 use super::settings::Settings;
 use super::worker_options::{TRACKING, TRACKING_RESET};
+use crate::collections::CollectTree;
 use crate::mutants::Mutant;
 
 /// The maximum request body size that a host should accept.
@@ -209,7 +210,7 @@ impl Handler<'_> {
             }
             (name, parts)
         });
-        json!(expanded.collect::<BTreeMap<_, _>>())
+        json!(expanded.collect_map())
     }
 
     fn text(&self) -> Result<&str, RestResponse> {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::collections::CollectTree;
 use tidelog_config::{Reader, Secret};
 use tidelog_schemas::SchemaType;
 use tidelog_schemas::client::{Part, Registered};
@@ -117,7 +118,7 @@ impl Inherited {
     pub(crate) fn read(settings: &Reader<'_>) -> Self {
         let is_kept = |key: &str| key.starts_with("key.converter") || key.starts_with("value.converter");
         let kept = settings.iter().filter(|(key, value)| is_kept(key) && has_value(key, value));
-        Self(kept.map(|(key, value)| (key.to_owned(), Secret::new(value))).collect())
+        Self(kept.map(|(key, value)| (key.to_owned(), Secret::new(value))).collect_map())
     }
 
     fn reader(&self) -> Reader<'_> {
@@ -153,7 +154,7 @@ impl SchemaFormat {
         let inherited = worker.map_or_else(|| Reader::new([]), Inherited::reader);
         let schema_type = keys::class_named(settings.get(&class_key).or(inherited.get(&class_key))?)?;
         let own: BTreeMap<&str, &str> =
-            settings.under(&prefix).filter(|(name, value)| has_value(name, value)).collect();
+            settings.under(&prefix).filter(|(name, value)| has_value(name, value)).collect_map();
         let has_own_url = own.contains_key(URL);
         let has_own = |start: &str| own.keys().any(|name| name.starts_with(start));
         // With TLS settings of its own, a connector could let another server pose as the worker's.
@@ -277,7 +278,7 @@ fn endpoint(settings: &Reader<'_>) -> RegistryEndpoint {
     }
     let logins = [USER_INFO, TOKEN].into_iter().filter_map(|name| Some((name, either(name)?)));
     let tls = settings.under(PREFIX).filter(|(name, _)| name.starts_with("ssl."));
-    let properties = logins.chain(tls).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let properties = logins.chain(tls).map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map();
     RegistryEndpoint { urls: urls.join(","), properties }
 }
 

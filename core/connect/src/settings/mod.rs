@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value as Json;
 use tidelog_config::{Reader, properties};
 
+use crate::collections::{CollectTree, sorted_distinct};
 use crate::time::Duration;
 
 /// Java's largest `int`.
@@ -41,7 +42,7 @@ impl Settings {
             return Ok(settings);
         };
         let Some(Json::Object(config)) = object.remove("config") else { return Self::of_json(object) };
-        let mut settings = Self::of_json(config.into_iter().collect())?;
+        let mut settings = Self::of_json(config.into_iter().collect_map())?;
         if let Some(Json::String(name)) = object.remove("name") {
             if settings.get("name").is_some_and(|inner| inner != name.trim()) {
                 return Err(format!("the name {name:?} differs from the name inside \"config\": remove one of them"));
@@ -106,7 +107,7 @@ impl Settings {
         let both = both.filter(|key| {
             self.written.get(*key) != others.written.get(*key) || self.resolved.get(*key) != others.resolved.get(*key)
         });
-        both.map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect()
+        sorted_distinct(both.map(String::as_str))
     }
 
     /// Returns the resolved value of a key, or `None` if it is missing or empty.

@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
+use crate::collections::{CollectTree, SharedSort};
 use tidelog_config::providers::{ProviderValues, Reference, substitute};
 use tidelog_config::{ConfigError, ConfigErrors, Reader};
 use tidelog_pattern::Pattern;
@@ -203,8 +204,12 @@ impl Settings {
     pub(crate) fn mark_references(&mut self, providers: &Providers) {
         let has_reference =
             |text: &str| providers.expand(text, &mut |_| Ok(String::new())).is_ok_and(|it| it.is_some());
-        self.resolved =
-            self.written.iter().filter(|(_, text)| has_reference(text)).map(|(a, b)| (a.clone(), b.clone())).collect();
+        self.resolved = self
+            .written
+            .iter()
+            .filter(|(_, text)| has_reference(text))
+            .map(|(a, b)| (a.clone(), b.clone()))
+            .collect_map();
     }
 
     /// Replaces each resolved value in `message` with the setting's unresolved text.
@@ -219,7 +224,7 @@ impl Settings {
         if found.is_empty() {
             return message;
         }
-        found.sort_by_key(|(it, _)| Reverse(it.len()));
+        found.shared_sort_by_key(|(it, _)| Reverse(it.len()));
         let (mut out, mut rest) = (String::new(), message.as_str());
         while let Some(next) = rest.chars().next() {
             match found.iter().find(|(it, _)| rest.starts_with(it)) {

@@ -6,6 +6,7 @@ use tidelog_pattern::{Pattern, TooExpensive};
 
 use super::TaskSpec;
 use crate::client::Topic;
+use crate::collections::SharedSort;
 use crate::kafka::ErrorCode;
 use crate::time::{Duration, Instant};
 
@@ -58,7 +59,7 @@ impl Topics {
                 names.push(Arc::from(topic.name.as_str()));
             }
         }
-        names.sort();
+        names.shared_sort();
         self.next = Some(names).filter(|names| *names != self.names);
         Ok(())
     }

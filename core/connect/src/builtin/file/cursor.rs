@@ -1,5 +1,6 @@
 //! A position in a file, with checksums that recognize the file under any name.
 
+use crate::collections::CollectTree;
 use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_spi::contract::SourceOffset;
@@ -54,7 +55,7 @@ impl Cursor {
             ("inode", self.id),
             ("skipping", self.splitter.is_skipping.then_some(1)),
         ];
-        fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Json::from(value?)))).collect()
+        fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Json::from(value?)))).collect_map()
     }
 
     /// Returns whether no line has been read.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::collections::{CollectTree, SharedSort};
 use serde_json::Value as Json;
 use tidelog_spi::contract::{FromConnector, SourceOffset};
 
@@ -69,7 +70,7 @@ fn stamp(info: FileInfo) -> u32 {
 impl Rotation {
     pub(super) fn from_offset(offset: &SourceOffset) -> Self {
         let stamps = offset.get("finished").and_then(Json::as_str).unwrap_or_default().split(',');
-        let finished = stamps.filter_map(|stamp| Some((u32::from_str_radix(stamp, 16).ok()?, u64::MAX))).collect();
+        let finished = stamps.filter_map(|stamp| Some((u32::from_str_radix(stamp, 16).ok()?, u64::MAX))).collect_map();
         Self { since: offset.get("modified").and_then(Json::as_u64), finished, ..Self::default() }
     }
 
@@ -109,12 +110,12 @@ impl Rotation {
     pub(super) fn scan(&mut self, file: &mut dyn File, open: Option<u64>) -> FileResult<Vec<Sibling>> {
         let (live, listed) = file.siblings()?;
         let existing = listed.iter().map(|(_, info)| (stamp(*info), info.modified));
-        self.finished = existing.filter(|(stamp, _)| self.finished.contains_key(stamp)).collect();
+        self.finished = existing.filter(|(stamp, _)| self.finished.contains_key(stamp)).collect_map();
         let last = self.watched.front().and_then(|cursor| cursor.id);
         let last = listed.iter().find(|(_, info)| Some(info.id) == last && self.finished.contains_key(&stamp(*info)));
         self.patterns.extend(last.map(|(name, _)| names::pattern(name)));
 
-        let all: BTreeSet<&str> = listed.iter().map(|(name, _)| name.as_str()).collect();
+        let all = listed.iter().map(|(name, _)| name.as_str()).collect_set();
         let complete = listed.iter().filter(|(name, _)| !names::is_compressed_copy(name, |name| all.contains(name)));
         let siblings = complete.filter(|(_, info)| Some(info.id) != open).map(|(name, info)| {
             let is_rotated = names::is_rotated(&live, name) || self.patterns.contains(&names::pattern(name));
@@ -123,7 +124,7 @@ impl Rotation {
         let mut siblings: Vec<Sibling> = siblings.collect();
         // File times are coarser than a rotation can be. The successor of a file has the nearest number.
         let previous = last.map_or(DEFAULT_NUMBER, |(name, _)| names::number(&live, name));
-        siblings.sort_by_cached_key(|it| (it.info.modified, names::number(&live, &it.name).abs_diff(previous)));
+        siblings.shared_sort_by_cached_key(|it| (it.info.modified, names::number(&live, &it.name).abs_diff(previous)));
         Ok(siblings)
     }
 

@@ -10,6 +10,7 @@ use tidelog_spi::json::base64;
 use url::Url;
 
 use super::client::{Request, Secret};
+use crate::collections::SharedSort;
 use crate::settings::providers::SECRET_BYTES_MIN;
 
 /// A path segment of this length may be a token, as in the URL of a webhook.
@@ -74,7 +75,7 @@ impl Endpoint {
         let forms = |secret: &str| [secret.to_owned(), percent_decode_str(secret).decode_utf8_lossy().into_owned()];
         let mut secrets: Vec<String> = secrets.into_iter().flat_map(forms).collect();
         secrets.retain(|secret| secret.len() >= SECRET_BYTES_MIN);
-        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
         secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "[hidden]"))
     }
 }

@@ -11,6 +11,7 @@ use super::client::HttpClient;
 use super::destination::{Delivery, Destination, Failure, Session, Status};
 use super::retry::{Retries, RetryPolicy};
 use crate::builtin::connector::{ConnectorIo, ConnectorTask, Next};
+use crate::collections::SharedSort;
 use crate::time::Duration;
 
 /// How long the sink must be idle before it logs deferred warnings.
@@ -110,7 +111,7 @@ impl<D: Destination> Sink<D> {
             return Ok(if self.destination.has_deferred_warnings() { Next::Look(IDLE) } else { Next::Listen });
         };
         if put.records.is_empty() {
-            put.refused.sort_by(|a, b| (&a.place, a.offset).cmp(&(&b.place, b.offset)));
+            put.refused.shared_sort_by(|a, b| (&a.place, a.offset).cmp(&(&b.place, b.offset)));
             out.push(FromConnector::Accepted { id: put.id, refused: put.refused });
             return Ok(Next::Work);
         }

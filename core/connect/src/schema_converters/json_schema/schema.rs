@@ -14,6 +14,7 @@ use tidelog_spi::{Field, Kind, Schema, Value};
 
 use super::references::Node;
 use super::values::{ANY_JSON, EMBEDDED, ENUM, NULL_SYMBOL, ONE_OF, from_json};
+use crate::collections::SharedSort;
 use crate::schema_converters::settings::JsonOptions;
 
 /// Returns the Connect schema, or `None` if the whole value may have any shape. Charges the schema to `budget`.
@@ -253,7 +254,7 @@ impl<'a> Mapper<'a> {
     fn structure(&mut self, properties: Properties<'a>) -> Result<Schema, MappingError> {
         let Properties { mut declared, required, conditional } = properties;
         let index = |node: Node<'_>| node.json.get("connect.index").and_then(Json::as_integer::<u64>);
-        declared.sort_by_key(|(_, node)| index(*node).unwrap_or(u64::MAX));
+        declared.shared_sort_by_key(|(_, node)| index(*node).unwrap_or(u64::MAX));
         let mut fields: Vec<Field> = Vec::new();
         for (name, node) in declared {
             let mut schema = self.schema(node).map_err(|error| error.within(name))?;

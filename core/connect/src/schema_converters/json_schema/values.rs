@@ -1,6 +1,5 @@
 //! Converts between Connect's values and JSON.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -10,6 +9,7 @@ use tidelog_spi::mapping::{GENERAL_UNION, MappingError, field_value, fields_of, 
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Field, Kind, Schema, Value};
 
+use crate::collections::{SharedSort, VecMap};
 use crate::schema_converters::settings::JsonOptions;
 
 /// The start of the names of the converter's own schemas and parameters.
@@ -146,10 +146,10 @@ impl Reader<'_> {
         Ok(match (&schema.kind, json) {
             (Kind::Struct(fields), _) if is_union(schema) => self.union(json, fields, schema)?,
             (Kind::Struct(fields), Json::Object(given)) => {
-                let given: BTreeMap<&str, &Json> = given.iter().map(|(name, json)| (&**name, json)).collect();
+                let given: VecMap<&str, &Json> = given.iter().map(|(name, json)| (&**name, json)).collect();
                 let values = fields.iter().map(|field| {
                     self.budget.charge(field.name.len())?;
-                    self.value(given.get(field.name.as_str()).copied(), &field.schema)
+                    self.value(given.get(&field.name.as_str()).copied(), &field.schema)
                         .map_err(|it| it.within(&field.name))
                 });
                 Value::Struct(Arc::clone(schema), values.collect::<Result<_, _>>()?)
@@ -185,7 +185,7 @@ impl Reader<'_> {
     /// Takes the first branch that fits. Of several objects, those that know more of the properties come first.
     fn union(&mut self, json: &Json, fields: &[Field], schema: &Arc<Schema>) -> Result<Value, MappingError> {
         let mut order: Vec<usize> = (0..fields.len()).collect();
-        order.sort_by_cached_key(|index| std::cmp::Reverse(known_properties(json, &fields[*index].schema)));
+        order.shared_sort_by_cached_key(|index| std::cmp::Reverse(known_properties(json, &fields[*index].schema)));
         let mut values = vec![Value::Null; fields.len()];
         for index in order {
             // Failed attempts are charged too, which bounds the time that nested unions take.

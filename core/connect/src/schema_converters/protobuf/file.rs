@@ -7,6 +7,7 @@ use tidelog_spi::mapping::{self, MappingError, PRECISION, parameter};
 use tidelog_spi::{Field, Kind, Schema};
 
 use super::known::{Logical, TAG, TYPE, WRAPPER, WRAPPERS, enum_marker, oneof_name, scrubbed};
+use crate::collections::sorted_distinct;
 use crate::schema_converters::settings::ProtobufOptions;
 
 /// Returns the text of the file, and the full name of the message for the whole key or value.
@@ -251,7 +252,7 @@ impl Builder {
             let wanted = self.short_name(schema)?;
             let (name, is_new) = type_name(scope, schema, wanted);
             if is_new {
-                let has_aliases = values.iter().map(|it| it.1).collect::<BTreeSet<_>>().len() < values.len();
+                let has_aliases = sorted_distinct(values.iter().map(|it| it.1)).len() < values.len();
                 let mut body = String::from(if has_aliases { "option allow_alias = true;\n" } else { "" });
                 values.iter().for_each(|(symbol, number)| _ = writeln!(body, "{symbol} = {number};"));
                 _ = writeln!(scope.definitions, "enum {name} {{\n{body}}}");

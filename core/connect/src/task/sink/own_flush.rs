@@ -11,6 +11,7 @@ use tidelog_spi::contract::{Class, SinkRecord, ToConnector, TopicPartition};
 
 use super::offsets::{NextOffsets, SinkOffsets, partition_of};
 use crate::client::{Consumed, Progress};
+use crate::collections::{CollectTree, VecMap};
 use crate::id::TopicId;
 use crate::task::{Actions, End};
 
@@ -86,12 +87,12 @@ impl OwnFlush {
         offsets: &mut SinkOffsets,
         actions: &mut Actions,
     ) {
-        let current: BTreeSet<TopicPartition> = progress.iter().map(partition_of).collect();
+        let current = progress.iter().map(partition_of).collect_set();
         let runs = records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic).map(|run| {
             let partition = TopicPartition { topic: run[0].topic.as_str().into(), partition: run[0].partition };
             (partition, (run[0].topic_id, run[0].offset.0, run[run.len() - 1].offset.0 + 1))
         });
-        let runs: BTreeMap<TopicPartition, (TopicId, i64, i64)> = runs.collect();
+        let runs: VecMap<TopicPartition, (TopicId, i64, i64)> = runs.collect();
         let is_lost = |(partition, known): &(&TopicPartition, &Partition)| {
             let next = known.polled.zip(runs.get(*partition));
             !current.contains(*partition) || next.is_some_and(|((id, end), run)| id != run.0 || run.1 < end)
@@ -102,7 +103,7 @@ impl OwnFlush {
                 self.assigned.remove(partition);
                 offsets.forget(partition);
             }
-            self.abandoned.push_back(lost.iter().cloned().collect());
+            self.abandoned.push_back(lost.iter().cloned().collect_set());
             actions.connector.push(ToConnector::Revoke { partitions: lost });
         }
         let partitions: Vec<_> = current.into_iter().filter(|it| !self.assigned.contains_key(it)).collect();
@@ -185,7 +186,7 @@ impl OwnFlush {
             let needed = self.assigned.get(partition).and_then(Partition::first_needed);
             (partition.clone(), (*id, needed.map_or(*next, |needed| needed.min(*next))))
         };
-        put.iter().map(safe).collect()
+        put.iter().map(safe).collect_map()
     }
 
     pub(super) fn is_buffer_full(&self) -> bool {
@@ -219,7 +220,7 @@ impl OwnFlush {
     /// committed offsets.
     pub(super) fn finish_handover(&mut self, offsets: &mut SinkOffsets, actions: &mut Actions) {
         self.start_handover(actions);
-        let revoked: BTreeSet<TopicPartition> = std::mem::take(&mut self.assigned).into_keys().collect();
+        let revoked = std::mem::take(&mut self.assigned).into_keys().collect_set();
         revoked.iter().for_each(|partition| offsets.forget(partition));
         if std::mem::take(&mut self.handover) == Handover::Requested {
             self.abandoned.push_back(revoked);

@@ -1,6 +1,6 @@
 //! Sends bulk requests and decides the status of each record from the response.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use flate2::Compression;
@@ -20,6 +20,7 @@ use super::suitability::Suitability;
 use crate::builtin::http::client::Response;
 use crate::builtin::http::destination::{Destination, Failure, OnError, Session, Status, with_cause};
 use crate::builtin::http::endpoint::header;
+use crate::collections::sorted_distinct;
 
 /// The state of one task attempt.
 #[derive(Debug)]
@@ -115,14 +116,14 @@ impl Destination for BulkWriter {
         let Some(items) = items(session, &response, sent.len())? else { return Ok(statuses) };
         let written = sent.iter().zip(&items).filter(|(_, item)| (200..300).contains(&item.status));
         let working = written.filter(|(sent, _)| sent.operation != Operation::Delete).map(|(sent, _)| &sent.name);
-        let working: BTreeSet<&String> = working.collect();
+        let working = sorted_distinct(working);
         for (sent, item) in sent.iter().zip(&items) {
             let record = &records[sent.nth];
             let is_taken = item.result == "updated" || (sent.operation == Operation::Create && item.status == 409);
             if is_taken && record.offset == 0 && self.config.ids(&record.topic) == Ids::Offset {
                 warn_of_reused_ids(record, &sent.name, session.out);
             }
-            statuses[sent.nth] = self.status(record, sent, item, working.contains(&sent.name));
+            statuses[sent.nth] = self.status(record, sent, item, working.binary_search(&&sent.name).is_ok());
         }
         Ok(statuses)
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::collections::CollectTree;
 use tidelog_spi::contract::{FromConnector, SinkRecord, TopicPartition};
 
 use super::action::key_as_id;
@@ -41,7 +42,7 @@ impl Conflicts {
         has_backlog: bool,
         out: &mut Vec<FromConnector>,
     ) {
-        self.last_offsets = records.filter_map(|record| Some((key_of(record)?, record.offset))).collect();
+        self.last_offsets = records.filter_map(|record| Some((key_of(record)?, record.offset))).collect_map();
         self.has_backlog = has_backlog;
         self.ends.clear();
         for ((place, ..), offset) in &self.last_offsets {
