@@ -6,6 +6,10 @@ use std::io::{self, Read, Write};
 
 use super::{FORMAT, MAGIC};
 
+/// The version of this package, without the commit.
+#[doc(hidden)]
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// The last format without a version in its header. Its entries are the same as those of [`FORMAT`].
 const UNVERSIONED_FORMAT: u16 = 5;
 

@@ -47,7 +47,7 @@ pub use outcome::Outcome;
 pub use replay::{ReplayError, Replayed, replay};
 #[cfg(not(madsim))]
 #[doc(hidden)]
-pub use {header::Header, replay::replay_entries};
+pub use {header::Header, header::VERSION, replay::replay_entries};
 
 /// The format that this version writes and reads.
 pub const FORMAT: u16 = 6;
