@@ -94,7 +94,7 @@ fn archive_has_the_imported_modules_and_other_files_are_named() {
 fn rust_project_has_the_whole_sdk_and_its_own_names() {
     let scratch = Scratch::new();
     succeeded(new(&scratch, &["sink", "--rust", "--sink"]));
-    let (project, sdk) = (scratch.join("sink"), Path::new(env!("CARGO_MANIFEST_DIR")).join("templates/sdk"));
+    let (project, sdk) = (scratch.join("sink"), Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk/src"));
     let (copied, original) = (read_tree(&project.join("tidelog-sdk/src")), read_tree(&sdk));
     assert_eq!(copied.keys().collect::<Vec<_>>(), original.keys().collect::<Vec<_>>());
 

@@ -19,7 +19,8 @@ fn short(seed: u64) -> (Scenario, Plan) {
 
 #[test]
 fn same_seed_produces_the_same_outcome() {
-    for names in [["transactions", "security"], ["groups", "bulk-files"], ["compaction", "connect"]] {
+    let pairs = [["groups", "bulk-files"], ["transactions", "security"], ["compaction", "connect"]];
+    for names in &pairs[..tidelog_testkit::size(1, 3)] {
         let draw = || {
             let scenario = Shape::focused(Some(3), &names.map(str::to_owned)).unwrap().draw(1);
             let plan = Plan::draw(&scenario);

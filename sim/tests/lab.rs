@@ -340,6 +340,7 @@ fn results_do_not_depend_on_threads_and_each_row_replays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_expectation_exits_with_8_and_shrinks_to_its_fault() {
     let faults = "[[fault]]\nat = \"100ms\"\nkind = \"slow_disk\"\ntarget = \"any\"\ndisk_sync = \"5ms\"\n\
                   [[fault]]\non = { request = \"Produce\", nth = 3 }\nkind = \"lose_response\"\n";

@@ -16,7 +16,11 @@ fn program(arguments: &[&str]) -> Command {
 }
 
 fn run_with_stdout(arguments: &[&str], stdout: Stdio) -> Output {
-    program(arguments).stdout(stdout).output()
+    let mut output = program(arguments).stdout(stdout).output();
+    if output.stderr.starts_with(b"This build is unoptimized.") {
+        output.stderr.drain(..=output.stderr.iter().position(|byte| *byte == b'\n').expect("a whole line"));
+    }
+    output
 }
 
 #[test]

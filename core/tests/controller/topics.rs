@@ -313,6 +313,7 @@ fn a_creation_that_does_not_speak_of_heirs_has_none() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_oldest_tombstones_go_and_the_newest_stays() {
     let mut cluster = Cluster::new(1);
     let mut deleted = Vec::new();

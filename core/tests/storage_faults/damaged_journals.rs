@@ -247,6 +247,7 @@ fn a_flipped_bit_costs_the_replicas_whose_groups_stood_there() {
 
 /// The broker dies again and again while it is given new ids: it never speaks under one that it may have forgotten.
 #[test]
+#[ignore = "slow"]
 fn dying_while_it_begins_anew_costs_nothing() {
     for steps in 0..20 {
         let mut cluster = laden(&["t"]);

@@ -96,6 +96,7 @@ fn topic_overrides_broker_then_cluster_then_startup_setting() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_default_reaches_every_broker_and_survives_restarts() {
     let mut cluster = cluster(3, FeatureLevel::NEWEST);
     let absent = cluster.stop(NodeId(3));

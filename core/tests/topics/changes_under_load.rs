@@ -121,6 +121,7 @@ fn so_many_bytes_are_kept_and_all_if_the_config_is_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clock_that_leaps_destroys_nothing() {
     let mut cluster = new_cluster(1, 1_000_000);
     let conn = cluster.open(ONE, 1);

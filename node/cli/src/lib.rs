@@ -167,10 +167,10 @@ pub fn main() -> ExitCode {
     match Cli::try_parse() {
         Ok(cli) => run(cli),
         Err(text) => {
-            if text.kind() == ErrorKind::DisplayVersion {
+            let printed = text.print().and_then(|()| io::stdout().flush());
+            if printed.is_ok() && text.kind() == ErrorKind::DisplayVersion {
                 let _ = io::stderr().write_all(build_info::notice().as_bytes());
             }
-            let printed = text.print().and_then(|()| io::stdout().flush());
             match printed {
                 // A usage error. The exit status is the same whether or not stderr could be written.
                 _ if text.use_stderr() => ExitCode::from(EXIT_USAGE),

@@ -62,11 +62,13 @@ struct Cluster {
 
 impl Cluster {
     fn spawn(&self, node: usize) -> BrokerProcess {
-        let [first, second, third, ..] = self.peers;
+        let [first, second, third, fourth, _] = self.peers;
         let role = match node {
             1 => format!("--cluster=1@{first},2@{second},3@{third} --schema-registry --sql"),
             2 | 3 => format!("--cluster=1@{first},2@{second},3@{third}"),
-            _ => format!("--join={first},{third}"),
+            4 => format!("--join={first},{third}"),
+            // Node 4 has moved while node 5 was down, and may lead the controller quorum.
+            _ => format!("--join={first},{third},{fourth}"),
         };
         let identity = format!("--node-id={node} --rack=rack-{node} --peer-listen={}", self.peers[node - 1]);
         let flags = format!("{BROKER_FLAGS} {GROUP_FLAGS} {identity} {role}");

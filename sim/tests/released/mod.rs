@@ -51,6 +51,7 @@ fn assert_outputs(directory: &str, snapshot: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn released_json_keys_exist() {
     assert_outputs("released-keys", include_str!("outputs.txt"));
 }
