@@ -1,6 +1,6 @@
 //! Builds a plugin in its author's directory. Unlike the rest of this module, it runs the plugin's code.
 
-use std::io::{self, Read as _};
+use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc;
@@ -13,6 +13,7 @@ use tidelog_service::info;
 use super::manifest::{ReadManifestError, read_manifest};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The reason that a project cannot be built. The strings are command lines.
@@ -53,7 +54,20 @@ fn build(dir: &Path, manifest: &Manifest) -> Result<(), ProjectError> {
     let Some(mut command) = manifest.build_in(dir).map_err(start)? else { return Ok(()) };
     info!("running `{line}` in {}", dir.display());
     // Stdout is reserved for the result of the command.
-    let status = command.stdin(Stdio::null()).stdout(io::stderr()).status().map_err(start)?;
+    let mut child = command.stdin(Stdio::null()).stdout(io::stderr()).spawn().map_err(start)?;
+    let started = Instant::now();
+    let mut next_report = PROGRESS_INTERVAL;
+    let status = loop {
+        if let Some(status) = child.try_wait().map_err(start)? {
+            break status;
+        }
+        // On a terminal, cargo and most other tools draw a progress bar, which a log line would break.
+        if started.elapsed() >= next_report && !io::stderr().is_terminal() {
+            info!("still building {} after {} s", manifest.name, started.elapsed().as_secs());
+            next_report = started.elapsed() + PROGRESS_INTERVAL;
+        }
+        thread::sleep(EXIT_POLL_INTERVAL);
+    };
     if status.success() { Ok(()) } else { Err(ProjectError::Failed(line, status)) }
 }
 
