@@ -63,7 +63,7 @@ def binary_of(release: str) -> Path:
         subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
         build = ["cargo", "build", "--quiet", "--locked", "--release", "--target-dir", "target", "-p", "tidelog"]
         # The load is light, so a short build matters more than a fast broker.
-        profile = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "1", "CARGO_PROFILE_RELEASE_DEBUG": "false"}
+        profile = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_RELEASE_DEBUG": "false"}
         subprocess.run(build, cwd=source, env={**os.environ, **profile, "TIDELOG_COMMIT": commit}, check=True)
     return binary
 
