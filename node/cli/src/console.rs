@@ -11,17 +11,15 @@ use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 
 use super::connector::rest;
 use super::error::CommandError;
+use super::http_auth::{HttpAuth, KAFKA_LOGIN};
 use super::services::Services;
 use tidelog_console::{Registry, Settings, Target, Worker};
 use tidelog_server::server::Server;
 use tidelog_service::client::ClientProperties;
 use tidelog_service::net::reachable;
-use tidelog_service::text_file;
 
 /// The admin port of a single-node cluster. Connect workers and Kafka's other services usually take 8081 and up.
 pub(super) const DEFAULT_PORT: u16 = 9080;
-/// The value of `--http-auth` that accepts Kafka passwords even without HTTPS.
-const KAFKA_LOGIN: &str = "kafka";
 
 /// The arguments of `tidelog node` that configure the web console.
 #[derive(Clone, Debug, Default, Args)]
@@ -55,41 +53,6 @@ enum Mode {
     On,
     ReadOnly,
     Off,
-}
-
-/// The value of `--http-auth`.
-pub(super) enum HttpAuth {
-    Unset,
-    None,
-    Kafka,
-    /// Each as `USER:PASSWORD`.
-    Accounts(Vec<String>),
-}
-
-impl HttpAuth {
-    /// An error never quotes the file.
-    pub(super) fn read(value: Option<&Path>) -> Result<Self, String> {
-        let file = match value {
-            None => return Ok(Self::Unset),
-            Some(value) if value == Path::new("none") => return Ok(Self::None),
-            Some(value) if value == Path::new(KAFKA_LOGIN) => return Ok(Self::Kafka),
-            Some(file) => file,
-        };
-        let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
-        let accounts = tidelog_text::content_lines(&text).map(|(line, number)| {
-            account(line).map_err(|why| format!("--http-auth: {}, line {number}: {why}", file.display()))
-        });
-        match accounts.collect::<Result<Vec<_>, _>>()? {
-            none if none.is_empty() => {
-                Err(format!("--http-auth: {} has no USER:PASSWORD line: add one", file.display()))
-            }
-            accounts => Ok(Self::Accounts(accounts)),
-        }
-    }
-
-    pub(super) fn accounts(&self) -> Vec<String> {
-        if let Self::Accounts(accounts) = self { accounts.clone() } else { Vec::new() }
-    }
 }
 
 impl ConsoleArgs {
@@ -205,17 +168,6 @@ fn read_directly(reader: Reader) -> Registry {
             Ok(Response { status: reply.status, body: reply.body.into() })
         })
     })
-}
-
-fn account(line: &str) -> Result<String, &'static str> {
-    const HASH_PREFIXES: [&str; 7] = ["$apr1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "{SHA}"];
-    match line.split_once(':').map(|(user, password)| (user.trim(), password.trim())) {
-        None | Some(("", _) | (_, "")) => Err("expected USER:PASSWORD"),
-        Some((_, password)) if HASH_PREFIXES.iter().any(|prefix| password.starts_with(prefix)) => {
-            Err("hashed passwords are not supported: write the password itself")
-        }
-        Some((user, password)) => Ok(format!("{user}:{password}")),
-    }
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod demo;
 mod error;
 mod format;
 mod group;
+mod http_auth;
 mod kafka_scripts;
 mod log;
 mod names;

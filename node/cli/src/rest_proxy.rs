@@ -10,8 +10,8 @@ use tidelog_proxy_server::{Config, DEFAULT_ADDRESS, FILE_SHARES, Plan};
 use tidelog_service::caller::Identity;
 use tidelog_service::rest::CallerTarget;
 
-use super::console::HttpAuth;
 use super::error::CommandError;
+use super::http_auth::HttpAuth;
 use super::rest_service::{self, Names, Port, Rules, in_file};
 use super::services::{Host, Service, Services};
 use tidelog_console::Target;

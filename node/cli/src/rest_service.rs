@@ -15,8 +15,8 @@ use tidelog_service::rest::config::PortConfig;
 use tidelog_service::rest::{CallerTarget, Endpoint, Running};
 
 use super::client::{check_login, wait_for_broker};
-use super::console::HttpAuth;
 use super::error::CommandError;
+use super::http_auth::HttpAuth;
 use super::signals::Signals;
 use tidelog_console::Target;
 use tidelog_server::server::Server;

@@ -11,8 +11,8 @@ use tidelog_registry_server::{Config, DEFAULT_ADDRESS, FILE_SHARES, Plan, Reader
 use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::Running;
 
-use crate::console::HttpAuth;
 use crate::error::CommandError;
+use crate::http_auth::HttpAuth;
 use crate::rest_service::{self, Logins, Names, Port, Rules};
 use crate::services::{Host, Service, Services};
 use tidelog_server::server::Server;

@@ -9,8 +9,8 @@ use clap::Args;
 use tidelog_sql_client::Client;
 use tidelog_sql_server::{Config, DEFAULT_ADDRESS, FILE_SHARES, Neighbors, Plan, Running};
 
-use crate::console::HttpAuth;
 use crate::error::CommandError;
+use crate::http_auth::HttpAuth;
 use crate::rest_service::{self, Logins, Names, Port, Rules};
 use crate::services::{Host, Service, Services};
 use tidelog_server::server::Server;

@@ -117,7 +117,7 @@ fn target(flags: &Flags) -> String {
     } else if flags.to_latest || flags.to_current {
         "--to-latest".to_owned()
     } else {
-        debug_assert!(flags.to_earliest, "clap requires a target");
+        assert!(flags.to_earliest, "clap requires a target");
         "--to-earliest".to_owned()
     }
 }

@@ -41,7 +41,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// every seed of a lab file. The same seed always gives the same run.
 ///
 /// ```no_run
-/// # use tidelog_sim_engine as tidelog_sim;
+/// # use {tidelog_core::client as tidelog_client, tidelog_sim_engine as tidelog_sim};
 /// use tidelog_client::{Failure, Kafka, Record};
 /// use tidelog_sim::lab::Lab;
 ///
