@@ -1,7 +1,7 @@
 //! Every API is authorized, and a denied request changes and reveals nothing.
 
 use tidelog_core::event::Event;
-use tidelog_core::id::TopicId;
+use tidelog_core::id::{RaftGroupId, TopicId};
 use tidelog_core::kafka::{ApiKey, Response};
 use tidelog_core::time::Duration;
 
@@ -90,6 +90,30 @@ fn waiting_fetch_returns_no_records_after_its_acl_is_deleted() {
     let partition = &expect!(Fetch, &response.body).responses[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::TopicAuthorizationFailed.code());
     assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
+}
+
+#[test]
+fn waiting_offset_fetch_keeps_its_named_topics_after_their_acl_is_deleted() {
+    let mut cluster = secured(3, |_| {});
+    assert_eq!(administer(&mut cluster, allowing(AclOperation::Read, ResourceType::Topic, "hid")), []);
+    assert_eq!(administer(&mut cluster, allowing(AclOperation::Read, ResourceType::Group, "g")), []);
+    let group_id = (0..30).map(|nth| format!("g{nth}")).find(|group| {
+        cluster.pass(Duration::from_millis(200));
+        let request = FindCoordinatorRequest { key: group.clone(), ..Default::default() };
+        expect!(FindCoordinator, cluster.ask(ONE, ADMIN, 3, request)).node_id == 1
+    });
+    let topics = Some(vec![OffsetFetchRequestTopic { name: "hidden".into(), partition_indexes: vec![0] }]);
+    let request = OffsetFetchRequest { group_id: group_id.unwrap(), topics, ..Default::default() };
+    // The coordinator cannot confirm its leadership.
+    cluster.spoils = |envelope| envelope.messages.retain(|it| it.group == RaftGroupId::CONTROLLER);
+    cluster.send(ONE, TENANT, 7, &request.into());
+    assert_eq!(administer(&mut cluster, deleting_all_acls()), []);
+    assert!(cluster.answers.iter().all(|(_, conn, _)| *conn != TENANT));
+    cluster.spoils = |_| {};
+    cluster.pass(Duration::from_secs(1));
+    let (.., response) = cluster.answers.iter().find(|(_, conn, _)| *conn == TENANT).unwrap();
+    let response = expect!(OffsetFetch, &response.body);
+    assert_eq!((response.error_code, response.topics.len()), (0, 1), "{response:?}");
 }
 
 #[test]

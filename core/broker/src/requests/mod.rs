@@ -60,6 +60,7 @@ mod unsupported;
 mod verification;
 pub(crate) mod view;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -129,13 +130,15 @@ pub(crate) struct Caller {
     session: Arc<Session>,
     /// The results of the items that authorization removed from the request.
     denied: Option<Arc<ResponseBody>>,
+    /// The groups whose offsets the request asks for without naming topics.
+    listed_groups: Option<Arc<BTreeSet<String>>>,
     /// Set if the request's results go to the audit log.
     audited: Option<Arc<audit::Details>>,
 }
 
 impl Caller {
     pub(crate) fn new(conn: ConnId, id: RequestId, header: RequestHeader, session: Arc<Session>) -> Self {
-        Self { conn, id, header, session, denied: None, audited: None }
+        Self { conn, id, header, session, denied: None, listed_groups: None, audited: None }
     }
 }
 

@@ -74,6 +74,7 @@ pub(super) fn authorize(
             }
         }
     }
+    caller.listed_groups = response::listed_groups(&body).map(Arc::new);
     Some(Authorized { body, batches })
 }
 
@@ -95,7 +96,7 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
         && let Some(authorizer) =
             Authorizer::new(&cx.options.security, &image.security().acls, &caller.session, cx.config.mutants)
     {
-        response::filter(cx, authorizer, body);
+        response::filter(cx, caller, authorizer, body);
     }
     if let Some(denied) = &caller.denied {
         response::append(body, ResponseBody::clone(denied));

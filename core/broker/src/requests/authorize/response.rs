@@ -1,6 +1,6 @@
 //! Applies a client's rights to the response of a handler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_protocol::security::AclOperation::{Describe, DescribeConfigs, Read};
 use tidelog_protocol::security::CLUSTER_RESOURCE;
@@ -10,18 +10,34 @@ use super::group_protocols;
 use super::topics::failed_fetch;
 use crate::collections::CollectTree;
 use crate::kafka::messages::{FetchResponse, OffsetFetchResponse};
-use crate::kafka::{ErrorCode, ResponseBody};
+use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::mutants::Mutant;
-use crate::requests::Cx;
+use crate::requests::{Caller, Cx};
 use crate::security::authorizer::Authorizer;
 
 /// The value of an authorized-operations field that the client did not request.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
 
+/// Returns the groups for which a request asks for all offsets. The one group of an older OffsetFetch is `""`.
+pub(super) fn listed_groups(request: &RequestBody) -> Option<BTreeSet<String>> {
+    Some(match request {
+        RequestBody::OffsetFetch(it) if it.groups.is_empty() && it.topics.is_none() => {
+            [String::new()].into_iter().collect_set()
+        }
+        RequestBody::OffsetFetch(it) => {
+            it.groups.iter().filter(|it| it.topics.is_none()).map(|it| it.group_id.clone()).collect_set()
+        }
+        RequestBody::DescribeShareGroupOffsets(it) => {
+            it.groups.iter().filter(|it| it.topics.is_none()).map(|it| it.group_id.clone()).collect_set()
+        }
+        _ => return None,
+    })
+}
+
 /// Removes what the client may not see, and computes the authorized operations.
 #[deny(clippy::wildcard_enum_match_arm)]
 #[expect(clippy::too_many_lines, reason = "one arm for each API")]
-pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut ResponseBody) {
+pub(super) fn filter(cx: &Cx<'_>, caller: &Caller, authorizer: Authorizer<'_>, body: &mut ResponseBody) {
     use ResponseBody as Api;
     let sees =
         |resource, name: &str| authorizer.allows(Describe, resource, name) || cx.planted(Mutant::ListingsUnfiltered);
@@ -29,6 +45,11 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
         if *operations != OPERATIONS_OMITTED {
             *operations = if sees(resource, name) { authorizer.allowed_among(*operations, resource, name) } else { 0 };
         }
+    };
+    // A named topic was checked with the request. It stays even if its ACL has been deleted since, because a consumer
+    // takes a missing partition for one without a committed offset.
+    let shows_offsets = |group: &str, topic: &str| {
+        caller.listed_groups.as_ref().is_some_and(|listed| !listed.contains(group)) || sees(Topic, topic)
     };
     match body {
         Api::Fetch(_) if cx.planted(Mutant::FetchOutlivesAcl) => {}
@@ -59,7 +80,9 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
             }
         }
         Api::DescribeShareGroupOffsets(response) => {
-            response.groups.iter_mut().for_each(|group| group.topics.retain(|it| sees(Topic, &it.topic_name)));
+            for group in &mut response.groups {
+                group.topics.retain(|it| shows_offsets(&group.group_id, &it.topic_name));
+            }
         }
         Api::ListGroups(_) if sees(Cluster, CLUSTER_RESOURCE) => {}
         Api::ListGroups(response) => response.groups.retain(|it| sees(Group, &it.group_id)),
@@ -70,10 +93,11 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
             response.transaction_states.iter_mut().for_each(|it| it.topics.retain(|topic| sees(Topic, &topic.name)));
         }
         Api::OffsetFetch(response) => {
-            response.topics.retain(|it| sees(Topic, &it.name));
-            // Only a topic that was requested by id has no name, and it was checked with the request.
-            let groups = response.groups.iter_mut();
-            groups.for_each(|group| group.topics.retain(|it| it.name.is_empty() || sees(Topic, &it.name)));
+            response.topics.retain(|it| shows_offsets("", &it.name));
+            for group in &mut response.groups {
+                // Only a topic that was requested by id has no name.
+                group.topics.retain(|it| it.name.is_empty() || shows_offsets(&group.group_id, &it.name));
+            }
         }
         Api::CreateTopics(response) => {
             let created = response.topics.iter_mut().filter(|topic| topic.error_code == 0);
