@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Output, Stdio};
 
-use tidelog_testkit::{Command, closed_pipe, full_device};
+use tidelog_testkit::{Command, closed_pipe, full_device, size};
 
 const SEED: &str = "1";
 
@@ -35,7 +35,8 @@ fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
         &["replay", SEED, "--until", "2000", "--story"],
         &["profile", "--seed", SEED, "--seeds", "1"],
     ];
-    for arguments in commands {
+    // `profile` runs a long seed.
+    for arguments in &commands[..size(7, 8)] {
         let output = run_with_stdout(arguments, closed_pipe());
         assert_eq!((output.status.code(), &output.stderr[..]), (Some(141), &b""[..]), "{arguments:?}: {output:?}");
         let output = run_with_stdout(arguments, full_device());
