@@ -3,6 +3,7 @@
 use tidelog_core::rng::Rng;
 
 use super::World;
+use super::cluster::Cluster;
 use crate::random::streams;
 
 impl World {
@@ -15,24 +16,25 @@ impl World {
     }
 
     pub(super) fn reseed(&mut self, branch: u64) {
-        let mut seeds = Rng::stream(self.scenario.seed, &[streams::BRANCH, branch]);
-        let faults = self.lab.as_ref().map_or(self.plan.faults.len(), |lab| lab.fault_count());
-        self.skipped_faults = (0..faults).filter(|_| seeds.per_mille(500)).collect();
-        self.hosts.iter_mut().for_each(|host| host.reseed(seeds.next_u64()));
+        let Cluster { rt, machines, network, .. } = &mut self.cluster;
+        let mut seeds = Rng::stream(rt.scenario.seed, &[streams::BRANCH, branch]);
+        let faults = self.lab.as_ref().map_or(self.nemesis.plan.faults.len(), |lab| lab.fault_count());
+        self.nemesis.skipped_faults = (0..faults).filter(|_| seeds.per_mille(500)).collect();
+        machines.hosts.iter_mut().for_each(|host| host.reseed(seeds.next_u64()));
         let own = [
-            &mut self.nemesis,
-            &mut self.crash_rng,
-            &mut self.formation_rng,
-            &mut self.read_rng,
-            &mut self.lost_rng,
-            &mut self.deletion_rng,
-            &mut self.chunk_rng,
-            &mut self.delayed.rng,
+            &mut rt.rng,
+            &mut self.triggered.crash_rng,
+            &mut self.triggered.formation_rng,
+            &mut self.nemesis.read_rng,
+            &mut network.lost_rng,
+            &mut self.triggered.deletion_rng,
+            &mut self.triggered.chunk_rng,
+            &mut network.delayed.rng,
             &mut self.disk_faults.rng,
             &mut self.transaction_faults.rng,
         ];
-        let connections = self.clients.iter_mut().map(|client| &mut client.rng);
-        for rng in own.into_iter().chain(connections).chain(&mut self.net.links) {
+        let connections = &mut network.client_rngs;
+        for rng in own.into_iter().chain(connections).chain(&mut network.net.links) {
             *rng = Rng::stream(seeds.next_u64(), &[]);
         }
         self.acquisition_faults.rng = Rng::stream(seeds.next_u64(), &[]);

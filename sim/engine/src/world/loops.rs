@@ -4,14 +4,51 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use tidelog_core::id::NodeId;
+use tidelog_core::effect::Input;
+use tidelog_core::id::{ConnId, NodeId, OpId, RequestId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
-use super::attribution::{Actor, Cause};
 use crate::report::finding::subject_name;
 use crate::report::tally::Tally;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::SECOND;
+
+/// The broker or client that is taking a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Actor {
+    /// A broker's index and the input that it handles.
+    Broker(u32, Cause),
+    /// A client's Kafka client or its program.
+    Client(u32),
+}
+
+/// The input of a broker's step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    Request(ConnId, RequestId),
+    Connection(ConnId),
+    Peer(NodeId),
+    Disk(OpId),
+    Other,
+}
+
+impl From<&Input> for Cause {
+    fn from(input: &Input) -> Self {
+        match input {
+            Input::Request { conn, id, .. } => Self::Request(*conn, *id),
+            Input::Opened { conn, .. } | Input::Flushed { conn } | Input::Closed { conn } => Self::Connection(*conn),
+            Input::Peer { from, .. } => Self::Peer(*from),
+            Input::DiskDone { op, .. } => Self::Disk(*op),
+            Input::Lost { .. }
+            | Input::Wake
+            | Input::Computed { .. }
+            | Input::DiskSpace(_)
+            | Input::Identified { .. }
+            | Input::Discovered { .. }
+            | Input::Stop => Self::Other,
+        }
+    }
+}
 
 /// The most events in one simulated second.
 const EVENTS_PER_SECOND_MAX: u64 = 400_000;

@@ -7,17 +7,17 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Fact};
 
 use super::World;
-use super::attribution::{Actor, Cause};
+use super::cluster::Cluster;
+use super::loops::{Actor, Cause};
 use crate::random::streams;
-use crate::robustness::TestFailure;
-use crate::robustness::forged_envelopes;
-use crate::robustness::recovery;
+use crate::robustness::{TestFailure, forged_envelopes, recovery};
 use crate::scenario::SECOND;
 
 impl World {
     pub(super) fn run_robustness_tests(&mut self) -> Vec<DetailedViolation> {
-        let mut rng = Rng::stream(self.scenario.seed, &[streams::ROBUSTNESS]);
-        let brokers = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
+        let Cluster { rt, machines, .. } = &mut self.cluster;
+        let mut rng = Rng::stream(rt.scenario.seed, &[streams::ROBUSTNESS]);
+        let brokers = machines.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
         let intact = brokers.filter(|broker| !broker.inspect().is_damaged()).map(|broker| broker.status());
         let mut others: Vec<Status> = intact.filter(|status| status.ready).collect();
         if others.is_empty() {
@@ -25,38 +25,38 @@ impl World {
         }
         let node = others.remove(rng.below(others.len() as u64) as usize).node;
         let (broker_index, other) = (node.0 - 1, rng.pick(&others));
-        self.running = Some(Actor::Broker(broker_index, Cause::Other));
+        rt.running = Some(Actor::Broker(broker_index, Cause::Other));
         let mut results = Vec::new();
-        let host = &self.hosts[broker_index as usize];
+        let host = &machines[broker_index];
         // Until the journal is sealed, corruption of its last block is indistinguishable from a torn write.
-        if self.now > host.last_journal_write + SECOND {
-            self.tally.mark("disk_drilled");
-            let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
-            results.push(("misrecovered", recovery::check(host, foreign, self.level, &mut rng, &mut self.tally)));
+        if rt.now > host.last_journal_write + SECOND {
+            rt.tally.mark("disk_drilled");
+            let foreign = other.map(|other| &machines.hosts[other.node.0 as usize - 1].disk);
+            results.push(("misrecovered", recovery::check(host, foreign, machines.level, &mut rng, &mut rt.tally)));
         }
         if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
             && let Some(image) = inspection.image()
         {
-            self.tally.mark("formats_garbled");
+            rt.tally.mark("formats_garbled");
             let mut samples = std::mem::take(&mut self.samples);
             if !host.corrupted && !inspection.has_file_io() {
                 samples.add_disk(&host.disk);
             }
-            results.push(("misread", samples.check(image, &mut Rng::stream(self.scenario.seed, &[streams::FORMATS]))));
+            results.push(("misread", samples.check(image, &mut Rng::stream(rt.scenario.seed, &[streams::FORMATS]))));
         }
-        if let (Some(process), Some(other)) = (&mut self.hosts[broker_index as usize].process, other) {
-            self.tally.mark("messages_forged");
-            let now = process.clock.read(self.now);
+        if let (Some(process), Some(other)) = (&mut machines.hosts[broker_index as usize].process, other) {
+            rt.tally.mark("messages_forged");
+            let now = process.clock.read(rt.now);
             results.push((
                 "forgery-believed",
-                forged_envelopes::check(&mut process.broker, now, other, self.level, &mut rng),
+                forged_envelopes::check(&mut process.broker, now, other, machines.level, &mut rng),
             ));
         }
-        self.running = None;
+        rt.running = None;
         let finding = |(rule, result): (&'static str, Result<(), TestFailure>)| {
             let TestFailure { stimulus, expected, observed } = result.err()?;
             let details = Details::new(expected, format!("it {observed}"))
-                .facts([&stimulus, &observed].map(|action| Fact::broker(self.now, node, action)));
+                .facts([&stimulus, &observed].map(|action| Fact::broker(rt.now, node, action)));
             Some(DetailedViolation::new(rule, format!("Broker {node} {stimulus}, and {observed}."), details))
         };
         results.into_iter().filter_map(finding).collect()

@@ -10,9 +10,14 @@ use tidelog_core::id::ConnId;
 use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
-use super::Stage;
+use super::{LabRun, Stage};
+use crate::oracle::Oracles;
 use crate::scenario::lab::LabSpec;
 use crate::workload::program::Program;
+use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
+use crate::world::machines::Machines;
+use crate::world::runtime::Runtime;
 use crate::world::{SimEvent, World};
 
 /// The oracles that hold whatever other clients do. `history` and `progress` concern the file's own producers and
@@ -64,80 +69,72 @@ pub(super) struct Application {
     pub(super) failures: Vec<(String, DetailedViolation)>,
 }
 
-impl World {
-    /// Adds an application to a lab run that has not started.
-    pub(crate) fn add_application(
+impl LabRun {
+    /// Like [`LabRun::add_client`], for a client of the application.
+    pub(super) fn add_application_client(
         &mut self,
-        processes: Vec<(String, Box<dyn Program>)>,
-        observer: Option<Box<dyn Program>>,
-    ) {
-        self.oracles.disable_all_except(INDEPENDENT_ORACLES);
-        self.lab_mut().application = Some(Application { processes, observer, ..Application::default() });
-    }
-
-    pub(super) fn application(&self) -> Option<&Application> {
-        self.lab.as_ref()?.application.as_ref()
-    }
-
-    fn application_mut(&mut self) -> Option<&mut Application> {
-        self.lab.as_mut()?.application.as_mut()
-    }
-
-    /// Like [`World::add_lab_client`], for a client of the application.
-    pub(super) fn add_application_client(&mut self, name: &str, program: Box<dyn Program>) -> Option<u32> {
-        let client = self.add_lab_client(name, program)?;
-        self.application_mut()?.clients.insert(client);
+        cluster: &mut Cluster,
+        name: &str,
+        program: Box<dyn Program>,
+    ) -> Option<u32> {
+        let client = self.add_client(cluster, name, program)?;
+        self.application.as_mut()?.clients.insert(client);
         Some(client)
     }
 
     /// Starts the programs of the application that belong to a stage.
-    pub(super) fn start_application(&mut self, stage: Stage) {
-        let next_client = self.clients.len();
-        let Some(application) = self.application_mut() else { return };
+    pub(super) fn start_application(&mut self, cluster: &mut Cluster, stage: Stage) {
+        let next_client = cluster.clients.all.len();
+        let Some(application) = self.application.as_mut() else { return };
         match stage {
             Stage::Running => {
                 for (name, program) in std::mem::take(&mut application.processes) {
-                    self.add_application_client(&name, program).expect("a test has few enough processes");
+                    self.add_application_client(cluster, &name, program).expect("a test has few enough processes");
                 }
             }
             Stage::Reading => {
                 if let Some(observer) = application.observer.take() {
                     application.observer_index = Some(next_client);
-                    self.add_client(observer, 1);
+                    cluster.add_client(observer, 1);
                 }
                 // A transaction that the application has left open holds up the read until it times out.
-                let lab = self.lab_mut();
-                lab.deadline += lab.spec.cluster.options.transactions.timeout_max.0;
+                self.deadline += self.spec.cluster.options.transactions.timeout_max.0;
             }
             _ => {}
         }
     }
 
-    pub(super) fn busy_observer(&self) -> Option<Details> {
-        let observer = self.application()?.observer_index?;
-        (!self.clients[observer].program.idle()).then(|| self.waiting_client(observer))
+    pub(super) fn busy_observer(&self, clients: &Clients) -> Option<Details> {
+        let observer = self.application.as_ref()?.observer_index?;
+        (!clients.all[observer].program.idle()).then(|| clients.waiting_client(observer))
     }
 
-    pub(in crate::world) fn is_application_client(&self, client: u32) -> bool {
-        self.application().is_some_and(|it| it.clients.contains(&client))
+    pub(crate) fn is_application_client(&self, client: u32) -> bool {
+        self.application.as_ref().is_some_and(|it| it.clients.contains(&client))
     }
 
-    pub(in crate::world) fn note_application_connection(&mut self, client: u32, broker_index: u32, conn: ConnId) {
-        let incarnation = self.hosts[broker_index as usize].incarnation;
-        if let Some(application) = self.application_mut().filter(|it| it.clients.contains(&client)) {
+    pub(crate) fn note_application_connection(
+        &mut self,
+        machines: &Machines,
+        client: u32,
+        broker_index: u32,
+        conn: ConnId,
+    ) {
+        let incarnation = machines[broker_index].incarnation;
+        if let Some(application) = self.application.as_mut().filter(|it| it.clients.contains(&client)) {
             application.connections.insert((broker_index, incarnation, conn));
         }
     }
 
     /// Whether a connection of a running broker is the application's, and so hidden from the oracles.
-    pub(in crate::world) fn is_application_connection(&self, broker_index: u32, conn: ConnId) -> bool {
-        let key = || (broker_index, self.hosts[broker_index as usize].incarnation, conn);
-        self.application().is_some_and(|it| it.connections.contains(&key()))
+    pub(crate) fn is_application_connection(&self, machines: &Machines, broker_index: u32, conn: ConnId) -> bool {
+        let key = || (broker_index, machines[broker_index].incarnation, conn);
+        self.application.as_ref().is_some_and(|it| it.connections.contains(&key()))
     }
 
     /// Notes the application's groups, and stops checking the file's own clients once it can have changed what they
     /// see. A record that it deletes is not lost, and one that it writes back to its topic is no duplicate.
-    pub(super) fn on_application_request(&mut self, client: u32, request: &RequestBody) {
+    pub(super) fn on_application_request(&mut self, oracles: &mut Oracles, client: u32, request: &RequestBody) {
         if !self.is_application_client(client) {
             return;
         }
@@ -147,10 +144,10 @@ impl World {
             RequestBody::ShareGroupHeartbeat(heartbeat) => Some(&heartbeat.group_id),
             _ => None,
         };
-        if let (Some(group), Some(application)) = (joined, self.application_mut()) {
+        if let (Some(group), Some(application)) = (joined, self.application.as_mut()) {
             application.groups.insert(group.clone());
         }
-        let spec = &self.lab().spec;
+        let spec = &self.spec;
         let has_producer = |topic: &str| spec.producers.iter().any(|it| spec.topics[it.topic].name == topic);
         let has_group = |group: &String| spec.consumers.iter().any(|it| it.group_id() == Some(group));
         let has_id =
@@ -162,26 +159,79 @@ impl World {
             RequestBody::InitProducerId(init) => init.transactional_id.as_deref().is_some_and(has_id),
             other => joined.is_some_and(has_group) || INTERFERING.contains(&other.api_key()),
         };
-        if interferes && self.application_mut().is_some_and(|it| !std::mem::replace(&mut it.has_interfered, true)) {
-            self.oracles.disable(&["history", "progress", "too-few-copies", "owners", "shares"]);
+        if interferes && self.application.as_mut().is_some_and(|it| !std::mem::replace(&mut it.has_interfered, true)) {
+            oracles.disable(&["history", "progress", "too-few-copies", "owners", "shares"]);
         }
     }
 
     pub(super) fn has_application_interfered(&self) -> bool {
-        self.application().is_some_and(|it| it.has_interfered)
+        self.application.as_ref().is_some_and(|it| it.has_interfered)
     }
 
     /// Returns the settings for the final read. It skips the topics that only the application writes, and the
     /// partitions that the application may have deleted.
     pub(super) fn spec_of_final_read(&self) -> LabSpec {
-        let mut spec = self.lab().spec.clone();
+        let mut spec = self.spec.clone();
         spec.allow_data_loss |= self.has_application_interfered();
         for (position, topic) in spec.topics.iter_mut().enumerate() {
-            if self.application().is_some() && spec.producers.iter().all(|producer| producer.topic != position) {
+            if self.application.as_ref().is_some() && spec.producers.iter().all(|producer| producer.topic != position) {
                 topic.partitions = 0;
             }
         }
         spec
+    }
+
+    /// Prepares for the kill of a client. Returns true if its program puts the kill off until its next call.
+    pub(super) fn defers_kill(
+        &self,
+        rt: &mut Runtime,
+        clients: &mut Clients,
+        client: u32,
+        down: u64,
+        is_seeded: bool,
+    ) -> bool {
+        let state = &mut clients.all[client as usize];
+        if !(is_seeded && state.program.defer_kill(rt.now, down)) {
+            clients.shared.outside.close_all_of(client);
+            return false;
+        }
+        if let Some(at) = state.program_alarm.set(rt.now) {
+            rt.queue.push(at, SimEvent::ProgramWake { client, at });
+        }
+        rt.tally.fault("client_kill");
+        self.add_client_fault(rt, client, "will be killed before its next call", None);
+        true
+    }
+
+    pub(super) fn add_failure(&mut self, rt: &Runtime, failure: ApplicationFailure) {
+        let ApplicationFailure { name, message, details } = failure;
+        let fired = self.faults.fired.iter().rev().take(FAULT_FACTS_MAX);
+        let facts: Vec<Fact> = fired.map(|it| Fact::new(it.at, format!("The fault `{}` fires", it.label))).collect();
+        let end = Fact::new(rt.now, &message);
+        // The page then shows the elections of these partitions beside the application's requests.
+        let partitions = self
+            .spec
+            .topics
+            .iter()
+            .flat_map(|topic| (0..topic.partitions).map(|index| Subject::Partition(topic.name.clone(), index)));
+        let partitions: Vec<Subject> = partitions.collect();
+        let Some(application) = self.application.as_mut() else { return };
+        let clients = application.clients.iter().map(|client| Subject::Client((*client).into()));
+        let groups = application.groups.iter().cloned().map(Subject::ConsumerGroup);
+        let details = details.about(groups).about(clients).about(partitions).facts(facts).fact(end);
+        application.failures.push((name, DetailedViolation::new("expectation", message + ".", details)));
+    }
+}
+
+impl World {
+    /// Adds an application to a lab run that has not started.
+    pub(crate) fn add_application(
+        &mut self,
+        processes: Vec<(String, Box<dyn Program>)>,
+        observer: Option<Box<dyn Program>>,
+    ) {
+        self.cluster.oracles.disable_all_except(INDEPENDENT_ORACLES);
+        LabRun::of(&mut self.lab).application = Some(Application { processes, observer, ..Application::default() });
     }
 
     /// Whether the experiment's clock has started.
@@ -189,39 +239,8 @@ impl World {
         self.lab().stage >= Stage::Running
     }
 
-    /// Prepares for the kill of a client. Returns true if its program puts the kill off until its next call.
-    pub(super) fn defers_kill(&mut self, client: u32, down: u64, is_seeded: bool) -> bool {
-        let state = &mut self.clients[client as usize];
-        if !(is_seeded && state.program.defer_kill(self.now, down)) {
-            self.shared.outside.close_all_of(client);
-            return false;
-        }
-        if let Some(at) = state.program_alarm.set(self.now) {
-            self.queue.push(at, SimEvent::ProgramWake { client, at });
-        }
-        self.tally.fault("client_kill");
-        self.add_client_fault(client, "will be killed before its next call", None);
-        true
-    }
-
     /// Records a failure of the application, which [`World::outcome`] reports unless tidelog itself has failed.
     pub(crate) fn fail_application(&mut self, failure: ApplicationFailure) {
-        let ApplicationFailure { name, message, details } = failure;
-        let fired = self.lab().faults.fired.iter().rev().take(FAULT_FACTS_MAX);
-        let facts: Vec<Fact> = fired.map(|it| Fact::new(it.at, format!("The fault `{}` fires", it.label))).collect();
-        let end = Fact::new(self.now, &message);
-        // The page then shows the elections of these partitions beside the application's requests.
-        let partitions = self
-            .lab()
-            .spec
-            .topics
-            .iter()
-            .flat_map(|topic| (0..topic.partitions).map(|index| Subject::Partition(topic.name.clone(), index)));
-        let partitions: Vec<Subject> = partitions.collect();
-        let Some(application) = self.application_mut() else { return };
-        let clients = application.clients.iter().map(|client| Subject::Client((*client).into()));
-        let groups = application.groups.iter().cloned().map(Subject::ConsumerGroup);
-        let details = details.about(groups).about(clients).about(partitions).facts(facts).fact(end);
-        application.failures.push((name, DetailedViolation::new("expectation", message + ".", details)));
+        LabRun::of(&mut self.lab).add_failure(&self.cluster.rt, failure);
     }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use tidelog_core::rng::Rng;
 
 use super::measurements::FiredFault;
+use super::scaling::start_change;
 use super::targets::{Cause, Victim};
-use super::{LabEvent, Stage};
+use super::{LabEvent, LabRun, Stage};
 use crate::network::NetworkFaults;
 use crate::random::distribution::Latency;
 use crate::random::streams;
@@ -15,7 +16,12 @@ use crate::scenario::Target;
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::{Action, LabFault, Trigger};
 use crate::scenario::plan::Fault;
-use crate::world::{SimEvent, World};
+use crate::world::SimEvent;
+use crate::world::cluster::Cluster;
+use crate::world::faults::nemesis::{Nemesis, replace_disk};
+use crate::world::machines::Machines;
+use crate::world::network::Network;
+use crate::world::runtime::Runtime;
 
 /// The progress of one fault of the file.
 #[derive(Debug)]
@@ -56,101 +62,114 @@ impl FaultSchedule {
     }
 }
 
-impl World {
-    pub(super) fn schedule_lab_faults(&mut self) {
-        (0..self.lab().spec.faults.len()).for_each(|fault| self.schedule_lab_fault(fault));
+impl LabRun {
+    pub(super) fn schedule_faults(&mut self, rt: &mut Runtime) {
+        (0..self.spec.faults.len()).for_each(|fault| self.schedule_fault(rt, fault));
     }
 
-    fn schedule_lab_fault(&mut self, fault: usize) {
-        let lab = self.lab_mut();
-        let times = &mut lab.faults.progress[fault].times;
-        let delay = match lab.spec.faults[fault].trigger {
+    fn schedule_fault(&mut self, rt: &mut Runtime, fault: usize) {
+        let times = &mut self.faults.progress[fault].times;
+        let delay = match self.spec.faults[fault].trigger {
             Trigger::At(earliest, latest) => times.between(earliest, latest),
             Trigger::Every(mean) => times.between(mean / 2, mean + mean / 2),
             Trigger::On { .. } => return,
         };
-        self.queue.push(self.now + delay, SimEvent::Lab(LabEvent::Fire { fault, cause: None }));
+        rt.queue.push(rt.now + delay, SimEvent::Lab(LabEvent::Fire { fault, cause: None }));
     }
 
-    pub(super) fn fire_lab_fault(&mut self, position: usize, cause: Option<Cause>) {
-        if self.lab().stage != Stage::Running || self.skipped_faults.contains(&position) {
+    pub(super) fn fire_fault(
+        &mut self,
+        cluster: &mut Cluster,
+        nemesis: &Nemesis,
+        position: usize,
+        cause: Option<Cause>,
+    ) {
+        let Cluster { rt, machines, clients, .. } = cluster;
+        if self.stage != Stage::Running || nemesis.skipped_faults.contains(&position) {
             return;
         }
-        let fault = self.lab().spec.faults[position].clone();
+        let fault = self.spec.faults[position].clone();
         if matches!(fault.trigger, Trigger::Every(_)) {
-            self.schedule_lab_fault(position);
+            self.schedule_fault(rt, position);
         }
-        let mut rng = self.lab().faults.progress[position].targets.clone();
-        let victim = fault.target.as_ref().map(|target| self.find_victim(target, cause, &mut rng));
-        self.lab_mut().faults.progress[position].targets = rng;
+        let mut rng = self.faults.progress[position].targets.clone();
+        let victim = fault.target.as_ref().map(|target| self.find_victim(machines, clients, target, cause, &mut rng));
+        self.faults.progress[position].targets = rng;
         let victim = match victim {
-            Some(None) => return self.note_missed(position, "no running broker or client was its target at"),
+            Some(None) => {
+                return self.note_missed(rt, position, "no running broker or client was its target at");
+            }
             found => found.flatten(),
         };
-        let lasts = fault.lasts.min(self.scenario.chaos.saturating_sub(self.now));
+        let lasts = fault.lasts.min(rt.scenario.chaos.saturating_sub(rt.now));
         match (fault.action, victim) {
-            (Action::Intercept { .. }, _) => return self.start_interception(position, victim),
+            (Action::Intercept { .. }, _) => return self.start_interception(&cluster.rt, position, victim),
             (Action::Change, _) => {
                 let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
-                self.add_to_timeline(target, format!("the operator starts `{}`", fault.label));
-                fault.change.iter().for_each(|change| super::scaling::start(self, position, change, target));
+                cluster.rt.add_to_timeline(target, format!("the operator starts `{}`", fault.label));
+                fault.change.iter().for_each(|change| start_change(cluster, position, change, target));
             }
             (Action::Kill, Some(Victim::Client(client))) => {
-                if !self.defers_kill(client, lasts, cause.is_none()) {
-                    self.kill_lab_client(client, lasts);
+                if !self.defers_kill(&mut cluster.rt, &mut cluster.clients, client, lasts, cause.is_none()) {
+                    self.kill_client(&mut cluster.rt, &mut cluster.network, &mut cluster.clients, client, lasts);
                 }
             }
-            (Action::Pause, Some(Victim::Client(client))) => self.pause_client(client, lasts),
+            (Action::Pause, Some(Victim::Client(client))) => self.pause_client(&mut cluster.rt, client, lasts),
             (Action::Isolate { direction, .. }, Some(Victim::Client(client))) => {
-                self.isolate_client(client, direction, lasts);
+                self.isolate_client(&mut cluster.rt, &mut cluster.network, client, direction, lasts);
             }
             (action, Some(Victim::Client(_))) => unreachable!("the file gives {action:?} a client as its target"),
-            (Action::Reset, Some(Victim::Broker(index))) if !self.has_named_connection(index) => {
-                return self.note_missed(position, "no client was connected to its target at");
+            (Action::Reset, Some(Victim::Broker(index))) if !self.has_named_connection(&cluster.network, index) => {
+                return self.note_missed(&cluster.rt, position, "no client was connected to its target at");
             }
             (Action::DiskError, Some(Victim::Broker(index))) => {
-                self.strike_broker(Action::DiskError, index, lasts);
-                self.lab_mut().faults.disk_errors.insert((index, position));
+                self.strike_broker(cluster, nemesis, Action::DiskError, index, lasts);
+                self.faults.disk_errors.insert((index, position));
                 // It fires only once an operation fails.
-                return self.note_missed(position, "its target did not write or sync after");
+                return self.note_missed(&cluster.rt, position, "its target did not write or sync after");
             }
-            (action, Some(Victim::Broker(index))) => self.strike_broker(action, index, lasts),
-            (action, None) => self.strike_cluster(action, lasts),
+            (action, Some(Victim::Broker(index))) => self.strike_broker(cluster, nemesis, action, index, lasts),
+            (action, None) => strike_cluster(cluster, nemesis, action, lasts),
         }
-        self.note_fired(position, total_length(&fault, self.scenario.brokers));
+        self.note_fired(&cluster.rt, position, total_length(&fault, cluster.rt.scenario.brokers));
     }
 
     /// Whether a client that faults can name has a connection to a broker.
-    fn has_named_connection(&self, broker_index: u32) -> bool {
-        let mut open = self.wires.values().filter(|wire| wire.broker == broker_index && wire.client_open);
-        open.any(|wire| self.lab().clients.name(wire.client).is_some())
+    fn has_named_connection(&self, network: &Network, broker_index: u32) -> bool {
+        let mut open = network.wires.values().filter(|wire| wire.broker == broker_index && wire.client_open);
+        open.any(|wire| self.clients.name(wire.client).is_some())
     }
 
     /// Counts the `disk_error` faults of a broker as fired, because one of its disk operations has failed.
-    pub(in crate::world) fn on_lab_disk_error(&mut self, broker_index: u32) {
-        let Some(lab) = &mut self.lab else { return };
+    pub(crate) fn on_disk_error(&mut self, rt: &Runtime, broker_index: u32) {
         let (fired, waiting): (BTreeSet<_>, BTreeSet<_>) =
-            std::mem::take(&mut lab.faults.disk_errors).into_iter().partition(|(index, _)| *index == broker_index);
-        lab.faults.disk_errors = waiting;
+            std::mem::take(&mut self.faults.disk_errors).into_iter().partition(|(index, _)| *index == broker_index);
+        self.faults.disk_errors = waiting;
         for (_, position) in fired {
-            let lasts = self.lab().spec.faults[position].lasts;
-            self.note_fired(position, lasts);
+            let lasts = self.spec.faults[position].lasts;
+            self.note_fired(rt, position, lasts);
         }
     }
 
-    fn note_missed(&mut self, position: usize, reason: &'static str) {
-        let at = self.now;
-        self.lab_mut().faults.progress[position].missed = Some((at, reason));
+    fn note_missed(&mut self, rt: &Runtime, position: usize, reason: &'static str) {
+        let at = rt.now;
+        self.faults.progress[position].missed = Some((at, reason));
     }
 
-    pub(super) fn note_fired(&mut self, position: usize, lasts: u64) {
-        let at = self.now;
-        let lab = self.lab_mut();
-        lab.faults.progress[position].has_fired = true;
-        lab.faults.fired.push(FiredFault { label: lab.spec.faults[position].label.clone(), at, lasts });
+    pub(super) fn note_fired(&mut self, rt: &Runtime, position: usize, lasts: u64) {
+        let at = rt.now;
+        self.faults.progress[position].has_fired = true;
+        self.faults.fired.push(FiredFault { label: self.spec.faults[position].label.clone(), at, lasts });
     }
 
-    fn strike_broker(&mut self, action: Action, broker_index: u32, lasts: u64) {
+    fn strike_broker(
+        &mut self,
+        cluster: &mut Cluster,
+        nemesis: &Nemesis,
+        action: Action,
+        broker_index: u32,
+        lasts: u64,
+    ) {
         let target = Target::Node(broker_index + 1);
         let fault = match action {
             Action::Kill => Fault::Kill { target, down: lasts },
@@ -165,20 +184,51 @@ impl World {
             Action::FullDisk => Fault::Full { target, lasts },
             Action::ClockJump { millis } => Fault::Clock { target, millis },
             Action::DiskError => {
-                self.inject(Fault::DiskError { target, down: lasts });
+                nemesis.inject(cluster, Fault::DiskError { target, down: lasts });
                 // The nemesis may keep the error for a file that a short run never writes.
-                return self.hosts[broker_index as usize].fail_outside_journal = false;
+                return cluster.machines[broker_index].fail_outside_journal = false;
             }
-            Action::SlowDisk { sync } => return self.slow_down_disk(broker_index, sync, lasts),
+            Action::SlowDisk { sync } => {
+                return self.slow_down_disk(&mut cluster.rt, &mut cluster.machines, broker_index, sync, lasts);
+            }
             // The nemesis would skip a wipe that can lose data. The file has allowed it.
-            Action::Wipe => return self.replace_disk(&Fault::Wipe { target, down: lasts }, broker_index, lasts),
+            Action::Wipe => return replace_disk(cluster, &Fault::Wipe { target, down: lasts }, broker_index, lasts),
             other => unreachable!("the file gives {other:?} a broker as its target"),
         };
-        self.inject(fault);
+        nemesis.inject(cluster, fault);
     }
 
-    fn strike_cluster(&mut self, action: Action, lasts: u64) {
-        self.inject(match action {
+    fn slow_down_disk(
+        &mut self,
+        rt: &mut Runtime,
+        machines: &mut Machines,
+        broker_index: u32,
+        sync: Latency,
+        lasts: u64,
+    ) {
+        rt.tally.fault("disk_stall");
+        let text = format!("fault: the disk of broker {} is slow for {} ms", broker_index + 1, lasts / 1_000);
+        rt.add_lasting_fault(broker_index, text, lasts);
+        let end = rt.now + lasts;
+        self.faults.slow_disks.push((broker_index, sync, end));
+        self.update_disk_latencies(rt, machines);
+        rt.queue.push(end, SimEvent::Lab(LabEvent::EndSlowDisk));
+    }
+
+    /// Gives each disk the latency of its latest fault that still lasts, or else the cluster's.
+    pub(super) fn update_disk_latencies(&mut self, rt: &Runtime, machines: &mut Machines) {
+        self.faults.slow_disks.retain(|(.., end)| *end > rt.now && self.stage == Stage::Running);
+        for host in &mut machines.hosts {
+            let slow = self.faults.slow_disks.iter().rfind(|(index, ..)| *index == host.index);
+            host.sync_latency = slow.map_or(self.spec.cluster.disk_sync, |(_, sync, _)| *sync);
+        }
+    }
+}
+
+fn strike_cluster(cluster: &mut Cluster, nemesis: &Nemesis, action: Action, lasts: u64) {
+    nemesis.inject(
+        cluster,
+        match action {
             Action::Split { side } => Fault::Split { side, lasts },
             Action::Blackout => Fault::Blackout { down: lasts, spread: 0 },
             Action::RollingRestart { gap } => Fault::Rolling { down: lasts, gap },
@@ -186,28 +236,8 @@ impl World {
                 Fault::Storm { weather: NetworkFaults { loss: per_million, ..NetworkFaults::default() }, lasts }
             }
             other => unreachable!("the file gives {other:?} no target"),
-        });
-    }
-
-    fn slow_down_disk(&mut self, broker_index: u32, sync: Latency, lasts: u64) {
-        self.tally.fault("disk_stall");
-        let text = format!("fault: the disk of broker {} is slow for {} ms", broker_index + 1, lasts / 1_000);
-        self.add_lasting_fault(broker_index, text, lasts);
-        let end = self.now + lasts;
-        self.lab_mut().faults.slow_disks.push((broker_index, sync, end));
-        self.update_disk_latencies();
-        self.queue.push(end, SimEvent::Lab(LabEvent::EndSlowDisk));
-    }
-
-    /// Gives each disk the latency of its latest fault that still lasts, or else the cluster's.
-    pub(super) fn update_disk_latencies(&mut self) {
-        let Some(lab) = &mut self.lab else { return };
-        lab.faults.slow_disks.retain(|(.., end)| *end > self.now && lab.stage == Stage::Running);
-        for host in &mut self.hosts {
-            let slow = lab.faults.slow_disks.iter().rfind(|(index, ..)| *index == host.index);
-            host.sync_latency = slow.map_or(lab.spec.cluster.disk_sync, |(_, sync, _)| *sync);
-        }
-    }
+        },
+    );
 }
 
 /// Returns the time from the start of a fault to its end.

@@ -11,9 +11,14 @@ use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader
 
 use super::rejections::rejection;
 use super::targets::{Cause, Victim};
-use super::{LabEvent, Stage};
+use super::{LabEvent, LabRun, Stage};
 use crate::scenario::lab::faults::{Action, LabTarget, Trigger};
-use crate::world::{SimEvent, World};
+use crate::world::SimEvent;
+use crate::world::cluster::Cluster;
+use crate::world::faults::nemesis::Nemesis;
+use crate::world::machines::Machines;
+use crate::world::network::Network;
+use crate::world::runtime::Runtime;
 
 /// A fault that waits for requests.
 #[derive(Debug)]
@@ -43,36 +48,53 @@ pub(super) struct Interceptions {
     pending: BTreeMap<(u64, RequestId), Interception>,
 }
 
-impl World {
+impl LabRun {
     /// Returns the request that the broker gets in place of one that has arrived on a connection.
-    pub(in crate::world) fn intercept_lab_request(&mut self, wire: u64, id: RequestId, request: Request) -> Request {
-        let (Some(lab), Some(connection)) = (&self.lab, self.wires.get(&wire)) else { return request };
+    pub(crate) fn intercept_request(
+        &mut self,
+        cluster: &mut Cluster,
+        nemesis: &Nemesis,
+        wire: u64,
+        id: RequestId,
+        request: Request,
+    ) -> Request {
+        let Some(connection) = cluster.network.wires.get(&wire) else { return request };
         let cause = Cause { client: connection.client, broker_index: connection.broker };
-        let watches = lab.stage == Stage::Running && lab.clients.name(cause.client).is_some();
+        let watches = self.stage == Stage::Running && self.clients.name(cause.client).is_some();
         if matches!(&request.body, RequestBody::InitProducerId(init) if init.transactional_id.is_some()) {
             // The model of this oracle has no transaction markers, and any topic of a lab run may get some.
-            self.oracles.disable(&["producers"]);
+            cluster.oracles.disable(&["producers"]);
         }
-        self.on_application_request(cause.client, &request.body);
+        self.on_application_request(&mut cluster.oracles, cause.client, &request.body);
         if !watches {
             return request;
         }
         let api = request.header.api_key;
-        self.count_request(api, cause);
+        self.count_request(cluster, nemesis, api, cause);
         if matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0) {
             return request;
         }
-        let Some(error) = self.take_armed(api, cause) else { return request };
+        let Some(error) = self.take_armed(&cluster.rt, api, cause) else { return request };
         let node = cause.broker_index + 1;
         let Some(error) = error else {
-            self.add_client_fault(cause.client, &format!("will lose the {api:?} response of broker {node}"), None);
-            self.lab_mut().interceptions.pending.insert((wire, id), Interception::Lost);
+            self.add_client_fault(
+                &mut cluster.rt,
+                cause.client,
+                &format!("will lose the {api:?} response of broker {node}"),
+                None,
+            );
+            self.interceptions.pending.insert((wire, id), Interception::Lost);
             return request;
         };
-        self.add_client_fault(cause.client, &format!("gets {} for {api:?} from broker {node}", error.name()), None);
-        let process = self.hosts[cause.broker_index as usize].process.as_ref();
+        self.add_client_fault(
+            &mut cluster.rt,
+            cause.client,
+            &format!("gets {} for {api:?} from broker {node}", error.name()),
+            None,
+        );
+        let process = cluster.machines[cause.broker_index].process.as_ref();
         let response = rejection(&request, error, || process?.broker.inspect().metadata());
-        self.lab_mut().interceptions.pending.insert((wire, id), Interception::Replaced(Box::new(response)));
+        self.interceptions.pending.insert((wire, id), Interception::Replaced(Box::new(response)));
         Request {
             header: RequestHeader { api_key: ApiKey::ApiVersions, api_version: 0, ..request.header },
             body: RequestBody::ApiVersions(ApiVersionsRequest::default()),
@@ -82,32 +104,33 @@ impl World {
     }
 
     /// Fires the faults whose trigger is this request.
-    fn count_request(&mut self, api: ApiKey, cause: Cause) {
-        for fault in 0..self.lab().spec.faults.len() {
-            let lab = self.lab_mut();
-            let spec = &lab.spec.faults[fault];
+    fn count_request(&mut self, cluster: &mut Cluster, nemesis: &Nemesis, api: ApiKey, cause: Cause) {
+        for fault in 0..self.spec.faults.len() {
+            let spec = &self.spec.faults[fault];
             let Trigger::On { request, nth, ref client, after } = spec.trigger else { continue };
-            if request != api || client.as_deref().is_some_and(|name| lab.clients.name(cause.client) != Some(name)) {
+            if request != api || client.as_deref().is_some_and(|name| self.clients.name(cause.client) != Some(name)) {
                 continue;
             }
-            lab.faults.progress[fault].requests += 1;
-            if lab.faults.progress[fault].requests != nth {
+            self.faults.progress[fault].requests += 1;
+            if self.faults.progress[fault].requests != nth {
                 continue;
             }
             // An interception must start in time for this request. Other faults must not end the broker or the
             // connection while the request is being delivered.
             if after == 0 && matches!(spec.action, Action::Intercept { .. }) {
-                self.fire_lab_fault(fault, Some(cause));
+                self.fire_fault(cluster, nemesis, fault, Some(cause));
             } else {
-                self.queue.push(self.now + after, SimEvent::Lab(LabEvent::Fire { fault, cause: Some(cause) }));
+                cluster
+                    .rt
+                    .queue
+                    .push(cluster.rt.now + after, SimEvent::Lab(LabEvent::Fire { fault, cause: Some(cause) }));
             }
         }
     }
 
-    pub(super) fn start_interception(&mut self, fault: usize, victim: Option<Victim>) {
-        let now = self.now;
-        let lab = self.lab_mut();
-        let spec = &lab.spec.faults[fault];
+    pub(super) fn start_interception(&mut self, rt: &Runtime, fault: usize, victim: Option<Victim>) {
+        let now = rt.now;
+        let spec = &self.spec.faults[fault];
         let client = match (&spec.target, &spec.trigger) {
             (Some(LabTarget::Client(name)), _) => Some(name.clone()),
             (_, Trigger::On { client, .. }) => client.clone(),
@@ -116,44 +139,46 @@ impl World {
         let broker_index = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
         let until = (spec.lasts > 0).then_some(now + spec.lasts);
         // A repeated fault does not pile up while no request comes.
-        lab.interceptions.armed.retain(|armed| armed.fault != fault);
-        lab.interceptions.armed.push(Armed { fault, client, broker_index, until, has_struck: false });
+        self.interceptions.armed.retain(|armed| armed.fault != fault);
+        self.interceptions.armed.push(Armed { fault, client, broker_index, until, has_struck: false });
     }
 
     /// Returns the error of the first fault that takes a request, or `Some(None)` if that fault loses the response.
-    fn take_armed(&mut self, api: ApiKey, cause: Cause) -> Option<Option<ErrorCode>> {
-        let now = self.now;
-        let lab = self.lab_mut();
-        let all = &mut lab.interceptions.armed;
+    fn take_armed(&mut self, rt: &Runtime, api: ApiKey, cause: Cause) -> Option<Option<ErrorCode>> {
+        let now = rt.now;
+        let all = &mut self.interceptions.armed;
         all.retain(|armed| armed.until.map_or(!armed.has_struck, |until| now < until));
         let (armed, error) = all.iter_mut().find_map(|armed| {
-            let Action::Intercept { request, error } = lab.spec.faults[armed.fault].action else { return None };
+            let Action::Intercept { request, error } = self.spec.faults[armed.fault].action else { return None };
             let takes = request == api
                 && armed.broker_index.is_none_or(|index| index == cause.broker_index)
-                && armed.client.as_deref().is_none_or(|name| lab.clients.name(cause.client) == Some(name));
+                && armed.client.as_deref().is_none_or(|name| self.clients.name(cause.client) == Some(name));
             takes.then_some((armed, error))
         })?;
         let Armed { fault, until, .. } = *armed;
         if !std::mem::replace(&mut armed.has_struck, true) {
-            self.note_fired(fault, until.map_or(0, |until| until - now));
+            self.note_fired(rt, fault, until.map_or(0, |until| until - now));
         }
         Some(error)
     }
 
     /// Returns the response that the client gets in place of the broker's, if a fault replaces it.
-    pub(in crate::world) fn intercept_lab_response(
+    pub(crate) fn intercept_response(
         &mut self,
+        rt: &mut Runtime,
+        machines: &Machines,
+        network: &mut Network,
         broker_index: u32,
         conn: ConnId,
         id: RequestId,
     ) -> Option<Box<Response>> {
-        let pending = &mut self.lab.as_mut()?.interceptions.pending;
-        let wire = *self.hosts[broker_index as usize].process.as_ref()?.connections.get(&conn)?;
+        let pending = &mut self.interceptions.pending;
+        let wire = *machines[broker_index].process.as_ref()?.connections.get(&conn)?;
         match pending.remove(&(wire, id))? {
             Interception::Replaced(response) => Some(response),
             Interception::Lost => {
                 // The severed stream drops the response.
-                self.break_wire(wire, false);
+                network.break_wire(rt, wire, false);
                 None
             }
         }

@@ -18,7 +18,12 @@ pub(crate) mod verdict;
 use tidelog_core::rng::Rng;
 use tidelog_properties::Details;
 
+use super::checks::report_stuck;
+use super::cluster::Cluster;
+use super::faults::nemesis::Nemesis;
+use super::machines::Machines;
 use super::{Options, Phase, SimEvent, World};
+use crate::oracle::Oracles;
 use crate::random::streams;
 use crate::scenario::SECOND;
 use crate::scenario::lab::LabSpec;
@@ -26,11 +31,12 @@ use crate::scenario::lab::faults::Action;
 use crate::scenario::plan::Plan;
 use crate::workload;
 use application::Application;
-use clients::LabClients;
+use clients::{LabClients, busy_client, unready_client};
 use faults::FaultSchedule;
 use interception::Interceptions;
 use measurements::Counters;
 use outside::Outside;
+use scaling::{pending_change, remove_throttle};
 use targets::Cause;
 
 /// The interval between checks of the run's progress before and after the start, in microseconds.
@@ -57,7 +63,7 @@ const TIMED_RULES: &[&str] = &[
 
 /// A scheduled step of a lab run.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum LabEvent {
+pub(crate) enum LabEvent {
     Poll,
     Fire { fault: usize, cause: Option<Cause> },
     EndSlowDisk,
@@ -81,7 +87,7 @@ enum Stage {
 
 /// The state of a lab run.
 #[derive(Debug)]
-pub(super) struct LabRun {
+pub(crate) struct LabRun {
     spec: LabSpec,
     stage: Stage,
     /// When the current stage fails.
@@ -97,8 +103,154 @@ pub(super) struct LabRun {
 }
 
 impl LabRun {
+    pub(super) fn of(lab: &mut Option<Box<Self>>) -> &mut Self {
+        lab.as_mut().expect("only a lab run has lab events")
+    }
+
     pub(super) fn fault_count(&self) -> usize {
         self.spec.faults.len()
+    }
+
+    pub(super) fn on_event(&mut self, cluster: &mut Cluster, nemesis: &Nemesis, event: LabEvent) {
+        match event {
+            LabEvent::Poll => self.poll(cluster),
+            LabEvent::Fire { fault, cause } => self.fire_fault(cluster, nemesis, fault, cause),
+            LabEvent::EndSlowDisk => self.update_disk_latencies(&cluster.rt, &mut cluster.machines),
+            LabEvent::ResumeClient { client } => self.resume_client_if_due(&mut cluster.rt, client),
+            LabEvent::End => self.end_experiment(cluster),
+        }
+    }
+
+    fn enter_stage(&mut self, cluster: &mut Cluster, stage: Stage) {
+        let spec = &self.spec;
+        let allowed = match stage {
+            Stage::FormingCluster | Stage::CreatingTopics | Stage::JoiningClients => {
+                SETUP_TIMEOUT + SETUP_TICKS * spec.cluster.settings.tick.0
+            }
+            Stage::Settling => spec.settle,
+            Stage::Reading => spec.settle + READ_TIMEOUT,
+            Stage::Running | Stage::Finished => u64::MAX,
+        };
+        let deadline = cluster.rt.now.saturating_add(allowed);
+        cluster.rt.phase = match stage {
+            Stage::Settling => Phase::Settling { deadline, quiet_from: cluster.rt.now },
+            Stage::Reading => Phase::Reading { deadline },
+            Stage::Finished => Phase::Done,
+            _ => Phase::Faults,
+        };
+        // The time in which all brokers learn of a new leader depends on the settings, so no oracle may bound it.
+        cluster.machines.stale_leaders_until = u64::MAX;
+        self.stage = stage;
+        self.deadline = deadline;
+        self.start_application(cluster, stage);
+    }
+
+    /// Moves on to the next stage if the current one is complete or overdue.
+    pub(super) fn poll(&mut self, cluster: &mut Cluster) {
+        let Cluster { rt, machines, clients, oracles, .. } = cluster;
+        let LabRun { stage, deadline, .. } = *self;
+        let waiting = match stage {
+            Stage::FormingCluster => machines.stuck_brokers().or_else(|| self.unregistered_brokers(machines)),
+            Stage::CreatingTopics | Stage::JoiningClients => {
+                unready_client(clients).or_else(|| machines.stuck_brokers())
+            }
+            Stage::Running | Stage::Finished => None,
+            Stage::Settling => (machines.stuck_brokers().or_else(|| pending_change(rt, machines, clients)))
+                .or_else(|| busy_client(clients))
+                .or_else(|| self.lagging_consumer(clients)),
+            Stage::Reading => self.busy_reader(clients).or_else(|| self.busy_observer(clients)),
+        };
+        match waiting {
+            // This renews the deadline.
+            None if self.waits_for_outside(stage) => self.enter_stage(cluster, stage),
+            None => self.complete_stage(cluster, stage),
+            Some(_) if rt.now < deadline => {}
+            Some(problem) if stage < Stage::Running => {
+                self.setup_failure = Some(problem);
+                rt.phase = Phase::Done;
+            }
+            Some(_) if self.spec.allow_data_loss || self.has_application_interfered() => {
+                if !self.waits_for_outside(stage) {
+                    self.complete_stage(cluster, stage);
+                }
+            }
+            Some(problem) => {
+                report_stuck(rt, oracles, problem);
+                rt.phase = Phase::Done;
+            }
+        }
+        let interval = if self.stage < Stage::Running { SETUP_INTERVAL } else { POLL_INTERVAL };
+        cluster.rt.queue.push(cluster.rt.now + interval, SimEvent::Lab(LabEvent::Poll));
+    }
+
+    fn complete_stage(&mut self, cluster: &mut Cluster, stage: Stage) {
+        let seed = cluster.rt.scenario.seed;
+        match stage {
+            Stage::FormingCluster => {
+                cluster.add_client(workload::lab::topic_creator(&self.spec, seed), 1);
+                self.enter_stage(cluster, Stage::CreatingTopics);
+            }
+            Stage::CreatingTopics => {
+                self.add_declared_clients(cluster);
+                self.enter_stage(cluster, Stage::JoiningClients);
+            }
+            Stage::JoiningClients => self.start_experiment(cluster),
+            Stage::Running | Stage::Finished => {}
+            Stage::Settling => {
+                self.start_final_read(cluster);
+                self.enter_stage(cluster, Stage::Reading);
+            }
+            Stage::Reading => self.enter_stage(cluster, Stage::Finished),
+        }
+    }
+
+    /// Starts the experiment's clock: producers begin to send, and faults are scheduled.
+    fn start_experiment(&mut self, cluster: &mut Cluster) {
+        cluster.rt.add_to_timeline(None, "every partition has a leader, and the experiment starts".to_owned());
+        self.enter_stage(cluster, Stage::Running);
+        let spec = &self.spec;
+        let end = cluster.rt.now + spec.duration;
+        if spec.faults.iter().any(|fault| matches!(fault.action, Action::Wipe)) {
+            let config = workload::lab::own_config("lab-operator", spec, cluster.rt.scenario.seed);
+            cluster
+                .add_client(workload::operator(config, Rng::stream(cluster.rt.scenario.seed, &[streams::LAB, 2])), 1);
+        }
+        if cluster.rt.scenario.variations.scaling.is_some() {
+            let config = workload::lab::own_config("lab-scaler", &self.spec, cluster.rt.scenario.seed);
+            cluster.add_client(Box::new(workload::scaling::LabOperator::new(config)), 1);
+        }
+        let Cluster { rt, clients, .. } = cluster;
+        rt.scenario.chaos = end;
+        clients.shared.lab.window = Some((rt.now, end));
+        self.counters.is_counting = true;
+        self.wake_producers(rt, clients);
+        self.schedule_faults(rt);
+        rt.queue.push(end, SimEvent::Lab(LabEvent::End));
+    }
+
+    /// Stops the producers and ends all faults, unless the experiment has ended already.
+    fn end_experiment(&mut self, cluster: &mut Cluster) {
+        let Cluster { rt, clients, .. } = cluster;
+        if self.stage != Stage::Running {
+            return;
+        }
+        rt.scenario.chaos = rt.now;
+        clients.shared.lab.window = clients.shared.lab.window.map(|(start, _)| (start, rt.now));
+        self.counters.is_counting = false;
+        self.enter_stage(cluster, Stage::Settling);
+        cluster.end_all_faults();
+        self.update_disk_latencies(&cluster.rt, &mut cluster.machines);
+        self.restore_clients(cluster);
+        remove_throttle(&cluster.rt, &mut cluster.clients);
+    }
+
+    /// Topics are spread only over the brokers that have registered.
+    fn unregistered_brokers(&self, machines: &Machines) -> Option<Details> {
+        let founders = &machines.hosts[..self.spec.cluster.brokers as usize];
+        let images = founders.iter().map(|host| host.process.as_ref()?.broker.inspect().image());
+        let known = images.map(|image| image.map_or(0, |image| image.brokers().len())).min()?;
+        (known < founders.len())
+            .then(|| Details::new("every broker registers", format!("only {known} brokers have registered")))
     }
 }
 
@@ -109,18 +261,18 @@ impl World {
     /// its results.
     pub fn with_lab(spec: &LabSpec, seed: u64, options: Options) -> Self {
         let mut world = Self::without_events(spec.scenario(seed), Plan::default(), options);
-        world.disable_unsuitable_rules(spec);
+        disable_unsuitable_rules(&mut world.cluster.oracles, spec);
         let cluster = &spec.cluster;
-        world.net.set_latencies(cluster.network_latency, cluster.client_latency);
-        world.digest.word(seed);
-        for host in &mut world.hosts {
+        world.cluster.network.net.set_latencies(cluster.network_latency, cluster.client_latency);
+        world.cluster.rt.digest.word(seed);
+        for host in &mut world.cluster.machines.hosts {
             host.config.settings = cluster.settings.clone();
             host.options = cluster.options.clone();
             host.sync_latency = cluster.disk_sync;
             // The other brokers start when they join.
             host.lost = host.index >= cluster.brokers;
-            let at = world.nemesis.below(world.scenario.spread);
-            world.queue.push(at, SimEvent::Boot { broker_index: host.index, incarnation: 0 });
+            let at = world.cluster.rt.rng.below(world.cluster.rt.scenario.spread);
+            world.cluster.rt.queue.push(at, SimEvent::Boot { broker_index: host.index, incarnation: 0 });
         }
         world.lab = Some(Box::new(LabRun {
             spec: spec.clone(),
@@ -134,173 +286,33 @@ impl World {
             application: None,
             outside: None,
         }));
-        world.enter_stage(Stage::FormingCluster);
-        world.queue.push(SETUP_INTERVAL, SimEvent::Lab(LabEvent::Poll));
+        LabRun::of(&mut world.lab).enter_stage(&mut world.cluster, Stage::FormingCluster);
+        world.cluster.rt.queue.push(SETUP_INTERVAL, SimEvent::Lab(LabEvent::Poll));
         world
-    }
-
-    fn disable_unsuitable_rules(&mut self, spec: &LabSpec) {
-        self.oracles.disable(TIMED_RULES);
-        let settings = &spec.cluster.settings;
-        // The oracle takes a gap of a second between two steps for a pause.
-        if settings.tick.0 >= SECOND / 2 {
-            self.oracles.disable(&["pause-blamed"]);
-        }
-        // The oracle does not know when the offsets of a lab run expire.
-        if settings.groups.offsets_retention.0 < 2 * (spec.duration + spec.settle) {
-            self.oracles.disable(&["lost-commit"]);
-        }
-        // A rejected batch leaves a gap in the sequence numbers that no broker has caused.
-        if spec.faults.iter().any(|fault| matches!(fault.action, Action::Intercept { error: Some(_), .. })) {
-            self.oracles.disable(&["sequence-broken"]);
-        }
-        // Every guarantee assumes that a majority keeps its disks.
-        if spec.allow_data_loss {
-            self.oracles.disable_all();
-        }
     }
 
     fn lab(&self) -> &LabRun {
         self.lab.as_ref().expect("only a lab run has lab events")
     }
+}
 
-    fn lab_mut(&mut self) -> &mut LabRun {
-        self.lab.as_mut().expect("only a lab run has lab events")
+fn disable_unsuitable_rules(oracles: &mut Oracles, spec: &LabSpec) {
+    oracles.disable(TIMED_RULES);
+    let settings = &spec.cluster.settings;
+    // The oracle takes a gap of a second between two steps for a pause.
+    if settings.tick.0 >= SECOND / 2 {
+        oracles.disable(&["pause-blamed"]);
     }
-
-    pub(super) fn on_lab_event(&mut self, event: LabEvent) {
-        match event {
-            LabEvent::Poll => self.poll_lab(),
-            LabEvent::Fire { fault, cause } => self.fire_lab_fault(fault, cause),
-            LabEvent::EndSlowDisk => self.update_disk_latencies(),
-            LabEvent::ResumeClient { client } => self.resume_client_if_due(client),
-            LabEvent::End => self.end_experiment(),
-        }
+    // The oracle does not know when the offsets of a lab run expire.
+    if settings.groups.offsets_retention.0 < 2 * (spec.duration + spec.settle) {
+        oracles.disable(&["lost-commit"]);
     }
-
-    fn enter_stage(&mut self, stage: Stage) {
-        let spec = &self.lab().spec;
-        let allowed = match stage {
-            Stage::FormingCluster | Stage::CreatingTopics | Stage::JoiningClients => {
-                SETUP_TIMEOUT + SETUP_TICKS * spec.cluster.settings.tick.0
-            }
-            Stage::Settling => spec.settle,
-            Stage::Reading => spec.settle + READ_TIMEOUT,
-            Stage::Running | Stage::Finished => u64::MAX,
-        };
-        let deadline = self.now.saturating_add(allowed);
-        self.phase = match stage {
-            Stage::Settling => Phase::Settling { deadline, quiet_from: self.now },
-            Stage::Reading => Phase::Reading { deadline },
-            Stage::Finished => Phase::Done,
-            _ => Phase::Faults,
-        };
-        // The time in which all brokers learn of a new leader depends on the settings, so no oracle may bound it.
-        self.stale_leaders_until = u64::MAX;
-        self.lab_mut().stage = stage;
-        self.lab_mut().deadline = deadline;
-        self.start_application(stage);
+    // A rejected batch leaves a gap in the sequence numbers that no broker has caused.
+    if spec.faults.iter().any(|fault| matches!(fault.action, Action::Intercept { error: Some(_), .. })) {
+        oracles.disable(&["sequence-broken"]);
     }
-
-    /// Moves on to the next stage if the current one is complete or overdue.
-    fn poll_lab(&mut self) {
-        let LabRun { stage, deadline, .. } = *self.lab();
-        let waiting = match stage {
-            Stage::FormingCluster => self.stuck_brokers().or_else(|| self.unregistered_brokers()),
-            Stage::CreatingTopics | Stage::JoiningClients => self.unready_client().or_else(|| self.stuck_brokers()),
-            Stage::Running | Stage::Finished => None,
-            Stage::Settling => (self.stuck_brokers().or_else(|| scaling::unfinished(self)))
-                .or_else(|| self.busy_client())
-                .or_else(|| self.lagging_consumer()),
-            Stage::Reading => self.busy_reader().or_else(|| self.busy_observer()),
-        };
-        match waiting {
-            // This renews the deadline.
-            None if self.waits_for_outside(stage) => self.enter_stage(stage),
-            None => self.complete_stage(stage),
-            Some(_) if self.now < deadline => {}
-            Some(problem) if stage < Stage::Running => {
-                self.lab_mut().setup_failure = Some(problem);
-                self.phase = Phase::Done;
-            }
-            Some(_) if self.lab().spec.allow_data_loss || self.has_application_interfered() => {
-                if !self.waits_for_outside(stage) {
-                    self.complete_stage(stage);
-                }
-            }
-            Some(problem) => {
-                self.report_stuck(problem);
-                self.phase = Phase::Done;
-            }
-        }
-        let interval = if self.lab().stage < Stage::Running { SETUP_INTERVAL } else { POLL_INTERVAL };
-        self.queue.push(self.now + interval, SimEvent::Lab(LabEvent::Poll));
-    }
-
-    fn complete_stage(&mut self, stage: Stage) {
-        let seed = self.scenario.seed;
-        match stage {
-            Stage::FormingCluster => {
-                self.add_client(workload::lab::topic_creator(&self.lab().spec, seed), 1);
-                self.enter_stage(Stage::CreatingTopics);
-            }
-            Stage::CreatingTopics => {
-                self.add_declared_clients();
-                self.enter_stage(Stage::JoiningClients);
-            }
-            Stage::JoiningClients => self.start_experiment(),
-            Stage::Running | Stage::Finished => {}
-            Stage::Settling => {
-                self.start_final_read();
-                self.enter_stage(Stage::Reading);
-            }
-            Stage::Reading => self.enter_stage(Stage::Finished),
-        }
-    }
-
-    /// Starts the experiment's clock: producers begin to send, and faults are scheduled.
-    fn start_experiment(&mut self) {
-        self.add_to_timeline(None, "every partition has a leader, and the experiment starts".to_owned());
-        self.enter_stage(Stage::Running);
-        let spec = &self.lab().spec;
-        let end = self.now + spec.duration;
-        if spec.faults.iter().any(|fault| matches!(fault.action, Action::Wipe)) {
-            let config = workload::lab::own_config("lab-operator", spec, self.scenario.seed);
-            self.add_client(workload::operator(config, Rng::stream(self.scenario.seed, &[streams::LAB, 2])), 1);
-        }
-        if self.scaling.is_some() {
-            let config = workload::lab::own_config("lab-scaler", &self.lab().spec, self.scenario.seed);
-            self.add_client(Box::new(workload::scaling::LabOperator::new(config)), 1);
-        }
-        self.scenario.chaos = end;
-        self.shared.lab.window = Some((self.now, end));
-        self.lab_mut().counters.is_counting = true;
-        self.wake_producers();
-        self.schedule_lab_faults();
-        self.queue.push(end, SimEvent::Lab(LabEvent::End));
-    }
-
-    /// Stops the producers and ends all faults, unless the experiment has ended already.
-    fn end_experiment(&mut self) {
-        if self.lab().stage != Stage::Running {
-            return;
-        }
-        self.scenario.chaos = self.now;
-        self.shared.lab.window = self.shared.lab.window.map(|(start, _)| (start, self.now));
-        self.lab_mut().counters.is_counting = false;
-        self.enter_stage(Stage::Settling);
-        self.end_all_faults();
-        self.update_disk_latencies();
-        self.restore_clients();
-        scaling::end(self);
-    }
-
-    /// Topics are spread only over the brokers that have registered.
-    fn unregistered_brokers(&self) -> Option<Details> {
-        let founders = &self.hosts[..self.lab().spec.cluster.brokers as usize];
-        let images = founders.iter().map(|host| host.process.as_ref()?.broker.inspect().image());
-        let known = images.map(|image| image.map_or(0, |image| image.brokers().len())).min()?;
-        (known < founders.len())
-            .then(|| Details::new("every broker registers", format!("only {known} brokers have registered")))
+    // Every guarantee assumes that a majority keeps its disks.
+    if spec.allow_data_loss {
+        oracles.disable_all();
     }
 }

@@ -7,16 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::client::{self, CallId, Config, Effect, Failure};
+use tidelog_core::client;
+use tidelog_core::client::{CallId, Config, Effect, Failure};
 use tidelog_properties::Details;
 use tidelog_text::escape;
 
-use super::Stage;
 use super::application::ApplicationFailure;
+use super::{LabRun, Stage};
 use crate::machine::clock::EPOCH_MS;
 use crate::scenario::lab::LabSpec;
 use crate::workload::outside_connections::Output;
 use crate::workload::program::{Program, WorkloadContext};
+use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
+use crate::world::runtime::Runtime;
 use crate::world::{Options, Phase, World};
 
 /// The address that brokers advertise.
@@ -137,12 +141,103 @@ impl Program for OutsideClient {
     }
 }
 
+impl LabRun {
+    fn outside(&self) -> &Outside {
+        self.outside.as_ref().expect("the run has outside clients")
+    }
+
+    fn outside_mut(&mut self) -> &mut Outside {
+        self.outside.as_mut().expect("the run has outside clients")
+    }
+
+    /// Whether a stage that is otherwise complete must go on, for the first connection or for the application's end.
+    pub(super) fn waits_for_outside(&mut self, stage: Stage) -> bool {
+        let Some(outside) = &mut self.outside else { return false };
+        outside.is_ready |= stage == Stage::JoiningClients;
+        matches!(stage, Stage::JoiningClients | Stage::Settling) && !outside.has_finished
+    }
+
+    fn open_from_outside(&mut self, cluster: &mut Cluster, conn: u64, broker: u32, name: &str) {
+        if self.stage == Stage::JoiningClients {
+            self.start_experiment(cluster);
+        }
+        let client = self.outside_client(cluster, name);
+        if cluster.clients.all[client as usize].down {
+            return cluster.clients.shared.outside.outputs.push(Output::Close { conn });
+        }
+        cluster.clients.shared.outside.open(conn, client);
+        let effect = Effect::Connect { conn, host: format!("broker-{broker}"), port: 9092 };
+        cluster.run_program(client, |_, cx| cx.net_effects.push(effect));
+    }
+
+    /// Returns the client that carries the connections of a process instance or `client.id`, and adds it if it is new.
+    fn outside_client(&mut self, cluster: &mut Cluster, name: &str) -> u32 {
+        if let Some(client) = self.outside().clients.get(name) {
+            return *client;
+        }
+        let is_target = self.spec.client_names_in_faults().any(|(_, known)| known == name);
+        if cluster.clients.all.len() >= if is_target { NAMED_CLIENTS_MAX } else { CLIENTS_MAX } && name != OTHER_CLIENTS
+        {
+            return self.outside_client(cluster, OTHER_CLIENTS);
+        }
+        let program = Box::new(OutsideClient { name: name.to_owned() });
+        let client =
+            self.add_application_client(cluster, name, program).expect("the limits leave room for one more client");
+        self.outside_mut().clients.insert(name.to_owned(), client);
+        client
+    }
+
+    fn finish_outside(&mut self, cluster: &mut Cluster, failure: Option<String>) {
+        self.outside_mut().has_finished = true;
+        if let Some(failure) = failure {
+            let failure = escape(&failure);
+            self.add_failure(
+                &cluster.rt,
+                ApplicationFailure {
+                    name: "command".to_owned(),
+                    message: format!("The command {failure}"),
+                    details: Details::new("the command exits with status 0", format!("it {failure}")),
+                },
+            );
+        }
+        cluster
+            .clients
+            .shared
+            .outside
+            .ids()
+            .into_iter()
+            .for_each(|conn| submit(cluster, conn, Effect::Disconnect { conn }));
+        if self.stage < Stage::Running {
+            let problem = Details::new("a client connects", "no client had connected to BOOTSTRAP_SERVERS");
+            self.setup_failure = Some(problem);
+            cluster.rt.phase = Phase::Done;
+        }
+        self.end_experiment(cluster);
+    }
+}
+
+impl World {
+    /// Replays the recorded inputs, if the run has any.
+    pub(crate) fn replay_traffic(&mut self) {
+        let Some(outside) = self.lab.as_mut().and_then(|lab| lab.outside.as_mut()) else { return };
+        for (at, input) in std::mem::take(&mut outside.unplayed) {
+            self.run_until(at);
+            self.apply(input);
+            self.take_outputs();
+        }
+        // Someone may have cut the recording short, and without this input the run would never end.
+        if !self.lab().outside().has_finished {
+            self.apply(Input::Finish { failure: None });
+        }
+    }
+}
+
 #[doc(hidden)]
 impl World {
     /// Creates the world of a lab run with outside clients. [`World::run`] first replays the inputs of `traffic`.
     pub fn with_traffic(spec: &LabSpec, seed: u64, mut traffic: Traffic, options: Options) -> Self {
         let mut world = Self::with_lab(spec, seed, options);
-        for (host, port) in world.hosts.iter_mut().zip(&traffic.ports) {
+        for (host, port) in world.cluster.machines.hosts.iter_mut().zip(&traffic.ports) {
             HOST.clone_into(&mut host.config.host);
             host.config.port = *port;
             host.epoch_shift_ms = traffic.wall_ms - EPOCH_MS;
@@ -152,54 +247,58 @@ impl World {
         for process in &spec.processes {
             for name in process.instance_names() {
                 let program = Box::new(OutsideClient { name: name.clone() });
-                let client = world.add_application_client(&process.name, program);
+                let client =
+                    LabRun::of(&mut world.lab).add_application_client(&mut world.cluster, &process.name, program);
                 outside.clients.insert(name, client.expect("a file has few enough clients"));
             }
         }
-        world.lab_mut().outside = Some(outside);
+        LabRun::of(&mut world.lab).outside = Some(outside);
         world
     }
 
     /// Runs until the cluster waits for the first connection, or the run has ended.
     pub fn run_until_ready(&mut self) {
-        while !self.has_ended() && !self.outside().is_ready {
-            self.run_until(self.now + SETUP_STEP);
+        while !self.has_ended() && !self.lab().outside().is_ready {
+            self.run_until(self.cluster.rt.now + SETUP_STEP);
         }
     }
 
     /// Whether the run is over. Before [`Input::Finish`], that means that an oracle has failed.
     pub fn has_ended(&self) -> bool {
-        self.phase == Phase::Done
+        self.cluster.rt.phase == Phase::Done
     }
 
     /// Returns the time of the next event.
     pub fn next_event_at(&self) -> u64 {
-        self.queue.next_at()
+        self.cluster.rt.queue.next_at()
     }
 
     /// Whether the broker with this id would accept a connection.
     pub fn accepts_clients(&self, broker: u32) -> bool {
-        self.hosts[broker as usize - 1].process.as_ref().is_some_and(|process| process.broker.accepts_clients())
+        self.cluster.machines.hosts[broker as usize - 1]
+            .process
+            .as_ref()
+            .is_some_and(|process| process.broker.accepts_clients())
     }
 
     /// Returns the state that a process instance must be in.
     pub fn process_state(&self, instance: &str) -> ProcessState {
-        let client = self.outside().clients[instance];
-        let state = &self.clients[client as usize];
+        let client = self.lab().outside().clients[instance];
+        let state = &self.cluster.clients.all[client as usize];
         ProcessState { kills: state.incarnation, is_down: state.down, is_paused: self.lab().clients.is_paused(client) }
     }
 
     /// Returns what the host must do since the last call.
     pub fn take_outputs(&mut self) -> Vec<Output> {
-        std::mem::take(&mut self.shared.outside.outputs)
+        std::mem::take(&mut self.cluster.clients.shared.outside.outputs)
     }
 
     /// Returns the recording of all inputs so far.
     pub fn traffic(&self) -> Traffic {
-        let mut traffic = self.outside().traffic.clone();
+        let mut traffic = self.lab().outside().traffic.clone();
         // An oracle has ended the run. A replay ends there too, unless it is with a version that has fixed the bug.
-        if !self.outside().has_finished {
-            traffic.inputs.push((self.now, Input::Finish { failure: None }));
+        if !self.lab().outside().has_finished {
+            traffic.inputs.push((self.cluster.rt.now, Input::Finish { failure: None }));
         }
         traffic
     }
@@ -207,117 +306,49 @@ impl World {
     /// Records an input, and applies it at the current time.
     pub fn apply(&mut self, input: Input) {
         // A replay cannot know which inputs of one moment came together, so each follows all events of that moment.
-        let now = self.now;
+        let now = self.cluster.rt.now;
         self.run_until(now);
         if self.has_ended() {
             return;
         }
-        self.outside_mut().traffic.inputs.push((now, input.clone()));
-        self.queue.cause = None;
+        LabRun::of(&mut self.lab).outside_mut().traffic.inputs.push((now, input.clone()));
+        self.cluster.rt.queue.cause = None;
         match input {
-            Input::Open { conn, broker, client } => self.open_from_outside(conn, broker, &client),
-            Input::Bytes { conn, bytes } => self.submit(conn, Effect::Transmit { conn, bytes: vec![bytes] }),
-            Input::Close { conn } => self.submit(conn, Effect::Disconnect { conn }),
-            Input::Note { text } => self.add_to_timeline(None, escape(&text).to_string()),
+            Input::Open { conn, broker, client } => {
+                LabRun::of(&mut self.lab).open_from_outside(&mut self.cluster, conn, broker, &client)
+            }
+            Input::Bytes { conn, bytes } => {
+                submit(&mut self.cluster, conn, Effect::Transmit { conn, bytes: vec![bytes] })
+            }
+            Input::Close { conn } => submit(&mut self.cluster, conn, Effect::Disconnect { conn }),
+            Input::Note { text } => self.cluster.rt.add_to_timeline(None, escape(&text).to_string()),
             Input::Exit { instance } => {
-                self.outside_mut().exited.insert(instance);
+                LabRun::of(&mut self.lab).outside_mut().exited.insert(instance);
             }
             Input::Restart { instance } => {
-                self.outside_mut().exited.remove(&instance);
+                LabRun::of(&mut self.lab).outside_mut().exited.remove(&instance);
             }
-            Input::Finish { failure } => self.finish_outside(failure),
+            Input::Finish { failure } => LabRun::of(&mut self.lab).finish_outside(&mut self.cluster, failure),
         }
     }
 }
 
-impl World {
-    fn outside(&self) -> &Outside {
-        self.lab().outside.as_ref().expect("the run has outside clients")
-    }
+/// Reports that a broker has closed the connection of an application's client because of its bytes.
+pub(crate) fn report_invalid_request(
+    rt: &mut Runtime,
+    clients: &mut Clients,
+    client: u32,
+    broker_index: u32,
+    reason: &str,
+) {
+    let name = clients.all[client as usize].program.label();
+    let message = format!("broker {} closes a connection of client {client} ({name}): {reason}", broker_index + 1);
+    rt.add_to_timeline(Some(broker_index), message.clone());
+    clients.shared.outside.outputs.push(Output::Rejected { message });
+}
 
-    fn outside_mut(&mut self) -> &mut Outside {
-        self.lab.as_mut().and_then(|lab| lab.outside.as_mut()).expect("the run has outside clients")
-    }
-
-    /// Replays the recorded inputs, if the run has any.
-    pub(in crate::world) fn replay_traffic(&mut self) {
-        let Some(outside) = self.lab.as_mut().and_then(|lab| lab.outside.as_mut()) else { return };
-        for (at, input) in std::mem::take(&mut outside.unplayed) {
-            self.run_until(at);
-            self.apply(input);
-            self.take_outputs();
-        }
-        // Someone may have cut the recording short, and without this input the run would never end.
-        if !self.outside().has_finished {
-            self.apply(Input::Finish { failure: None });
-        }
-    }
-
-    /// Whether a stage that is otherwise complete must go on, for the first connection or for the application's end.
-    pub(super) fn waits_for_outside(&mut self, stage: Stage) -> bool {
-        let Some(outside) = self.lab.as_mut().and_then(|lab| lab.outside.as_mut()) else { return false };
-        outside.is_ready |= stage == Stage::JoiningClients;
-        matches!(stage, Stage::JoiningClients | Stage::Settling) && !outside.has_finished
-    }
-
-    /// Reports that a broker has closed the connection of an application's client because of its bytes.
-    pub(in crate::world) fn report_invalid_request(&mut self, client: u32, broker_index: u32, reason: &str) {
-        let name = self.clients[client as usize].program.label();
-        let message = format!("broker {} closes a connection of client {client} ({name}): {reason}", broker_index + 1);
-        self.add_to_timeline(Some(broker_index), message.clone());
-        self.shared.outside.outputs.push(Output::Rejected { message });
-    }
-
-    fn open_from_outside(&mut self, conn: u64, broker: u32, name: &str) {
-        if self.lab().stage == Stage::JoiningClients {
-            self.start_experiment();
-        }
-        let client = self.outside_client(name);
-        if self.clients[client as usize].down {
-            return self.shared.outside.outputs.push(Output::Close { conn });
-        }
-        self.shared.outside.open(conn, client);
-        let effect = Effect::Connect { conn, host: format!("broker-{broker}"), port: 9092 };
-        self.run_program(client, |_, cx| cx.net_effects.push(effect));
-    }
-
-    /// Returns the client that carries the connections of a process instance or `client.id`, and adds it if it is new.
-    fn outside_client(&mut self, name: &str) -> u32 {
-        if let Some(client) = self.outside().clients.get(name) {
-            return *client;
-        }
-        let is_target = self.lab().spec.client_names_in_faults().any(|(_, known)| known == name);
-        if self.clients.len() >= if is_target { NAMED_CLIENTS_MAX } else { CLIENTS_MAX } && name != OTHER_CLIENTS {
-            return self.outside_client(OTHER_CLIENTS);
-        }
-        let program = Box::new(OutsideClient { name: name.to_owned() });
-        let client = self.add_application_client(name, program).expect("the limits leave room for one more client");
-        self.outside_mut().clients.insert(name.to_owned(), client);
-        client
-    }
-
-    fn submit(&mut self, conn: u64, effect: Effect) {
-        if let Some((client, effect)) = self.shared.outside.submit(conn, effect) {
-            self.run_program(client, |_, cx| cx.net_effects.push(effect));
-        }
-    }
-
-    fn finish_outside(&mut self, failure: Option<String>) {
-        self.outside_mut().has_finished = true;
-        if let Some(failure) = failure {
-            let failure = escape(&failure);
-            self.fail_application(ApplicationFailure {
-                name: "command".to_owned(),
-                message: format!("The command {failure}"),
-                details: Details::new("the command exits with status 0", format!("it {failure}")),
-            });
-        }
-        self.shared.outside.ids().into_iter().for_each(|conn| self.submit(conn, Effect::Disconnect { conn }));
-        if !self.has_started() {
-            let problem = Details::new("a client connects", "no client had connected to BOOTSTRAP_SERVERS");
-            self.lab_mut().setup_failure = Some(problem);
-            self.phase = Phase::Done;
-        }
-        self.end_experiment();
+fn submit(cluster: &mut Cluster, conn: u64, effect: Effect) {
+    if let Some((client, effect)) = cluster.clients.shared.outside.submit(conn, effect) {
+        cluster.run_program(client, |_, cx| cx.net_effects.push(effect));
     }
 }

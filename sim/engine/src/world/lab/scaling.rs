@@ -1,26 +1,29 @@
 //! Starts the joins, decommissions and moves of a lab file.
 
-use tidelog_core::client::{NodeOperation, Reassignment};
-use tidelog_core::client::{Operation, PartitionOperation};
+use tidelog_core::client::{NodeOperation, Operation, PartitionOperation, Reassignment};
 use tidelog_core::id::NodeId;
 use tidelog_properties::Details;
 
 use crate::scenario::lab::scaling::Change;
 use crate::workload::scaling::{configure_balancer, set_throttle};
-use crate::world::World;
-use crate::world::scaling::unfinished_change;
+use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
+use crate::world::machines::Machines;
+use crate::world::machines::placement::unfinished_change;
+use crate::world::runtime::Runtime;
 
 /// Starts the change of the fault at `position`. `target` is the index of its broker, if it has one.
-pub(super) fn start(world: &mut World, position: usize, change: &Change, target: Option<u32>) {
+pub(super) fn start_change(cluster: &mut Cluster, position: usize, change: &Change, target: Option<u32>) {
     let mut orders = Vec::new();
     match change {
         Change::Join { node, balance_after } => {
-            let members = world.hosts.iter().filter(|host| host.member).map(|host| host.config.node).collect();
-            let host = &mut world.hosts[*node as usize - 1];
+            let members =
+                cluster.machines.hosts.iter().filter(|host| host.member).map(|host| host.config.node).collect();
+            let host = &mut cluster.machines.hosts[*node as usize - 1];
             host.lost = false;
             host.options.membership.joins = true;
             host.config.voters = members;
-            world.boot(node - 1, 0);
+            cluster.boot(node - 1, 0);
             orders.push(configure_balancer(Some(balance_after / 1_000)));
         }
         Change::Decommission => {
@@ -32,20 +35,20 @@ pub(super) fn start(world: &mut World, position: usize, change: &Change, target:
             orders.push(Operation::Partitions(Box::new(PartitionOperation::Reassign(vec![reassignment]))));
         }
     }
-    world.shared.scaling.orders.extend(orders.into_iter().map(|operation| (Some(position), operation)));
+    cluster.clients.shared.scaling.orders.extend(orders.into_iter().map(|operation| (Some(position), operation)));
 }
 
 /// Removes the throttle at the end of the experiment, so that the moves can finish.
-pub(super) fn end(world: &mut World) {
-    if world.scaling.is_some() {
-        world.shared.scaling.orders.push_back((None, set_throttle(None)));
+pub(super) fn remove_throttle(rt: &Runtime, clients: &mut Clients) {
+    if rt.scenario.variations.scaling.is_some() {
+        clients.shared.scaling.orders.push_back((None, set_throttle(None)));
     }
 }
 
 /// Describes a change that has not finished.
-pub(super) fn unfinished(world: &World) -> Option<Details> {
-    world.scaling.as_ref()?;
-    let ordered = world.shared.scaling.orders.front().map(|_| "the controller to accept a change".to_owned());
-    let change = ordered.or_else(|| unfinished_change(&world.hosts))?;
+pub(super) fn pending_change(rt: &Runtime, machines: &Machines, clients: &Clients) -> Option<Details> {
+    rt.scenario.variations.scaling.as_ref()?;
+    let ordered = clients.shared.scaling.orders.front().map(|_| "the controller to accept a change".to_owned());
+    let change = ordered.or_else(|| unfinished_change(&machines.hosts))?;
     Some(Details::new("every move and decommission finishes", format!("the operator is waiting for {change}")))
 }

@@ -3,12 +3,14 @@
 
 use tidelog_properties::{DetailedViolation, Details, Fact};
 
-use super::Stage;
 use super::measurements::Measurements;
+use super::{LabRun, Stage};
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::lab::faults::{Action, LabFault, Trigger};
 use crate::scenario::lab::values::show_duration;
 use crate::world::World;
+use crate::world::clients::Clients;
+use crate::world::faults::nemesis::Nemesis;
 
 /// The start of the property of a finding that is a failed expectation of the user, not a failure of tidelog.
 const EXPECTATION: &str = "expect:";
@@ -34,26 +36,58 @@ impl Outcome {
     }
 }
 
+impl LabRun {
+    fn unfired_faults(&self, clients: &Clients, nemesis: &Nemesis) -> Vec<DetailedViolation> {
+        let start = clients.shared.lab.window.map_or(0, |(start, _)| start);
+        let mut unfired = Vec::new();
+        for (position, (fault, progress)) in self.spec.faults.iter().zip(&self.faults.progress).enumerate() {
+            let refusal = clients.shared.scaling.refusals.get(&position);
+            if (progress.has_fired && refusal.is_none()) || nemesis.skipped_faults.contains(&position) {
+                continue;
+            }
+            let reason = match (refusal, progress.missed) {
+                (Some(message), _) => format!("the cluster refused it: {}", message.trim_end_matches('.')),
+                (None, Some((at, reason))) => format!("{reason} {}", show_duration(at - start)),
+                (None, None) => why_unfired(fault, progress.requests),
+            };
+            let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
+            let label = tidelog_text::escape(&fault.label);
+            let message = format!("Fault {} ({label}){line} never fired: {reason}.", position + 1);
+            unfired.push(DetailedViolation::new("unfired-fault", message, Details::new("every fault fires", reason)));
+        }
+        unfired
+    }
+}
+
 impl World {
     /// Returns the results of a lab run so far, or `None` for any other run.
     pub fn measurements(&self) -> Option<Measurements> {
         let lab = self.lab.as_ref()?;
         let was_read = lab.stage == Stage::Finished;
-        Some(Measurements::new(&self.shared.lab, &lab.counters, &lab.faults.fired, self.now, was_read))
+        Some(Measurements::new(
+            &self.cluster.clients.shared.lab,
+            &lab.counters,
+            &lab.faults.fired,
+            self.cluster.rt.now,
+            was_read,
+        ))
     }
 
     /// Returns the outcome of a lab run in which no oracle has failed.
-    pub(in crate::world) fn lab_outcome(&mut self) -> Outcome {
+    pub(crate) fn lab_outcome(&mut self) -> Outcome {
         // An application that fails early leaves faults unfired, and that is not the news.
-        if let Some(application) = self.application().filter(|it| !it.failures.is_empty()) {
+        if let Some(application) = self.lab().application.as_ref().filter(|it| !it.failures.is_empty()) {
             return self.outcome_of_expectations(application.failures.clone());
         }
         if let Some(problem) = self.lab().setup_failure.clone() {
-            let message =
-                format!("The experiment did not start: after {} s, {}.", self.now / 1_000_000, problem.observed);
+            let message = format!(
+                "The experiment did not start: after {} s, {}.",
+                self.cluster.rt.now / 1_000_000,
+                problem.observed
+            );
             return self.build_outcome(Verdict::Vacuous, vec![DetailedViolation::new("not-started", message, problem)]);
         }
-        let unfired = self.unfired_faults();
+        let unfired = self.lab().unfired_faults(&self.cluster.clients, &self.nemesis);
         if !unfired.is_empty() {
             return self.build_outcome(Verdict::Vacuous, unfired);
         }
@@ -86,34 +120,12 @@ impl World {
             let faults = self.lab().faults.fired.iter().take(5);
             let details = Details::new(format!("{name} is {}", expectation.describe()), format!("it is {observed}"))
                 .facts(faults.map(|fault| Fact::new(fault.at, format!("The fault `{}` fires", fault.label))))
-                .fact(Fact::new(self.now, &message));
+                .fact(Fact::new(self.cluster.rt.now, &message));
             // The shrinker must not turn an exceeded bound into a run that measures nothing.
             let key = if value.is_some() { expectation.key.clone() } else { format!("{}-unmeasured", expectation.key) };
             failed.push((key, DetailedViolation::new("expectation", message + ".", details)));
         }
         failed
-    }
-
-    fn unfired_faults(&self) -> Vec<DetailedViolation> {
-        let lab = self.lab();
-        let start = self.shared.lab.window.map_or(0, |(start, _)| start);
-        let mut unfired = Vec::new();
-        for (position, (fault, progress)) in lab.spec.faults.iter().zip(&lab.faults.progress).enumerate() {
-            let refusal = self.shared.scaling.refusals.get(&position);
-            if (progress.has_fired && refusal.is_none()) || self.skipped_faults.contains(&position) {
-                continue;
-            }
-            let reason = match (refusal, progress.missed) {
-                (Some(message), _) => format!("the cluster refused it: {}", message.trim_end_matches('.')),
-                (None, Some((at, reason))) => format!("{reason} {}", show_duration(at - start)),
-                (None, None) => why_unfired(fault, progress.requests),
-            };
-            let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
-            let label = tidelog_text::escape(&fault.label);
-            let message = format!("Fault {} ({label}){line} never fired: {reason}.", position + 1);
-            unfired.push(DetailedViolation::new("unfired-fault", message, Details::new("every fault fires", reason)));
-        }
-        unfired
     }
 }
 

@@ -1,0 +1,167 @@
+//! Starts and ends the brokers' processes, and replaces their disks.
+
+use tidelog_core::effect::Input;
+use tidelog_core::id::NodeId;
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::rng::Rng;
+use tidelog_properties::{Details, Fact};
+
+use super::Cluster;
+use crate::scenario::SECOND;
+use crate::world::SimEvent;
+use crate::world::checks::audit::check_space;
+use crate::world::checks::full_disk::schedule_full_start_check;
+use crate::world::loops::{Actor, Cause};
+
+impl Cluster {
+    /// Reports a broker that halted without a cause.
+    pub(crate) fn on_unexpected_halt(&mut self, broker_index: u32, why: &str) {
+        self.end_process(broker_index, false);
+        let node = NodeId(broker_index + 1);
+        let message = format!("Broker {node} halted, although no fault other than crashes was injected: {why}.");
+        let details = Details::new("the broker runs", format!("it halts: {why}"))
+            .fact(self.machines.start_fact(broker_index))
+            .fact(Fact::broker(self.rt.now, node, format!("halts: {why}")));
+        self.oracles.findings.invariant("restart", node, message, details);
+    }
+
+    pub(crate) fn boot(&mut self, broker_index: u32, incarnation: u64) {
+        let Self { rt, machines, network, oracles, .. } = self;
+        let host = &mut machines[broker_index];
+        if host.incarnation != incarnation || host.process.is_some() || host.lost {
+            return;
+        }
+        host.boot(rt.now);
+        let incarnation = host.incarnation;
+        network.addresses.iter_mut().for_each(|it| it.on_start(&machines[broker_index], &machines.hosts));
+        oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_start(cx));
+        schedule_full_start_check(rt, machines, broker_index, incarnation);
+        rt.if_recording(|scope| scope.started(broker_index + 1, incarnation));
+        rt.add_to_timeline_unrecorded(
+            Some(broker_index),
+            format!("broker {} starts (incarnation {incarnation})", broker_index + 1),
+        );
+        network.delayed.redeliver_at_start(rt, broker_index);
+        machines.deliver(rt, broker_index, incarnation, Input::Wake);
+        machines.measure_volume(rt, oracles, broker_index, false);
+    }
+
+    /// Handles a broker with a corrupt disk as an operator would: retires it, or restarts it on an empty disk so that
+    /// it is admitted again.
+    pub(crate) fn retire_or_replace_disk(&mut self, broker_index: u32, incarnation: u64) {
+        let Self { rt, machines, .. } = self;
+        let node = broker_index + 1;
+        let images = machines.hosts.iter().filter_map(|host| host.process.as_ref()?.broker.inspect().image());
+        let unknown = images.map(|image| !image.brokers().contains_key(&NodeId(node))).min().unwrap_or(false);
+        let host = &mut machines[broker_index];
+        // Raising the feature level needs every broker, and `__consumer_offsets` is created only after enough brokers
+        // have registered (seed 0xa80713).
+        // A run that scales loses its brokers in a way that lets the operator decommission them.
+        if host.crash_rng.per_mille(500) && !rt.scenario.older && !unknown && rt.scenario.variations.scaling.is_none() {
+            host.lost = true;
+            rt.tally.fault("broker_lost");
+            return rt.add_to_timeline(
+                Some(broker_index),
+                format!("broker {node} is retired permanently because its disk is corrupt"),
+            );
+        }
+        let after = host.crash_rng.between(SECOND / 2, 8 * SECOND);
+        self.empty_disk(broker_index);
+        self.rt.tally.fault("disk_replaced");
+        let text = format!("the corrupt disk of broker {node} is replaced with an empty one");
+        self.rt.add_to_timeline(Some(broker_index), text);
+        self.rt.queue.push(self.rt.now + after, SimEvent::Boot { broker_index, incarnation });
+    }
+
+    /// Kills a broker's process, and cuts the machine's power if `power` is set. Returns the incarnation that ended.
+    pub(crate) fn end_process(&mut self, broker_index: u32, power: bool) -> u64 {
+        self.rt.if_recording(|scope| scope.exited(broker_index + 1));
+        self.network.hang_up_all(&mut self.rt, broker_index);
+        check_space(&self.rt, &self.machines, &mut self.oracles, broker_index);
+
+        let host = &mut self.machines[broker_index];
+        if let Some(process) = &host.process {
+            let before = self.rt.running.replace(Actor::Broker(broker_index, Cause::Other));
+            process.broker.check();
+            self.rt.running = before;
+        }
+        host.process = None;
+        host.started_at = None;
+        host.paused_until = 0;
+        host.stop_requested = None;
+        host.failed = None;
+        let mut rng: Rng = host.crash_rng.clone();
+        let damage = match power {
+            true => host.disk.power_loss(&mut rng),
+            false => host.disk.kill(&mut rng),
+        };
+        host.crash_rng = rng;
+        let incarnation = host.incarnation;
+        for count in [damage.unsynced, damage.lost, damage.in_flight] {
+            self.rt.digest.word(count);
+        }
+        if power && damage.unsynced + damage.in_flight > 0 {
+            self.rt.tally.dirty_crashes += 1;
+        }
+        // The OS closes the connections of a killed process. After a power loss the peers get no notification.
+        if !power {
+            for other in (0..self.rt.scenario.nodes()).filter(|other| *other != broker_index) {
+                let delay = self.network.net.peer_latency.draw(&mut self.network.lost_rng);
+                let arrival = self.network.net.arrival(broker_index, other, self.rt.now + delay);
+                self.rt.queue.push(arrival, SimEvent::Lost { from: broker_index, to: other });
+            }
+        }
+        self.oracles.notify(self.rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_exit(cx));
+        self.clients.record.incarnations().on_broker_exit(broker_index);
+        if power {
+            let text = format!(
+                "the disk of broker {} loses {} of {} unsynced sectors ({} writes were in flight)",
+                broker_index + 1,
+                damage.lost,
+                damage.unsynced,
+                damage.in_flight
+            );
+            self.rt.add_to_timeline(Some(broker_index), text);
+        }
+        incarnation
+    }
+
+    /// Gives a stopped broker an empty disk.
+    pub(crate) fn empty_disk(&mut self, broker_index: u32) {
+        let Self { rt, machines, network, oracles, .. } = self;
+        machines.replaced_disks.push((machines[broker_index].config.directory, rt.now));
+        machines[broker_index].wipe();
+        oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_wipe(cx));
+        network.delayed.redeliver_from_old_disk(rt, broker_index);
+    }
+
+    /// Ends all faults: heals the network, restores the disks, and starts every broker that is down.
+    pub(crate) fn end_all_faults(&mut self) {
+        self.rt.add_to_timeline(None, "all faults end".to_owned());
+        self.network.net.heal();
+        for broker_index in 0..self.rt.scenario.nodes() {
+            let now = self.rt.now;
+            let host = &mut self.machines[broker_index];
+            host.stalled_until = 0;
+            host.paused_until = host.paused_until.min(now);
+            host.fail_next = None;
+            // The oracles still need to know that the disk was full until now.
+            host.full_until = host.full_until.min(self.rt.now);
+            if let Some(volume) = &mut host.volume {
+                volume.enlarge();
+            }
+            host.config.newest_level = FeatureLevel::NEWEST;
+            if host.supported_level < FeatureLevel::NEWEST && host.process.is_some() {
+                // Upgrade the brokers that still run an older version.
+                self.end_process(broker_index, false);
+            }
+            let host = &mut self.machines[broker_index];
+            let (incarnation, down) = (host.incarnation, host.process.is_none());
+            if down {
+                self.boot(broker_index, incarnation);
+            } else {
+                self.machines.resume_steps(&mut self.rt, broker_index);
+            }
+        }
+    }
+}

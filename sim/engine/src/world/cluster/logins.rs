@@ -1,0 +1,115 @@
+//! The host's side of the SASL listener. It runs the same state machine as the server's connection tasks.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidelog_core::client;
+use tidelog_core::effect::Input;
+use tidelog_core::id::{ConnId, NodeId, RequestId};
+use tidelog_core::rng::Rng;
+use tidelog_core::sasl::{Mechanism, Nonces, Outcome, ServerConfig, ServerSession, Step, Verdict};
+use tidelog_core::security::{Identity, Login, Secret};
+use tidelog_core::time::{Now, Timestamp};
+
+use super::Cluster;
+use crate::network::connection::SaslState;
+use crate::oracle::Access;
+use crate::scenario::security::{SASL_LISTENER, SECRET_MARKER, SESSION_LIFETIME};
+use crate::workload::security::accounts;
+use crate::world::checks::observe_access;
+use crate::world::network::joined;
+
+fn nonce(rng: &mut Rng) -> [u8; 32] {
+    std::array::from_fn(|_| rng.next_u64() as u8)
+}
+
+pub(super) fn new_session(rng: &mut Rng) -> Box<SaslState> {
+    let mut config = ServerConfig::default();
+    (config.mechanisms, config.max_reauth) = (Mechanism::ALL.to_vec(), Some(SESSION_LIFETIME));
+    let session = ServerSession::new(Arc::new(config), Nonces::new(Secret::new(nonce(rng))));
+    Box::new(SaslState { session, replies: Default::default() })
+}
+
+/// Stands in for the signature check of a JWT.
+fn verify_token(token: &Secret, now: Now) -> Verdict {
+    match token.expose().strip_prefix(SECRET_MARKER.as_bytes()) {
+        Some(user) => Verdict::valid_token(String::from_utf8_lossy(user), Timestamp(now.wall.0 + 4_000)),
+        None => Verdict::rejected("wrong signature"),
+    }
+}
+
+impl Cluster {
+    /// The input that lets a client use a connection: a login if the client has credentials.
+    pub(super) fn login_input(&mut self, client: u32, conn: u64) -> client::Input {
+        let Self { rt, machines, network, clients, oracles } = self;
+        let state = &clients.all[client as usize];
+        let account = state.program.user_of(conn).or(state.user).zip(rt.scenario.variations.logins);
+        let account = account.map(|(user, spec)| accounts::credentials(user, &clients.shared.passwords, spec));
+        let wire = clients.all[client as usize].wires.get(&conn).and_then(|id| network.wires.get(id));
+        if let (Some((_, Some(salt))), Some(wire)) = (&account, wire.filter(|wire| wire.broker_open))
+            && let Some(conn) = wire.conn
+            && machines[wire.broker].incarnation == wire.incarnation
+        {
+            observe_access(rt, machines, oracles, wire.broker, conn, Access::LoginBegan { salt });
+        }
+        match account.map(|(credentials, _)| credentials).or_else(|| state.program.credentials()) {
+            Some(it) => client::Input::Authenticate {
+                conn,
+                login: Box::new(client::Login::new(it, nonce(&mut network.client_rngs[client as usize]))),
+            },
+            None => client::Input::Connected { conn },
+        }
+    }
+
+    /// Passes a frame through the SASL state of its connection. Returns the frame for the broker, if there is one.
+    pub(crate) fn authenticate(&mut self, id: u64, conn: ConnId, request: RequestId, frame: Bytes) -> Option<Bytes> {
+        let Self { rt, machines, network, oracles, .. } = self;
+        let wire = network.wires.get_mut(&id)?;
+        let Some(sasl) = &mut wire.sasl else { return Some(frame) };
+        let (broker_index, incarnation) = (wire.broker, wire.incarnation);
+        let process = machines[broker_index].alive(incarnation)?;
+        if process.closing.contains(&conn) {
+            return None;
+        }
+        let at = rt.now;
+        let now = process.clock.read(at);
+        let mut step = sasl.session.receive(frame, &process.users, now);
+        let reply = loop {
+            step = match step {
+                Step::CheckPassword(check) => sasl.session.resume(check.run(), &process.users, now),
+                Step::VerifyToken(token) => sasl.session.resume(verify_token(&token, now), &process.users, now),
+                Step::Reply(reply) => break reply,
+                Step::Request(frame) => {
+                    observe_access(rt, machines, oracles, broker_index, conn, Access::Admitted);
+                    return Some(frame);
+                }
+                other => unreachable!("the simulator does not handle {other:?}"),
+            };
+        };
+        let (bytes, placeholder) = (joined(reply.encode()), reply.placeholder.clone());
+        if placeholder.is_some() {
+            sasl.replies.extend(reply.response.clone().map(|response| (request, response)));
+        } else if let Some(response) = &reply.response {
+            rt.if_recording(|scope| scope.response((NodeId(broker_index + 1), conn, request), response, bytes.len()));
+            network.respond(rt, id, at, bytes);
+        }
+        match &reply.outcome {
+            Outcome::LoggedIn(user) => {
+                let login = if user.stored { Login::Stored } else { Login::External };
+                let identity = Identity::new(SASL_LISTENER, &user.principal, login);
+                rt.tally.mark(if placeholder.is_some() { "reauthenticated" } else { "logged_in" });
+                observe_access(rt, machines, oracles, broker_index, conn, Access::LoggedIn(&identity));
+                if placeholder.is_none() {
+                    machines.deliver(rt, broker_index, incarnation, Input::Identified { conn, identity });
+                }
+            }
+            Outcome::Failed(_) => {
+                rt.tally.mark("login_failed");
+                network.broker_closes(rt, machines, broker_index, incarnation, at, conn);
+                return None;
+            }
+            _ => {}
+        }
+        placeholder
+    }
+}

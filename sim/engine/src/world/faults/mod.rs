@@ -1,0 +1,11 @@
+//! The fault injectors. Each owns its random streams and its budget.
+
+pub(super) mod acquisitions;
+mod bulk_damage;
+pub(super) mod disks;
+pub(super) mod nemesis;
+pub(super) mod repair_restarts;
+pub(super) mod scaling;
+pub(super) mod transactions;
+pub(super) mod triggered;
+pub(super) mod voter_lists;

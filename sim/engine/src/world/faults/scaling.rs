@@ -1,0 +1,274 @@
+//! The machines' part in a run in which replicas move and nodes join and leave: it starts new nodes, retires removed
+//! ones, shows the cluster to the operator, and injects the faults of [`ScalingSpec`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::effect::Input;
+use tidelog_core::halt::Halt;
+use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::membership::MembershipChange;
+use tidelog_core::peer::{Envelope, MessageKind};
+use tidelog_core::rng::Rng;
+
+use crate::machine::host::Host;
+use crate::random::streams;
+use crate::scenario::{SECOND, ScalingSpec, Scenario};
+use crate::workload::cluster_view::ClusterView;
+use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
+use crate::world::machines::Machines;
+use crate::world::machines::placement::Placement;
+use crate::world::network::Network;
+use crate::world::runtime::Runtime;
+use crate::world::{Phase, SimEvent};
+
+/// The interval of [`ScalingRun::poll`], in microseconds.
+const POLL_INTERVAL: u64 = SECOND / 5;
+
+/// The next step for a machine whose node is absent from the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Absence {
+    /// It has lost the disk with this id, and stays down until the operator has decommissioned it.
+    Dead(DirectoryId),
+    /// It starts once more at this time with its removed disk, and must halt.
+    Restarts(u64),
+    /// It joins at this time with an empty disk.
+    Rejoins(u64),
+    Retired,
+}
+
+/// The state of such a run.
+#[derive(Debug)]
+pub(crate) struct ScalingRun {
+    spec: ScalingSpec,
+    rng: Rng,
+
+    /// The data directories that have been removed from the cluster.
+    removed: BTreeSet<DirectoryId>,
+    /// By broker index.
+    absent: BTreeMap<u32, Absence>,
+    /// The number of replaced disks when every replica was last seen in its place.
+    repaired_disks: Option<u64>,
+    /// The broker index that receives no metadata, and until when.
+    delayed: Option<(u32, u64)>,
+}
+
+fn replaced_disks(hosts: &[Host]) -> u64 {
+    hosts.iter().map(|host| host.wiped).sum()
+}
+
+impl ScalingRun {
+    pub(crate) fn new(scenario: &Scenario) -> Option<Box<Self>> {
+        Some(Box::new(Self {
+            spec: scenario.variations.scaling?,
+            rng: Rng::stream(scenario.seed, &[streams::SCALING, 3]),
+
+            removed: BTreeSet::new(),
+            absent: BTreeMap::new(),
+            repaired_disks: None,
+            delayed: None,
+        }))
+    }
+
+    /// Returns how long after the founders a node first starts, in microseconds.
+    pub(crate) fn start_delay(&mut self, host: &Host) -> u64 {
+        if host.options.membership.joins { self.rng.below(self.spec.joins_within + 1) } else { 0 }
+    }
+
+    pub(crate) fn on_membership_change(&mut self, change: &MembershipChange) {
+        match change {
+            MembershipChange::Removed { directory, .. } => _ = self.removed.insert(*directory),
+            // The metadata lists a third voter again before that voter has caught up.
+            MembershipChange::VotersChanged { voters } if voters.len() < 3 => self.repaired_disks = None,
+            _ => {}
+        }
+    }
+
+    /// Removes the metadata from an envelope if it is being delayed.
+    pub(crate) fn intercept(&self, now: u64, to: u32, envelope: &mut Envelope) {
+        if self.delayed.is_some_and(|(delayed, until)| delayed == to && now < until) {
+            let is_append = |kind| kind == MessageKind::Append;
+            envelope.messages.retain(|it| it.group != RaftGroupId::CONTROLLER || !is_append(it.raft.kind));
+            envelope.copies.retain(|it| it.group != RaftGroupId::CONTROLLER);
+        }
+    }
+
+    fn is_due(&mut self, interval: u64) -> bool {
+        interval > 0 && self.rng.below(interval) < POLL_INTERVAL
+    }
+
+    /// Advances the absent machines, injects faults, and updates the operator's view.
+    pub(crate) fn poll(&mut self, cluster: &mut Cluster) {
+        let starts = self.due_starts(cluster);
+        self.observe(&cluster.machines, &cluster.network, &mut cluster.clients);
+        if cluster.rt.phase == Phase::Faults && cluster.clients.shared.scaling.view.is_some() {
+            self.inject_faults(cluster);
+        }
+        self.introduce_new_nodes(&mut cluster.rt, &mut cluster.machines);
+        for broker_index in starts {
+            cluster.boot(broker_index, cluster.machines[broker_index].incarnation);
+        }
+        cluster.rt.queue.push(cluster.rt.now + POLL_INTERVAL, SimEvent::PollScaling);
+    }
+
+    /// Handles the halt of a node that has been removed. Returns false for any other halt.
+    pub(crate) fn on_halt(&mut self, cluster: &mut Cluster, broker_index: u32, halt: &Halt) -> bool {
+        let directory = cluster.machines[broker_index].config.directory;
+        if !self.removed.contains(&directory) || !matches!(halt, Halt::Stopped | Halt::Foreign(_)) {
+            return false;
+        }
+        cluster.end_process(broker_index, false);
+        self.plan_return(&cluster.rt, &mut cluster.machines, broker_index, true);
+        true
+    }
+
+    fn plan_return(&mut self, rt: &Runtime, machines: &mut Machines, broker_index: u32, has_disk: bool) {
+        let host = &mut machines[broker_index];
+        (host.lost, host.member) = (true, false);
+        let at = rt.now + self.rng.below(2 * SECOND);
+        let may_retire = broker_index < rt.scenario.brokers && self.absent.keys().all(|it| *it == broker_index);
+        let absence = match self.rng.below(10) {
+            0..2 if has_disk && rt.phase == Phase::Faults => Absence::Restarts(at),
+            2..4 if may_retire && rt.scenario.brokers > 3 => Absence::Retired,
+            _ => Absence::Rejoins(at),
+        };
+        self.absent.insert(broker_index, absence);
+    }
+
+    /// Prepares the absent machines that start now, and returns them.
+    fn due_starts(&mut self, cluster: &mut Cluster) -> Vec<u32> {
+        let mut starts = Vec::new();
+        for (broker_index, absence) in self.absent.clone() {
+            match absence {
+                Absence::Dead(directory) if self.removed.contains(&directory) => {
+                    self.plan_return(&cluster.rt, &mut cluster.machines, broker_index, false);
+                }
+                Absence::Restarts(at) | Absence::Rejoins(at) if at <= cluster.rt.now => {
+                    if absence == Absence::Rejoins(at) {
+                        cluster.empty_disk(broker_index);
+                        cluster
+                            .rt
+                            .add_to_timeline(Some(broker_index), format!("node {} joins again", broker_index + 1));
+                    }
+                    let host = &mut cluster.machines[broker_index];
+                    host.lost = false;
+                    host.options.membership.joins = true;
+                    host.config.newest_level = FeatureLevel::NEWEST;
+                    self.absent.remove(&broker_index);
+                    starts.push(broker_index);
+                }
+                Absence::Dead(_) | Absence::Restarts(_) | Absence::Rejoins(_) | Absence::Retired => {}
+            }
+        }
+        starts
+    }
+
+    /// Reports another node to each one that waits to join or to be renewed, as its host does for `--join`.
+    fn introduce_new_nodes(&mut self, rt: &mut Runtime, machines: &mut Machines) {
+        for broker_index in 0..rt.scenario.nodes() {
+            let host = &machines[broker_index];
+            if host.options.membership.joins && host.process.is_some() && (!host.member || host.corrupted) {
+                let node = NodeId(self.rng.between(1, rt.scenario.nodes().into()) as u32);
+                machines.deliver(rt, broker_index, host.incarnation, Input::Discovered { node });
+            }
+        }
+    }
+
+    fn observe(&mut self, machines: &Machines, network: &Network, clients: &mut Clients) {
+        let placement = Placement::of(&machines.hosts).filter(|it| it.image.level() >= FeatureLevel::SCALING);
+        let shared = &mut clients.shared.scaling;
+        let Some(placement) = placement else {
+            shared.unsettled = Some("a cluster that can scale".to_owned());
+            return;
+        };
+        let is_dead = |absence: &Absence| matches!(absence, Absence::Dead(_));
+        shared.dead = self.absent.iter().filter(|(_, it)| is_dead(it)).map(|(index, _)| NodeId(index + 1)).collect();
+        shared.absent = machines.hosts.iter().filter(|host| host.lost || !placement.is_member(host)).count();
+        shared.view = Some(ClusterView::of(placement.image, |group| placement.has_leader(group)));
+        let missing = placement.missing_replica();
+        let is_recovering = self.spec.recoveries && placement.image.moves().len() > 0;
+        let voters = placement.image.controllers().values().filter(|member| member.voter).count();
+        if missing.is_none() && !is_recovering && voters >= 3 {
+            self.repaired_disks = Some(replaced_disks(&machines.hosts));
+        }
+        let returning = self.absent.iter().find(|(_, absence)| **absence != Absence::Retired);
+        shared.unsettled = (placement.unfinished_change().or(missing))
+            .or_else(|| returning.map(|(index, _)| format!("node {} to be removed and to join again", index + 1)))
+            .or_else(|| wrong_address(machines, network));
+    }
+
+    fn inject_faults(&mut self, cluster: &mut Cluster) {
+        let broker_index = self.rng.below(cluster.rt.scenario.nodes().into()) as u32;
+        let down = self.rng.between(SECOND / 10, 2 * SECOND);
+        if cluster.machines[broker_index].process.is_none() {
+            return;
+        }
+        if self.is_due(self.spec.metadata_delays) && self.delayed.is_none_or(|(_, until)| until <= cluster.rt.now) {
+            let until = (cluster.rt.now + 2 * down).min(cluster.rt.scenario.chaos);
+            self.delayed = Some((broker_index, until));
+            cluster.network.faults_until = cluster.network.faults_until.max(until);
+            cluster.rt.tally.fault("metadata_delay");
+            let text = format!("fault: broker {} receives no metadata for {} ms", broker_index + 1, down / 500);
+            cluster.rt.add_lasting_fault(broker_index, text, 2 * down);
+        } else if self.is_due(self.spec.address_changes) && wrong_address(&cluster.machines, &cluster.network).is_none()
+        {
+            cluster.rt.tally.fault("address_change");
+            let text = format!("fault: broker {} restarts with another peer address", broker_index + 1);
+            cluster.rt.add_lasting_fault(broker_index, text, down);
+            let incarnation = cluster.end_process(broker_index, false);
+            let address = &mut cluster.machines[broker_index].options.membership.peer_address;
+            address.iter_mut().for_each(|address| address.port += 1);
+            cluster.rt.queue.push(cluster.rt.now + down, SimEvent::Boot { broker_index, incarnation });
+        } else if self.is_due(self.spec.losses) && self.can_lose_a_disk(&cluster.machines, &cluster.clients) {
+            self.lose_disk(cluster, broker_index, down);
+        }
+    }
+
+    /// Whether every Raft group has repaired the previous loss, and has the replicas to survive another.
+    fn can_lose_a_disk(&self, machines: &Machines, clients: &Clients) -> bool {
+        let Some(placement) = Placement::of(&machines.hosts) else { return false };
+        let image = placement.image;
+        let is_intact = |host: &Host| !host.corrupted && !host.lost && placement.is_member(host);
+        let is_rebuilding = self.spec.recoveries && image.moves().any(|(_, running)| running.original.len() < 3);
+        self.repaired_disks == Some(replaced_disks(&machines.hosts))
+            && machines.hosts.iter().all(is_intact)
+            && image.controllers().values().filter(|member| member.voter).count() >= 3
+            && !is_rebuilding
+            && !clients.shared.has_few_replicas()
+    }
+
+    fn lose_disk(&mut self, cluster: &mut Cluster, broker_index: u32, down: u64) {
+        let Cluster { rt, machines, .. } = cluster;
+        let node = broker_index + 1;
+        let directory = machines[broker_index].config.directory;
+        let can_be_removed = self.spec.members > 0 && rt.scenario.brokers > 3 && node <= rt.scenario.brokers;
+        let is_permanent = can_be_removed && self.rng.per_mille(600);
+        let text = match is_permanent {
+            true => format!("fault: broker {node} is lost for good"),
+            false => format!("fault: the disk of broker {node} is replaced with an empty one"),
+        };
+        rt.tally.fault(if is_permanent { "broker_lost" } else { "disk_replaced" });
+        rt.add_lasting_fault(broker_index, text, u64::MAX);
+        rt.story.mark_last_permanent();
+        let incarnation = cluster.end_process(broker_index, true);
+        cluster.empty_disk(broker_index);
+        if is_permanent {
+            cluster.machines[broker_index].lost = true;
+            self.absent.insert(broker_index, Absence::Dead(directory));
+        } else {
+            cluster.rt.queue.push(cluster.rt.now + down, SimEvent::Boot { broker_index, incarnation });
+        }
+    }
+}
+
+/// Describes a node whose table of peers lacks the address of another.
+fn wrong_address(machines: &Machines, network: &Network) -> Option<String> {
+    let addresses = network.addresses.as_ref()?;
+    let members = || machines.hosts.iter().filter(|host| !host.lost);
+    members().find_map(|host| {
+        let node = host.config.node;
+        let unknown = members().find(|it| it.index != host.index && !addresses.is_listed(node, it))?;
+        Some(format!("node {node} to learn the address of node {}", unknown.config.node))
+    })
+}

@@ -1,0 +1,57 @@
+//! Which peer addresses each node knows. A node learns them from its flags, from the handshake of a node that connects
+//! to it, and from the table that its broker derives from the metadata image.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::id::NodeId;
+use tidelog_core::membership::{PeerAddress, PeerTable};
+
+use crate::machine::host::{Host, PEER_PORT};
+
+/// The ports that each running node has learned for the others.
+#[derive(Debug, Default)]
+pub(crate) struct Addresses {
+    /// From flags and handshakes, by the node that knows it and the node that has it.
+    direct: BTreeMap<(NodeId, NodeId), u16>,
+    tables: BTreeMap<NodeId, PeerTable>,
+}
+
+fn address_of(host: &Host) -> Option<&PeerAddress> {
+    host.options.membership.peer_address.as_ref()
+}
+
+impl Addresses {
+    /// Resets what a node that starts knows. Its operator keeps the addresses in `--join` current, but not those of the
+    /// founders, unless the disk is new.
+    pub(crate) fn on_start(&mut self, host: &Host, hosts: &[Host]) {
+        let node = host.config.node;
+        self.tables.remove(&node);
+        self.direct.retain(|(owner, _), _| *owner != node);
+        let is_current = host.options.membership.joins || !host.member || host.corrupted;
+        for other in hosts.iter().filter(|other| is_current || host.config.voters.contains(&other.config.node)) {
+            let port = if is_current { address_of(other).map_or(PEER_PORT, |address| address.port) } else { PEER_PORT };
+            self.direct.insert((node, other.config.node), port);
+        }
+    }
+
+    pub(crate) fn set_table(&mut self, node: NodeId, table: PeerTable) {
+        self.tables.insert(node, table);
+    }
+
+    /// Whether `from` can connect to `to`. If so, `to` learns its address.
+    pub(crate) fn connect(&mut self, from: &Host, to: &Host) -> bool {
+        let (Some(own), Some(theirs)) = (address_of(from), address_of(to)) else { return true };
+        let (sender, receiver) = (from.config.node, to.config.node);
+        let is_known = self.direct.get(&(sender, receiver)) == Some(&theirs.port) || self.is_listed(sender, to);
+        if is_known {
+            self.direct.insert((receiver, sender), own.port);
+        }
+        is_known
+    }
+
+    /// Whether the table of `node` has the current address of `other`.
+    pub(crate) fn is_listed(&self, node: NodeId, other: &Host) -> bool {
+        let entry = self.tables.get(&node).and_then(|table| table.members.as_ref()?.get(&other.config.node));
+        entry.is_some_and(|entry| entry.address.as_ref() == address_of(other))
+    }
+}

@@ -1,0 +1,163 @@
+//! Moves a run through the phases that follow the faults: settling, liveness checks, final reads and closing.
+
+mod connect_cluster;
+pub(super) mod liveness;
+mod transactions;
+
+use tidelog_core::id::NodeId;
+use tidelog_properties::{Details, Fact, Subject};
+
+use super::checks::audit::check_offsets_replicas;
+use super::checks::report_stuck;
+use super::clients::Clients;
+use super::cluster::Cluster;
+use super::faults::disks::DiskFaults;
+use super::network::Network;
+use super::runtime::Runtime;
+use super::{Phase, SimEvent};
+use crate::oracle::Oracles;
+use crate::scenario::SECOND;
+use crate::workload;
+use connect_cluster::poll_connect_cluster;
+use liveness::Liveness;
+use transactions::TransactionCheck;
+
+/// Interval between progress checks, in microseconds.
+const POLL_INTERVAL: u64 = 250_000;
+/// Time allowed for the final consumers to read every partition, in microseconds.
+const READ_TIMEOUT: u64 = 30 * SECOND;
+/// The longest throttle time that a broker returns, in microseconds.
+const THROTTLE_MAX: u64 = 300 * SECOND;
+/// Time allowed after the final reads for brokers to respond to pending requests, in microseconds.
+const CLOSING_TIME: u64 = 4 * SECOND;
+
+/// The progress of the checks that follow the faults.
+#[derive(Default)]
+pub(crate) struct Phases {
+    pub(super) liveness: Liveness,
+    transaction_check: TransactionCheck,
+    /// The number of records polled when reads last made progress, and the time of that.
+    read_progress: (u64, u64),
+}
+
+impl Phases {
+    pub(super) fn check_progress(&mut self, cluster: &mut Cluster, disk_faults: &mut DiskFaults) {
+        let waiting = match cluster.rt.phase {
+            Phase::Faults | Phase::Done => return,
+            Phase::Settling { quiet_from, .. } => {
+                if cluster.rt.now >= quiet_from {
+                    cluster.clients.all.iter_mut().for_each(|client| client.program.drain());
+                }
+                cluster.machines.stuck_brokers().or_else(|| cluster.clients.stuck_clients(&cluster.rt, quiet_from))
+            }
+            Phase::Liveness => None,
+            Phase::Reading { .. } => cluster.clients.stuck_clients(&cluster.rt, 0),
+            Phase::Closing { until } => {
+                if cluster.rt.now >= until {
+                    cluster.notify_run(|oracle, run, findings| oracle.on_drained(run, findings));
+                    check_unmuted(&cluster.rt, &cluster.network, &mut cluster.oracles);
+                    check_offsets_replicas(&cluster.rt, &cluster.machines, &mut cluster.oracles);
+                    cluster.rt.phase = Phase::Done;
+                    return;
+                }
+                None
+            }
+        };
+        cluster.notify_run(|oracle, run, findings| oracle.on_progress_check(run, findings));
+        match (cluster.rt.phase, waiting) {
+            (Phase::Settling { .. }, None) => {
+                cluster
+                    .rt
+                    .add_to_timeline(None, "every partition has a leader and every client has finished".to_owned());
+                self.liveness.start(&mut cluster.rt);
+            }
+            (Phase::Reading { .. }, None) => {
+                cluster.rt.add_to_timeline(None, "the final consumers have read every partition".to_owned());
+                cluster.notify_run(|oracle, run, findings| oracle.on_reads_done(run, findings));
+                cluster.machines.hosts.iter_mut().for_each(|host| host.explained_journal_writes = host.journal_writes);
+                cluster.rt.phase = Phase::Closing { until: cluster.rt.now + CLOSING_TIME };
+            }
+            (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
+                if cluster.rt.now >= deadline
+                    && !self.is_still_reading(&cluster.rt, &cluster.clients, deadline)
+                    && !was_just_throttled(&cluster.rt, &cluster.clients, deadline) =>
+            {
+                report_stuck(&cluster.rt, &mut cluster.oracles, stuck);
+                cluster.rt.phase = Phase::Done;
+                return;
+            }
+            (
+                Phase::Settling { .. }
+                | Phase::Liveness
+                | Phase::Reading { .. }
+                | Phase::Closing { .. }
+                | Phase::Faults
+                | Phase::Done,
+                _,
+            ) => {}
+        }
+        if cluster.rt.phase == Phase::Liveness && self.poll_workload_checks(cluster, disk_faults) {
+            self.liveness.poll(cluster);
+            if self.liveness.is_done(&cluster.rt) {
+                cluster.add_client(workload::final_reader(&cluster.rt.scenario), 1_000);
+                let transactional = workload::transactions::final_reader(
+                    &cluster.rt.scenario,
+                    cluster.clients.shared.transactions.has_grown,
+                );
+                for reader in workload::last_members(&cluster.rt.scenario).into_iter().chain(transactional) {
+                    cluster.add_client(reader, 1_000);
+                }
+                cluster.rt.phase = Phase::Reading { deadline: cluster.rt.now + READ_TIMEOUT };
+            }
+        }
+        cluster.rt.queue.push(cluster.rt.now + POLL_INTERVAL, SimEvent::Check);
+    }
+
+    /// Advances the checks that precede those of [`Scenario::ending`](crate::Scenario::ending). Returns whether they are
+    /// over. The Connect workers keep running during the fault that stays.
+    fn poll_workload_checks(&mut self, cluster: &mut Cluster, disk_faults: &mut DiskFaults) -> bool {
+        let is_fault_over = self.liveness.poll_lasting_fault(cluster, disk_faults);
+        poll_connect_cluster(cluster, &mut self.liveness)
+            && is_fault_over
+            && self.transaction_check.poll(cluster, &mut self.liveness)
+    }
+
+    /// Whether to extend the deadline because consumers or sinks still make progress, as one with a small fetch size
+    /// and a long backlog does.
+    fn is_still_reading(&mut self, rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
+        let polled = clients.record.records_polled();
+        if polled > self.read_progress.0 {
+            self.read_progress = (polled, rt.now);
+        }
+        let is_catching_up = clients.all.iter().any(|client| client.program.is_catching_up(rt.now));
+        (rt.now < self.read_progress.1 + SECOND || is_catching_up) && rt.now < deadline + 4 * READ_TIMEOUT
+    }
+}
+
+/// Ends the fault phase.
+pub(super) fn heal(cluster: &mut Cluster) {
+    cluster.end_all_faults();
+    cluster.add_client(workload::write_probe(&cluster.rt.scenario), crate::scenario::SECOND);
+    let rt = &mut cluster.rt;
+    rt.phase = Phase::Settling { deadline: rt.now + rt.scenario.settle, quiet_from: rt.now + crate::scenario::SECOND };
+    rt.queue.push(rt.now, SimEvent::Check);
+}
+
+/// Whether to extend the deadline because a client has had too little time since its throttle time ended.
+fn was_just_throttled(rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
+    let until = clients.shared.throttled_until;
+    until > 0 && rt.now < until.min(deadline + THROTTLE_MAX) + rt.scenario.settle
+}
+
+/// Checks that no connection is still muted after all writes have finished.
+fn check_unmuted(rt: &Runtime, network: &Network, oracles: &mut Oracles) {
+    let muted = network.wires.values().find(|wire| wire.muted && wire.broker_open && wire.client_open);
+    if let Some((broker_index, client)) = muted.map(|wire| (wire.broker, wire.client)) {
+        let problem =
+            format!("broker {} has not resumed reading from the connection of client {client}", broker_index + 1);
+        let details = Details::new("the broker reads from every idle connection", problem)
+            .about([Subject::Broker(NodeId(broker_index + 1)), Subject::Client(client.into())])
+            .fact(Fact::new(rt.now - CLOSING_TIME, "The final reads end"));
+        oracles.findings.late("muted", rt.now, CLOSING_TIME, details);
+    }
+}
