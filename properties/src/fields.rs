@@ -8,6 +8,7 @@
 //! [`invalid_requests`].
 
 mod cluster;
+mod denied;
 pub mod invalid_requests;
 mod members;
 mod offsets;
@@ -23,7 +24,7 @@ use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::messages::{
     AddRaftVoterResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, UpdateFeaturesResponse,
 };
-use tidelog_core::kafka::{Request, RequestBody, Response, ResponseBody};
+use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
 use crate::requests;
 use crate::violation::{Violation, Violations, without_details};
@@ -124,7 +125,12 @@ impl Fields {
         self.separate_controllers.push(node.0.cast_signed());
     }
 
-    /// Records that the replicas of a partition have changed.
+    /// Records that the replicas of a partition of this topic have changed.
+    pub fn moved(&mut self, topic: &str) {
+        self.topics.moved.insert(topic.to_owned());
+    }
+
+    /// Like [`Self::moved`], for every topic.
     pub fn reassigned(&mut self) {
         self.topics.reassigned = true;
     }
@@ -163,6 +169,49 @@ impl Fields {
         };
         self.request_count += 1;
         self.pending.insert(((node, conn), id), (self.request_count, self.now, body));
+    }
+
+    /// Like [`Self::answered`], for a client that has logged in on a second listener. Its denied items are exempt. It may
+    /// be throttled if `has_quota` returns true for the time of the request.
+    #[doc(hidden)]
+    pub fn responded_to_user(
+        &mut self,
+        connection: Connection,
+        id: RequestId,
+        response: &Response,
+        settled_before: u64,
+        groups: Groups<'_>,
+        has_quota: &dyn Fn(u64) -> bool,
+    ) {
+        let Some((_, received, request)) = self.pending.get_mut(&(connection, id)) else { return };
+        let mut response = response.clone();
+        // The host handles a renewed login, and passes only a placeholder to the broker.
+        let is_login = matches!(request, RequestBody::SaslHandshake(_) | RequestBody::SaslAuthenticate(_));
+        if is_login || !denied::remove_denied(request, &mut response) {
+            self.pending.remove(&(connection, id));
+            return;
+        }
+        match (request, &mut response.body) {
+            // A broker registers its other listeners after itself. Until then it is no leader for their clients.
+            (_, ResponseBody::Metadata(it)) => {
+                let partitions = it.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+                for partition in partitions.filter(|it| it.error_code == ErrorCode::ListenerNotFound.code()) {
+                    partition.error_code = ErrorCode::LeaderNotAvailable.code();
+                }
+            }
+            (_, ResponseBody::Produce(it)) if has_quota(received.at) => it.throttle_time_ms = 0,
+            (RequestBody::Fetch(request), ResponseBody::Fetch(it)) if has_quota(received.at) => {
+                it.throttle_time_ms = 0;
+                // A client that is far above its quota gets no partitions.
+                if it.responses.is_empty() {
+                    request.topics.clear();
+                }
+            }
+            _ => {}
+        }
+        self.cluster.listener = 1;
+        self.answered(connection, id, &response, settled_before, groups);
+        self.cluster.listener = 0;
     }
 
     /// Checks a response. The broker is expected to know every leader that was elected before the time

@@ -40,6 +40,8 @@ struct Member {
     latest: Option<RequestKey>,
     topics: Vec<String>,
     epoch: i32,
+    /// The partitions that a classic member has received in `epoch`.
+    synced: BTreeSet<RaftGroupId>,
     /// Its successful heartbeats since the group's last disturbance.
     heartbeats: u32,
 }
@@ -103,6 +105,7 @@ impl Group {
         }
         let has_owner = |partition: &RaftGroupId| {
             self.grants.get(partition).is_some_and(|grant| active().any(|(id, _)| *id == grant.member))
+                || active().any(|(_, member)| member.synced.contains(partition))
         };
         active().flat_map(|(_, member)| &member.topics).find_map(|topic| {
             let mut all = (0..).map_while(|index| Some((index, partitions(Topic::Name(topic), index)?)));
@@ -115,7 +118,9 @@ impl Group {
 enum Pending {
     Heartbeat,
     Join,
-    Sync,
+    /// A SyncGroup of this generation.
+    Sync(i32),
+    ClassicHeartbeat(i32),
     /// For each partition of the commit: the grant to another member that must make it fail, if there is one. The
     /// topics of the request follow.
     Commit(Vec<Option<(RaftGroupId, Grant)>>, Vec<OffsetCommitRequestTopic>),
@@ -186,9 +191,13 @@ impl Ownership {
             RequestBody::SyncGroup(it) => {
                 let group = self.groups.entry(it.group_id.clone()).or_default();
                 group.members.entry(it.member_id.clone()).or_default().instance.clone_from(&it.group_instance_id);
-                (&it.group_id, &it.member_id, Pending::Sync)
+                (&it.group_id, &it.member_id, Pending::Sync(it.generation_id))
             }
-            RequestBody::Heartbeat(it) => return self.groups.entry(it.group_id.clone()).or_default().disturb(now),
+            RequestBody::Heartbeat(it) => {
+                let pending = Pending::ClassicHeartbeat(it.generation_id);
+                self.pending.insert(key, (it.group_id.clone(), it.member_id.clone(), pending));
+                return;
+            }
             RequestBody::LeaveGroup(it) => {
                 let group = self.groups.entry(it.group_id.clone()).or_default();
                 for member in &it.members {
@@ -272,14 +281,23 @@ impl Ownership {
             (Pending::Join, ResponseBody::JoinGroup(it)) if it.error_code == 0 && !it.leader.is_empty() => {
                 group.release(|_, _| true);
             }
-            (Pending::Sync, ResponseBody::SyncGroup(it)) if it.error_code == 0 => {
+            (Pending::Sync(generation), ResponseBody::SyncGroup(it)) if it.error_code == 0 => {
                 let assigned = decode_assignment(&it.assignment);
                 let assigned = assigned.iter().filter_map(|(topic, index)| partitions(Topic::Name(topic), *index));
                 let assigned: BTreeSet<RaftGroupId> = assigned.collect();
                 if let Some(member) = group.members.get_mut(&id) {
                     member.held.retain(|partition, _| assigned.contains(partition));
+                    member.epoch = generation;
+                    member.synced.clone_from(&assigned);
                 }
                 self.assign(key, (&name, &id), &assigned);
+            }
+            (Pending::ClassicHeartbeat(generation), ResponseBody::Heartbeat(it)) if it.error_code == 0 => {
+                match group.members.get_mut(&id) {
+                    Some(member) if member.epoch == generation => member.heartbeats += 1,
+                    // The checker does not know what this member holds.
+                    _ => group.disturb(now),
+                }
             }
             (Pending::Commit(fences, requested), ResponseBody::OffsetCommit(it)) => {
                 let results = fences.into_iter().zip(error_codes(&requested, it));

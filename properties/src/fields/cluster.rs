@@ -19,8 +19,10 @@ const NOT_REQUESTED: i32 = i32::MIN;
 #[derive(Debug, Default)]
 pub(super) struct ClusterInfo {
     id: Option<String>,
-    /// The first reported address of each broker. Addresses do not change during a run.
-    addresses: BTreeMap<i32, (String, i32)>,
+    /// The listener of the response that is being checked.
+    pub(super) listener: u8,
+    /// The first reported address of each broker and listener. Addresses do not change during a run.
+    addresses: BTreeMap<(i32, u8), (String, i32)>,
     /// The connections on which the broker has listed itself.
     listed_itself: BTreeSet<Connection>,
     /// The last reported leader epoch and high watermark of the controller quorum on each connection.
@@ -43,7 +45,7 @@ impl ClusterInfo {
                 return Err(wrong("a host and a port", format!("broker {node} has no valid address")));
             }
             self.check_address(*node, host, *port)?;
-            self.addresses.entry(*node).or_insert_with(|| ((*host).to_owned(), *port));
+            self.addresses.entry((*node, self.listener)).or_insert_with(|| ((*host).to_owned(), *port));
         }
         // A broker may omit fenced brokers, but never itself once it has registered.
         let own = connection.0.0.cast_signed();
@@ -60,7 +62,7 @@ impl ClusterInfo {
     pub(super) fn check_address(&self, node: i32, host: &str, port: i32) -> Result<(), WrongField> {
         match self
             .addresses
-            .get(&node)
+            .get(&(node, self.listener))
             .filter(|(known_host, known_port)| (known_host.as_str(), *known_port) != (host, port))
         {
             Some((known_host, known_port)) => Err(wrong(

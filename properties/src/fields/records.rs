@@ -276,13 +276,15 @@ impl Fields {
             ));
         }
         let at = endpoints.iter().find(|endpoint| endpoint.node_id == leader);
-        let at = at.ok_or_else(|| {
-            wrong(
-                "an endpoint for the leader",
-                format!("the leader hint names node {leader}, but its endpoint is missing"),
-            )
-        })?;
-        self.cluster.check_address(leader, &at.host, at.port)?;
+        match at {
+            Some(at) => self.cluster.check_address(leader, &at.host, at.port)?,
+            // The leader may not have registered its other listeners yet.
+            None if self.cluster.listener > 0 => {}
+            None => {
+                let observed = format!("the leader hint names node {leader}, but its endpoint is missing");
+                return Err(wrong("an endpoint for the leader", observed));
+            }
+        }
         group.map_or(Ok(()), |group| self.check_leader(group, leader, epoch))
     }
 }

@@ -39,6 +39,8 @@ pub(super) struct Topics {
     brokers_altered: bool,
     /// Whether any partition may have got other replicas.
     pub(super) reassigned: bool,
+    /// The topics that have a partition with other replicas.
+    pub(super) moved: BTreeSet<String>,
     /// The name, initial partition count and replication factor of each topic id. Only a move changes the last.
     shapes: BTreeMap<TopicId, (String, usize, Option<usize>)>,
 }
@@ -82,6 +84,10 @@ impl Topics {
         }
     }
 
+    fn has_moved(&self, name: &str) -> bool {
+        self.reassigned || self.moved.contains(name)
+    }
+
     fn record_creation(&mut self, request: &CreateTopicsRequest) {
         for topic in request.topics.iter().filter(|_| !request.validate_only) {
             let requested = self.requested.entry(topic.name.clone()).or_default();
@@ -113,7 +119,7 @@ impl Topics {
         replicas: usize,
     ) -> Result<(), WrongField> {
         // A move changes the number of listed replicas.
-        let replicas = if self.reassigned { None } else { Some(replicas) };
+        let replicas = if self.has_moved(name) { None } else { Some(replicas) };
         let grown = self.grown.get(name).is_some_and(|grown| grown.contains(&parts));
         if !grown && !self.was_requested(name, |request| has_shape(request, parts, replicas)) {
             return Err(wrong(
@@ -205,7 +211,7 @@ impl Fields {
         let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
         // A broker that lags behind the controller reports the replicas that an operator has given the topic since.
-        let is_fixed = !self.topics.reassigned;
+        let is_fixed = !self.topics.has_moved(&request.name);
         let fits = |(parts, replicas): &(usize, usize)| has_shape(request, *parts, is_fixed.then_some(*replicas));
         let Some((parts, replicas)) = shape.filter(fits) else {
             return Err(wrong(

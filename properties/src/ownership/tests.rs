@@ -1,7 +1,8 @@
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::{
-    GroupHeartbeatAssignment, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    GroupHeartbeatAssignment, HeartbeatRequest, HeartbeatResponse, OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    SyncGroupRequest, SyncGroupResponse,
 };
 
 use super::*;
@@ -96,6 +97,31 @@ fn undisturbed_group_must_assign_every_partition() {
             checker.at(second * SECOND);
             heartbeat(&mut checker, "a", (2, &[0]), (2, &[0]));
             heartbeat(&mut checker, "b", (2, of_b), (2, of_b));
+        }
+        assert_eq!(kinds(&checker), expected);
+    }
+}
+
+#[test]
+fn group_with_a_classic_member_must_converge_too() {
+    for (of_a, expected) in [(&[0, 1][..], &[][..]), (&[0], &["not-converged"])] {
+        let mut checker = Ownership::new();
+        let sync =
+            SyncGroupRequest { group_id: "g".into(), member_id: "c".into(), generation_id: 2, ..Default::default() };
+        checker.requested(KEY, &sync.into(), false, &partitions);
+        checker.responded(KEY, &SyncGroupResponse::default().into(), &partitions);
+        checker.expect_convergence(SECOND);
+        for second in 0..=u64::from(CONVERGENCE_HEARTBEATS) {
+            checker.at(second * SECOND);
+            let classic = HeartbeatRequest {
+                group_id: "g".into(),
+                member_id: "c".into(),
+                generation_id: 2,
+                ..Default::default()
+            };
+            checker.requested(KEY, &classic.into(), false, &partitions);
+            checker.responded(KEY, &HeartbeatResponse::default().into(), &partitions);
+            heartbeat(&mut checker, "a", (2, of_a), (2, of_a));
         }
         assert_eq!(kinds(&checker), expected);
     }

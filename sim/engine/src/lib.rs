@@ -3,6 +3,7 @@
 // Floating-point results can differ between machines, which would change traces.
 #![warn(clippy::float_arithmetic)]
 
+mod disturbances;
 mod idle_traffic;
 pub mod lab;
 mod machine;

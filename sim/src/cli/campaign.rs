@@ -55,7 +55,17 @@ pub(crate) struct Campaign {
     situations: BTreeMap<String, u64>,
     #[serde(default)]
     pairs: PairTable,
+    /// The cases of each rule that a disturbance can excuse.
+    #[serde(default)]
+    rules: BTreeMap<String, Cases>,
     pub(crate) timings: Timings,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Cases {
+    checked: u64,
+    excused: u64,
 }
 
 /// Runs that fail in the same way.
@@ -101,6 +111,7 @@ impl Campaign {
             faults: BTreeMap::new(),
             situations: report::marked_situations().map(|name| (name.to_owned(), 0)).collect(),
             pairs: PairTable::default(),
+            rules: BTreeMap::new(),
             timings: Timings::default(),
         }
     }
@@ -142,6 +153,7 @@ impl Campaign {
             ran && failure.seeds > 0 && !matches!(failure.verdict, Verdict::Pass | Verdict::Vacuous)
         };
         in_range
+            && self.rules.values().all(|cases| cases.checked.max(cases.excused) < SUM_MAX)
             && self.failures.values().all(is_valid)
             && occurred.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
     }
@@ -221,6 +233,11 @@ impl Campaign {
         }
         for (name, count) in &outcome.tally.marks {
             *self.situations.entry(name.clone()).or_default() += u64::from(*count > 0);
+            match name.split_once(':') {
+                Some(("checked", rule)) => self.rules.entry(rule.to_owned()).or_default().checked += count,
+                Some(("excused", rule)) => self.rules.entry(rule.to_owned()).or_default().excused += count,
+                _ => {}
+            }
         }
         self.pairs.add(&outcome.tally);
         if let Some(fingerprint) = Fingerprint::of(outcome) {
@@ -274,6 +291,11 @@ impl Campaign {
         for (fingerprint, failure) in &other.failures {
             self.failed(fingerprint.clone(), failure.clone());
         }
+        for (rule, more) in &other.rules {
+            let cases = self.rules.entry(rule.clone()).or_default();
+            cases.checked += more.checked;
+            cases.excused += more.excused;
+        }
         self.pairs.join(&other.pairs);
         self.timings.job_millis += other.timings.job_millis;
         Ok(())
@@ -304,6 +326,9 @@ impl Campaign {
         let plant = Plant { mutant: self.mutant.clone() };
         let Self { seeds, simulated_seconds, acknowledged, vacuous, .. } = self;
         let mut text = self.pairs.text();
+        for (rule, Cases { checked, excused }) in &self.rules {
+            text += &format!("{}: {checked} cases checked, {excused} excused\n", tidelog_text::escape(rule));
+        }
         text += &format!("{seeds} seeds, {simulated_seconds} s simulated, {acknowledged} records acknowledged");
         text += &format!("; {vacuous} vacuous\n");
         for (fingerprint, Failure { seeds, seed, verdict, sentence, focus }) in &self.failures {
@@ -331,7 +356,9 @@ mod tests {
 
     /// A made-up outcome. Every third seed fails.
     fn outcome(seed: u64) -> Outcome {
-        let marks = [(format!("mark-{}", seed % 2), 2)].into();
+        let marks =
+            [(format!("mark-{}", seed % 2), 2), ("checked:stuck".to_owned(), seed), ("excused:stuck".to_owned(), 1)]
+                .into();
         Outcome {
             seed,
             verdict: if seed.is_multiple_of(3) { Verdict::Liveness } else { Verdict::Pass },
@@ -358,6 +385,7 @@ mod tests {
         let before = odd.clone();
         odd.join(&even).expect("they share no seed");
         assert_eq!(odd.text(), whole.text());
+        assert!(odd.totals().contains("stuck: 28 cases checked, 7 excused\n"));
         assert_eq!(odd.ran, [(1, 7)]);
         assert!(odd.clone().join(&before).is_err(), "no seed counts twice");
         assert_eq!((whole.next_from(1), whole.next_from(9)), (Some(8), Some(9)));

@@ -67,8 +67,6 @@ pub(crate) struct Host {
     pub(crate) explained_journal_writes: u64,
     /// The number of broker steps, over all incarnations.
     pub(crate) steps: u64,
-    /// The end of the latest process pause or disk stall. Response deadlines are not enforced before this time.
-    pub(crate) excused_until: u64,
     /// The peak number of journal files in use since the disk was empty.
     pub(crate) journal_needed: u64,
     /// When the current incarnation finished recovery, if it has.
@@ -142,16 +140,19 @@ pub(crate) struct Process {
     pub(crate) effects: Effects,
     /// The credentials that logins are checked against.
     pub(crate) users: Users,
-    /// The open and closed connections of the SASL listener.
-    pub(crate) sasl_connections: BTreeSet<ConnId>,
-    /// Those of them that belong to tenants and guests, whose traffic only the access oracle sees.
-    pub(crate) guest_connections: BTreeSet<ConnId>,
+    /// The open and closed connections of the SASL listener, each with its account. Tenants and guests have none, and
+    /// only the access oracle sees their traffic.
+    pub(crate) sasl_connections: BTreeMap<ConnId, Option<&'static str>>,
 }
 
 /// A gap this long between two steps means that the process was paused or its clock leapt.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Process {
+    pub(crate) fn account(&self, conn: ConnId) -> Option<&'static str> {
+        *self.sasl_connections.get(&conn)?
+    }
+
     /// Records a step at `now`, on the process's own clock. Returns whether a pause preceded the step.
     pub(crate) fn was_paused(&mut self, now: Instant) -> bool {
         self.stepped_at.replace(now).is_some_and(|before| now.since(before) >= PAUSE)
@@ -268,7 +269,7 @@ impl Host {
             started_at: None,
             relocations: 0,
             steps: 0,
-            excused_until: 0,
+
             fail_outside_journal: false,
             failed: None,
             full_until: 0,
@@ -321,8 +322,7 @@ impl Host {
             fatal: None,
             effects: Effects::default(),
             users: Users::new(Secret::new(self.config.directory.0)),
-            sasl_connections: BTreeSet::new(),
-            guest_connections: BTreeSet::new(),
+            sasl_connections: BTreeMap::new(),
         })
     }
 

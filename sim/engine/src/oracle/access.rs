@@ -8,6 +8,7 @@ use tidelog_core::broker::Broker;
 use tidelog_core::controller::command::Origin;
 use tidelog_core::event::{CommandOutcome, Event};
 use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
+use tidelog_core::kafka::messages::ProduceResponse;
 use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, Response, ResponseBody, encode_request};
 use tidelog_core::security::{AclOperation, Login, ResourceType, Secret};
 use tidelog_core::time::Instant;
@@ -16,11 +17,13 @@ use tidelog_properties::{Details, Fact};
 
 use super::forbidden_changes;
 use super::hooks::{Access, Context, Emitted, Oracle, Responded};
+use crate::disturbances::Disturbance;
 use crate::machine::host::Process;
 use crate::scenario::security::{
     INTRUDER_CLIENT_ID, MIRROR_USER, SALTED_PASSWORDS, SASL_PORT, SECRET_MARKER, SESSION_LIFETIME, TENANT_TOPICS,
 };
 use crate::scenario::{SECOND, Scenario};
+use crate::workload::security::accounts::{Grant, grants};
 
 /// The documented burst and the longest mutes, in microseconds.
 const BURST: u64 = SECOND;
@@ -53,8 +56,9 @@ struct Session {
     muted_until: Instant,
     /// The index that the broker had applied when the mute began.
     muted_at: Index,
-    /// Whether a write has timed out. The batches that were pipelined behind it may then get that error at once.
-    has_timed_out: bool,
+    /// The partitions whose latest write has timed out. The batches that were pipelined behind it may get that error at
+    /// once.
+    timed_out: BTreeSet<(String, i32)>,
     /// Whether the latest request was a write with `acks=0`. It has no response, but can hold up the next one.
     ends_with_acks_zero: bool,
     pending: BTreeMap<RequestId, Pending>,
@@ -86,6 +90,7 @@ struct BrokerState {
 pub(super) struct AccessOracle {
     is_enabled: bool,
     auto_create: bool,
+    grants: Vec<Grant>,
     proposed: BTreeMap<Origin, RequestBody>,
     /// The state after each change.
     models: BTreeMap<Index, AccessModel>,
@@ -168,6 +173,22 @@ fn check_shares(
     Ok(is_explained)
 }
 
+/// Updates [`Session::timed_out`]. Returns whether it has gained a partition.
+fn note_timeouts(timed_out: &mut BTreeSet<(String, i32)>, response: &ProduceResponse) -> bool {
+    let mut is_new = false;
+    for topic in &response.responses {
+        for partition in &topic.partition_responses {
+            let key = (topic.name.clone(), partition.index);
+            match ErrorCode::from_code(partition.error_code) {
+                Some(ErrorCode::RequestTimedOut) => is_new |= timed_out.insert(key),
+                Some(ErrorCode::None) => _ = timed_out.remove(&key),
+                _ => {}
+            }
+        }
+    }
+    is_new
+}
+
 fn contains_secret(request: &Request) -> bool {
     if !matches!(request.header.api_key, ApiKey::SaslAuthenticate | ApiKey::AlterUserScramCredentials) {
         return false;
@@ -238,6 +259,28 @@ impl BrokerState {
 }
 
 impl AccessOracle {
+    /// Returns what a broker has withheld from an account since the oldest pending login or request of a connection.
+    pub(super) fn restrictions(
+        &self,
+        node: NodeId,
+        broker: &Broker,
+        conn: ConnId,
+        user: &'static str,
+    ) -> [Option<Disturbance>; 2] {
+        let state = &self.brokers[&node];
+        let login = state.logins.get(&conn);
+        let requests = state.sessions.get(&conn).into_iter().flat_map(|session| session.pending.values());
+        let since = requests.map(|it| it.applied).chain(login.map(|(_, since)| *since)).min();
+        let models = states(&self.models, since.unwrap_or(applied(broker)), applied(broker));
+        let is_revoked = models.iter().any(|model| {
+            let is_missing =
+                |it: &Grant| it.user == user && !model.allows(user, it.operation, it.pattern.0, &it.pattern.2);
+            self.grants.iter().any(is_missing) || login.is_some_and(|(salt, _)| !model.has_salt(user, salt.as_bytes()))
+        });
+        let has_quota = models.iter().any(|it| it.quota(user, PRODUCE_QUOTA).or(it.quota(user, FETCH_QUOTA)).is_some());
+        [is_revoked.then_some(Disturbance::Revoked(user)), has_quota.then_some(Disturbance::Quota(user))]
+    }
+
     fn request(
         &mut self,
         node: NodeId,
@@ -309,7 +352,9 @@ impl AccessOracle {
         let Some(pending) = session.pending.remove(&id) else { return Ok(()) };
         let (user, api, applied) = (&session.user, response.api_key, applied(broker));
         let before_step = if state.last_applying_step.0 == cx.now { state.last_applying_step.1 } else { applied };
-        let models = states(&self.models, if pending.is_first { before_step } else { pending.applied }, applied);
+        // The topics that a request for offsets names are authorized when it arrives, as in Kafka.
+        let is_rechecked = pending.is_first && !matches!(api, ApiKey::OffsetFetch | ApiKey::DescribeShareGroupOffsets);
+        let models = states(&self.models, if is_rechecked { before_step } else { pending.applied }, applied);
         let missing: Option<Vec<String>> = models.iter().map(|model| model.missing_right(user, response)).collect();
         require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", || {
             format!("sends {user} a {api:?} response that needs {}", missing.unwrap_or_default()[0])
@@ -338,9 +383,7 @@ impl AccessOracle {
                 if it.throttle_time_ms.unsigned_abs() > (FETCH_MUTE_MAX / 1_000) as u32 {
                     cx.findings.situations.insert("write_far_above_quota");
                 }
-                let mut partitions = it.responses.iter().flat_map(|topic| &topic.partition_responses);
-                let timed_out = partitions.any(|it| it.error_code == ErrorCode::RequestTimedOut.code());
-                let is_first_timeout = timed_out && !std::mem::replace(&mut session.has_timed_out, true);
+                let is_first_timeout = note_timeouts(&mut session.timed_out, it);
                 require(
                     !is_first_timeout || pending.throttled_write != Some(now),
                     "over-quota",
@@ -405,6 +448,7 @@ impl Oracle for AccessOracle {
         Self {
             is_enabled: scenario.variations.security,
             auto_create: scenario.auto_create,
+            grants: grants(scenario),
             proposed: BTreeMap::new(),
             models: BTreeMap::from([(Index(0), AccessModel::default())]),
             last_change: None,

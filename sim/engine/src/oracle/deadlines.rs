@@ -2,7 +2,7 @@
 //! API.
 //!
 //! No response is expected on a connection that has closed. A late response is excused if the broker was paused or had
-//! a slow disk at any time since it received the request. A full disk is no excuse.
+//! a slow disk, or the client had a quota, at any time since the request arrived. A full disk is no excuse.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -152,12 +152,18 @@ impl Deadlines {
         connection.done
     }
 
-    /// Records a response and returns it if it was late. Requests received up to `excused` are never late.
-    pub(super) fn responded(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, excused: u64) -> Option<Late> {
+    /// Records a response and returns it if it was late. `is_excused` gets the broker and the time of the request.
+    pub(super) fn responded(
+        &mut self,
+        now: u64,
+        key: (NodeId, ConnId),
+        id: RequestId,
+        is_excused: impl Fn(NodeId, u64) -> bool,
+    ) -> Option<Late> {
         let connection = self.connections.get_mut(&key)?;
         let at = connection.pending.iter().position(|pending| pending.id == id)?;
         let pending = connection.pending.remove(at)?;
-        late(now, key, pending, excused)
+        late(now, key, pending, is_excused)
     }
 
     pub(super) fn closed(&mut self, node: NodeId, conn: ConnId) {
@@ -175,18 +181,23 @@ impl Deadlines {
     }
 
     /// Returns the first overdue response that is not excused.
-    pub(super) fn overdue(&self, now: u64, excused: impl Fn(NodeId) -> u64) -> Option<Late> {
+    pub(super) fn overdue(&self, now: u64, is_excused: impl Fn(NodeId, u64) -> bool) -> Option<Late> {
         let first = |(key, connection): (&(NodeId, ConnId), &Connection)| {
-            connection.pending.front().and_then(|pending| late(now, *key, *pending, excused(key.0)))
+            connection.pending.front().and_then(|pending| late(now, *key, *pending, &is_excused))
         };
         self.connections.iter().find_map(first)
     }
 }
 
-fn late(now: u64, (node, conn): (NodeId, ConnId), pending: Pending, excused: u64) -> Option<Late> {
+fn late(
+    now: u64,
+    (node, conn): (NodeId, ConnId),
+    pending: Pending,
+    is_excused: impl Fn(NodeId, u64) -> bool,
+) -> Option<Late> {
     let Pending { id, api, received, deadline } = pending;
     let late = Late { node, conn, id, api, received, allowed: deadline - received, took: now - received };
-    (now > deadline && excused < received).then_some(late)
+    (!is_excused(node, received) && now > deadline).then_some(late)
 }
 
 #[cfg(test)]
@@ -200,19 +211,19 @@ mod tests {
         let mut deadlines = Deadlines::default();
         deadlines.received(1_000, KEY, RequestId(1), ApiKey::Fetch, 0);
         deadlines.received(1_000, KEY, RequestId(2), ApiKey::Fetch, 2_000_000);
-        assert!(deadlines.overdue(GRACE, |_| 0).is_none());
-        let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first response is overdue");
+        assert!(deadlines.overdue(GRACE, |_, _| false).is_none());
+        let late = deadlines.overdue(GRACE + 2_000, |_, _| false).expect("the first response is overdue");
         assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
         assert!(
-            deadlines.overdue(GRACE + 2_000, |_| 1_000).is_none(),
+            deadlines.overdue(GRACE + 2_000, |_, since| since <= 1_000).is_none(),
             "the broker was paused when the request arrived"
         );
-        assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(1), 0).is_some());
+        assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(1), |_, _| false).is_some());
         assert!(
-            deadlines.responded(GRACE + 2_000, KEY, RequestId(2), 0).is_none(),
+            deadlines.responded(GRACE + 2_000, KEY, RequestId(2), |_, _| false).is_none(),
             "the second request has a later deadline"
         );
-        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none(), "no request is pending");
+        assert!(deadlines.overdue(u64::MAX, |_, _| false).is_none(), "no request is pending");
     }
 
     #[test]
@@ -220,16 +231,19 @@ mod tests {
         let mut deadlines = Deadlines::default();
         deadlines.received(0, KEY, RequestId(1), ApiKey::Fetch, 20_000_000);
         deadlines.received(0, KEY, RequestId(2), ApiKey::Fetch, 0);
-        assert!(deadlines.responded(20_000_000, KEY, RequestId(1), 0).is_none());
+        assert!(deadlines.responded(20_000_000, KEY, RequestId(1), |_, _| false).is_none());
         assert!(
-            deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(),
+            deadlines.responded(20_000_000, KEY, RequestId(2), |_, _| false).is_none(),
             "it inherits the deadline of the first request"
         );
         deadlines.reserve(20_000_000, KEY, 9_000_000);
         deadlines.received(20_000_000, KEY, RequestId(3), ApiKey::Fetch, 0);
-        assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "it is queued behind a request without a response");
-        assert!(deadlines.overdue(40_000_000, |_| 0).is_some());
+        assert!(
+            deadlines.overdue(29_000_000, |_, _| false).is_none(),
+            "it is queued behind a request without a response"
+        );
+        assert!(deadlines.overdue(40_000_000, |_, _| false).is_some());
         deadlines.closed(KEY.0, KEY.1);
-        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none());
+        assert!(deadlines.overdue(u64::MAX, |_, _| false).is_none());
     }
 }

@@ -1,6 +1,7 @@
 //! Calls the hooks of all registered oracles, and merges their findings.
 
-use tidelog_core::id::NodeId;
+use tidelog_core::broker::Broker;
+use tidelog_core::id::{ConnId, NodeId};
 use tidelog_properties::DetailedViolation;
 
 use super::Registered;
@@ -8,6 +9,7 @@ use super::ablation::Without;
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Run};
 use super::transaction_requests::TransactionRequests;
+use crate::disturbances::Disturbance;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
@@ -121,6 +123,17 @@ impl Oracles {
     /// Whether a broker's report of the cluster's state was wrong at the last progress check.
     pub(crate) fn has_wrong_reports(&self) -> bool {
         self.registered.isr.has_mistakes() && self.without.is_enabled("wrong-cluster-state")
+    }
+
+    /// Returns the revocation and the quota that apply to a connection of an account.
+    pub(crate) fn restrictions(
+        &self,
+        node: NodeId,
+        broker: &Broker,
+        conn: ConnId,
+        user: &'static str,
+    ) -> [Option<Disturbance>; 2] {
+        self.registered.access.restrictions(node, broker, conn, user)
     }
 
     /// Removes the findings of disabled rules.

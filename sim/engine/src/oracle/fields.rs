@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidelog_core::broker::Broker;
-use tidelog_core::event::Event;
+use tidelog_core::event::{Event, PlacementEvent};
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId, Term};
 use tidelog_core::kafka::messages::MetadataResponse;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
@@ -12,7 +12,11 @@ use tidelog_properties::fields::Fields;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
+use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::Scenario;
+
+/// How long a broker may keep a connection muted after its quota is removed, in microseconds.
+const MUTE_LINGERS: u64 = 2_000_000;
 
 pub(super) struct FieldsOracle {
     checker: Fields,
@@ -60,7 +64,12 @@ impl Oracle for FieldsOracle {
             Event::Applied { group, term, next_offset, log_start, .. } => {
                 self.checker.applied(*group, leader_epoch(*term), next_offset.0, log_start.0);
             }
-            Event::Placement(_) => self.checker.reassigned(),
+            Event::Placement(PlacementEvent::Listed { group, .. }) => {
+                if let Some((topic, ..)) = emitted.broker.inspect().image().and_then(|image| image.partition_of(*group))
+                {
+                    self.checker.moved(&topic.name);
+                }
+            }
             _ => {}
         }
     }
@@ -81,11 +90,20 @@ impl Oracle for FieldsOracle {
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
         self.checker.at(cx.stamp());
 
-        if sent.is_filtered {
-            return;
-        }
         let node = cx.node;
-        self.checker.answered((node, sent.conn), sent.id, sent.response, sent.leaders_known_until, sent.raft_groups);
+        let Responded { conn, id, response, leaders_known_until: settled, raft_groups, .. } = *sent;
+        if let Some(user) = sent.user {
+            let has_quota = |received: u64| {
+                sent.disturbances.excuse(
+                    Rule::WrongField,
+                    [Disturbance::Quota(user)],
+                    received.saturating_sub(MUTE_LINGERS),
+                )
+            };
+            self.checker.responded_to_user((node, conn), id, response, settled, raft_groups, &has_quota);
+        } else {
+            self.checker.answered((node, conn), id, response, settled, raft_groups);
+        }
         if let ResponseBody::Metadata(metadata) = &sent.response.body
             && (!self.has_moves || self.current.remove(&(node, sent.conn, sent.id)))
             && let Some(details) = misordered_replicas(sent.broker, metadata)

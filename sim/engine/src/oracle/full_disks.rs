@@ -11,6 +11,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 
 use super::hooks::{Context, Oracle, Responded};
+use crate::disturbances::{Disturbance, Rule};
 use crate::machine::host;
 use crate::report::invariants;
 use crate::scenario::{SECOND, Scenario};
@@ -75,7 +76,10 @@ impl Oracle for FullDisksOracle {
                 running.original.iter().filter(|node| has_space(**node)).count() * 2 <= running.original.len()
             });
             let lacks_space = former_lack_space || with_space * 2 <= info.replicas.len();
-            if !healthy || sent.network_faults_until > *since || lacks_space {
+            if !healthy
+                || lacks_space
+                || sent.disturbances.excuse(Rule::RefusedDespiteSpace, [Disturbance::Network], *since)
+            {
                 *since = cx.now;
             } else if cx.now - *since > self.limit {
                 let problem = format!(

@@ -14,6 +14,7 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use super::offset_expiry::{Incarnations, OffsetsLog};
+use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::Scenario;
 
 pub(super) struct GroupsOracle {
@@ -110,7 +111,9 @@ impl Oracle for GroupsOracle {
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
         self.checker.at(cx.now);
         // Such a response leaves out the topics that the client may not describe.
-        if self.unnamed_fetches.remove(&(cx.node, sent.conn, sent.id)) && sent.is_filtered {
+        if self.unnamed_fetches.remove(&(cx.node, sent.conn, sent.id))
+            && sent.disturbances.excuse(Rule::LostCommit, sent.user.map(Disturbance::Revoked), cx.now)
+        {
             return;
         }
         self.checker.answered((cx.node, sent.conn), sent.id, sent.response, sent.raft_groups);

@@ -14,6 +14,7 @@ use tidelog_properties::producers::Offer;
 use tidelog_properties::{DetailedViolation, Fact, Stamp};
 
 use super::findings::Findings;
+use crate::disturbances::Disturbances;
 use crate::machine::disk::Disk;
 use crate::machine::host::{Host, Process};
 use crate::scenario::{Scenario, TopicSpec};
@@ -149,6 +150,7 @@ pub(crate) struct Run<'a> {
     pub(crate) hosts: &'a [Host],
     pub(crate) history: &'a History,
     pub(crate) shared: &'a SharedState,
+    pub(crate) disturbances: &'a Disturbances,
 }
 
 /// The argument of [`Oracle::on_access`].
@@ -205,19 +207,16 @@ pub(crate) struct Responded<'a> {
     pub(crate) conn: ConnId,
     pub(crate) id: RequestId,
     pub(crate) response: &'a Response,
-    /// Whether ACLs and quotas apply to the client, so that the response may leave something out.
-    pub(crate) is_filtered: bool,
+    /// The client's account, if ACLs and quotas apply to it.
+    pub(crate) user: Option<&'static str>,
     pub(crate) broker: &'a Broker,
     pub(crate) topics: &'a [TopicSpec],
     /// Resolves a partition to its Raft group with the broker's metadata.
     pub(crate) raft_groups: Groups<'a>,
-    /// The last time at which the broker was paused or had a slow disk.
-    pub(crate) excused_until: u64,
     /// The broker must know of every leader that was elected before this time.
     pub(crate) leaders_known_until: u64,
     pub(crate) hosts: &'a [Host],
-    /// When the last network fault between brokers ends.
-    pub(crate) network_faults_until: u64,
+    pub(crate) disturbances: &'a Disturbances,
 }
 
 /// The audit of a broker that has had time to clean up.

@@ -11,6 +11,7 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_properties::{Details, Subject};
 
 use super::hooks::{Context, Emitted, Oracle, Responded};
+use crate::disturbances::{Disturbance, Rule};
 use crate::machine::host;
 use crate::scenario::{SECOND, Scenario};
 
@@ -93,7 +94,7 @@ impl Oracle for MinInsyncOracle {
                     && !partition.is_behind(durable, cx.now)
             };
             let in_sync: Vec<&NodeId> = partition.replicas.keys().filter(keeps_up).collect();
-            if sent.network_faults_until > since
+            if sent.disturbances.excuse(Rule::RefusedDespiteReplicas, [Disturbance::Network], since)
                 || !in_sync.contains(&&cx.node)
                 || in_sync.len() < spec.min_insync as usize
             {

@@ -1,12 +1,13 @@
 //! Checks that every request gets exactly one response, in order and in time.
 
-use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::id::ConnId;
 use tidelog_properties::responses::Responses;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::deadlines::{self, Deadlines, Late};
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Received, RequestKey, Responded, Run};
+use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::Scenario;
 
 pub(super) struct ResponsesOracle {
@@ -63,8 +64,11 @@ impl Oracle for ResponsesOracle {
 
         self.checker.response(cx.node, sent.conn, sent.id);
         // A quota may delay a response, and so those behind it.
-        let excused_until = if sent.is_filtered { cx.now } else { sent.excused_until };
-        if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, excused_until) {
+        let is_excused = |node, since| {
+            let causes = sent.user.map(Disturbance::Quota).into_iter().chain([Disturbance::Slow(node)]);
+            sent.disturbances.excuse(Rule::AnsweredLate, causes, since)
+        };
+        if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, is_excused) {
             report_late(&late, cx.findings);
         }
     }
@@ -75,8 +79,8 @@ impl Oracle for ResponsesOracle {
     }
 
     fn on_progress_check(&mut self, run: &Run<'_>, findings: &mut Findings) {
-        let excused = |node: NodeId| run.hosts.get(node.0 as usize - 1).map_or(0, |host| host.excused_until);
-        if let Some(late) = self.deadlines.overdue(run.now, excused) {
+        let is_excused = |node, since| run.disturbances.excuse(Rule::AnsweredLate, [Disturbance::Slow(node)], since);
+        if let Some(late) = self.deadlines.overdue(run.now, is_excused) {
             report_late(&late, findings);
         }
     }

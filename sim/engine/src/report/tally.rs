@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::disturbances::COUNTERS;
+
 /// The keys of [`Tally::faults`].
 const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kill clock_glitch clock_jump clock_leap \
     clog delayed_request disk_error disk_full disk_replaced disk_stall duplicate_message full_kill full_start full_start_judged \
@@ -52,7 +54,8 @@ pub struct Tally {
     pub blackouts: u64,
     /// Network partitions between brokers.
     pub partitions: u64,
-    /// How often each rare situation occurred, by name.
+    /// How often each rare situation occurred, by name. `checked:RULE` and `excused:RULE` count the cases of a rule that a
+    /// disturbance can excuse.
     pub marks: BTreeMap<String, u64>,
 }
 
@@ -65,7 +68,10 @@ impl Tally {
     /// Every key that can occur in [`Tally::marks`].
     pub fn situation_names() -> impl Iterator<Item = &'static str> {
         let of_brokers = tidelog_core::coverage::ALL.iter().copied();
-        of_brokers.chain(Self::defensive_branches()).chain(SITUATIONS.split(' '))
+        of_brokers
+            .chain(Self::defensive_branches())
+            .chain(SITUATIONS.split(' '))
+            .chain(COUNTERS.as_flattened().iter().copied())
     }
 
     /// The keys of [`Tally::marks`] that name a defensive branch of the broker, the client or Connect.
@@ -75,7 +81,10 @@ impl Tally {
     }
 
     pub(crate) fn fault(&mut self, kind: &str) {
-        debug_assert!(Self::fault_names().any(|known| known == kind), "add `{kind}` to FAULTS");
+        assert!(
+            self.faults.contains_key(kind) || Self::fault_names().any(|known| known == kind),
+            "add `{kind}` to FAULTS"
+        );
         *self.faults.entry(kind.to_owned()).or_default() += 1;
     }
 
@@ -88,7 +97,7 @@ impl Tally {
             Some(count) => *count += times,
             None if times == 0 => {}
             None => {
-                debug_assert!(Self::situation_names().any(|known| known == name), "add `{name}` to SITUATIONS");
+                assert!(Self::situation_names().any(|known| known == name), "add `{name}` to SITUATIONS");
                 self.marks.insert(name.to_owned(), times);
             }
         }

@@ -237,7 +237,7 @@ impl Program for GroupMember {
                 if self.slot.nth.is_none() {
                     let reception = cx.shared.reader(&self.reader_name());
                     self.draining =
-                        self.unread().is_none() && reception.await_audit(&self.subscriptions.shared, cx.now);
+                        self.unread().is_none() && reception.await_audit(&self.subscriptions.shared, cx.user, cx.now);
                     pause = 1;
                 } else if self.rng.per_mille(self.spec.sleeps) && !self.awaits_convergence(cx) {
                     pause = self.spec.rebalance + self.spec.session;

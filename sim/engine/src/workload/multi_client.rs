@@ -50,6 +50,8 @@ impl MultiClientProcess {
             clocks: cx.clocks,
             recorder: &mut *cx.recorder,
             shared: &mut *cx.shared,
+            user: cx.user,
+            disturbances: cx.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,

@@ -11,6 +11,7 @@ use tidelog_core::sasl::Credentials;
 use tidelog_core::time::{Duration, Instant, Now};
 use tidelog_properties::Transactions;
 
+use crate::disturbances::{Disturbance, Disturbances, Rule};
 use crate::scenario::Scenario;
 use crate::workload::history::Recorder;
 use crate::workload::shared_state::SharedState;
@@ -25,6 +26,9 @@ pub(crate) struct WorkloadContext<'a> {
     pub(crate) recorder: &'a mut Recorder,
     /// The state shared by all workloads.
     pub(crate) shared: &'a mut SharedState,
+    /// The account with which the client logs in.
+    pub(crate) user: Option<&'static str>,
+    pub(crate) disturbances: &'a Disturbances,
     /// Output: calls to the Kafka client.
     pub(crate) calls: Vec<(CallId, Operation)>,
     /// Output of a raw program: connections to open or close, and bytes to send.
@@ -36,7 +40,23 @@ pub(crate) struct WorkloadContext<'a> {
 /// A host's clock is slow by less than one part in this many.
 const DRIFT: u64 = 16;
 
+/// The time within which a worker or a server reports a denied request, even if it is paused, in microseconds.
+const DENIAL_REPORTED_WITHIN: u64 = 15_000_000;
+
 impl WorkloadContext<'_> {
+    /// Whether a failure is a rejected login or a denied request that a revocation of the client's rights explains.
+    pub(super) fn excuses_denial(&self, rule: Rule, why: &str) -> bool {
+        let since = self.now.saturating_sub(DENIAL_REPORTED_WITHIN);
+        ["not authorized", "Authentication failed", "AUTHORIZATION_FAILED"].iter().any(|text| why.contains(text))
+            && self.disturbances.excuse(rule, self.user.map(Disturbance::Revoked), since)
+    }
+
+    /// Whether `user` has had `timeout` microseconds without being throttled since its last progress.
+    pub(super) fn is_overdue(&self, rule: Rule, user: Option<&'static str>, progressed_at: u64, timeout: u64) -> bool {
+        self.now >= progressed_at + timeout
+            && !self.disturbances.excuse(rule, user.map(Disturbance::Throttled), self.now - timeout)
+    }
+
     /// Returns a virtual time, in microseconds, by which the host's clock has certainly reached `moment`.
     pub(crate) fn when(&self, moment: Instant) -> u64 {
         let Duration(left) = moment.since(self.clocks.mono);
@@ -62,6 +82,11 @@ pub(crate) trait Program: std::fmt::Debug {
         let _ = conn;
         None
     }
+    /// Returns the account whose work the program waits for, if it has none of its own.
+    fn awaited_user(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Names the client's role in reports, such as "producer".
     fn label(&self) -> String;
     /// Called when the program starts, and at the time that it set in [`WorkloadContext::wake`].

@@ -173,6 +173,8 @@ pub(super) struct Reception {
     pub(super) topics: Option<Vec<String>>,
     /// When the reader last received a new record, or began to wait.
     pub(super) progressed_at: u64,
+    /// The reader's account, once it waits.
+    pub(super) user: Option<&'static str>,
     pub(super) compared_at: u64,
     pub(super) is_audited: bool,
 }
@@ -185,7 +187,8 @@ impl Reception {
     }
 
     /// Asks for the comparison with `topics`, and returns whether it is over. The reader must keep reading until then.
-    pub(super) fn await_audit(&mut self, topics: &[String], now: u64) -> bool {
+    pub(super) fn await_audit(&mut self, topics: &[String], user: Option<&'static str>, now: u64) -> bool {
+        self.user = user;
         if self.topics.is_none() {
             (self.topics, self.progressed_at, self.is_audited) = (Some(topics.to_vec()), now, topics.is_empty());
         }
@@ -224,9 +227,6 @@ pub(crate) struct SharedState {
     pub(super) convergence: BTreeMap<u32, Convergence>,
     /// The passwords with which the clients log in.
     pub(crate) passwords: Passwords,
-    /// The end of the latest throttle time of those clients, in microseconds. A client waits that long even if its
-    /// quota is removed (KIP-219), so no timeout for progress starts earlier.
-    pub(crate) throttled_until: u64,
     pub(super) resources: Resources,
     /// The readers of shared topics, each by a name that can follow "the".
     pub(super) readers: BTreeMap<String, Reception>,

@@ -15,6 +15,7 @@ use super::log_reader::{Log, LogReader};
 use super::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};
 use super::shared_state::Reception;
 use super::topic_names::{ACCOUNTS, LEDGER, LINES_TOPIC, MIRRORED_TOPIC, OUTPUT, ROWS_TOPIC, is_compacted};
+use crate::disturbances::Rule;
 use crate::random::streams;
 use crate::scenario::{SECOND, Scenario, TableSpec};
 
@@ -147,11 +148,11 @@ impl Program for Auditor {
         if let Some(operation) = read.next() {
             return self.pending.begin((), operation, cx);
         }
-        let throttled_until = cx.shared.throttled_until;
+        let Reception { user, progressed_at, .. } = *cx.shared.reader(reader);
+        let is_overdue = cx.is_overdue(Rule::ReaderSkip, user, progressed_at, PROGRESS_TIMEOUT);
         let reception = cx.shared.reader(reader);
         reception.compared_at = cx.now;
         let problem = compare(reception, &read.logs);
-        let is_overdue = cx.now > reception.progressed_at.max(throttled_until) + PROGRESS_TIMEOUT;
         reception.is_audited = is_overdue || problem.as_ref().is_none_or(|(rule, ..)| *rule == "aborted-read");
         cx.wake = Some(cx.now + if reception.is_audited { 1 } else { READ_PAUSE });
         if reception.is_audited {

@@ -23,6 +23,7 @@ use super::loops::{Actor, Cause};
 use super::network::delayed_messages::Kind;
 use super::network::joined;
 use super::{CHECK_EVERY, SimEvent, World};
+use crate::disturbances::Disturbance;
 use crate::oracle::Emitted;
 use crate::random::distribution;
 use crate::report::{invariants, trace};
@@ -66,7 +67,7 @@ impl World {
         let host = &mut machines[broker_index];
         let cost = distribution::STEP_COST.draw(&mut host.step_rng);
         host.steps += 1;
-        host.excused_until = host.excused_until.max(host.paused_until).max(host.slow_until());
+        rt.disturbances.add(Disturbance::Slow(host.config.node), host.paused_until.max(host.slow_until()));
         rt.begin_step_of(Actor::Broker(broker_index, Cause::from(&input)));
         let process = machines[broker_index].alive(incarnation).expect("the process was found above");
         let mut effects = std::mem::take(&mut process.effects);

@@ -13,6 +13,7 @@ use tidelog_properties::{Details, Stamp, Subject};
 use super::SimEvent;
 use super::network::Network;
 use super::runtime::Runtime;
+use crate::disturbances::Disturbance;
 use crate::machine::clock::{Alarm, Clock};
 use crate::network::connection::Direction;
 use crate::report::trace;
@@ -57,6 +58,8 @@ pub(crate) struct Clients {
     pub(super) record: Recorder,
     pub(super) effects: Vec<client::Effect>,
     pub(super) mutants: Mutants,
+    /// The accounts that have sent a Produce request.
+    pub(super) writers: BTreeSet<&'static str>,
 }
 
 impl Clients {
@@ -67,6 +70,7 @@ impl Clients {
             shared: SharedState::default(),
             record: Recorder::default(),
             effects: Vec::new(),
+            writers: BTreeSet::new(),
             mutants,
         }
     }
@@ -129,7 +133,7 @@ impl Clients {
 
     /// Records the throttle time of a response to a client with an account. The other clients test that the removal
     /// of a quota ends the broker's pause, so they get no additional time.
-    pub(super) fn record_throttle(&mut self, rt: &Runtime, network: &Network, id: u64, body: &ResponseBody) {
+    pub(super) fn record_throttle(&self, rt: &mut Runtime, network: &Network, id: u64, body: &ResponseBody) {
         let millis = match body {
             ResponseBody::Produce(response) => response.throttle_time_ms,
             ResponseBody::Fetch(response) => response.throttle_time_ms,
@@ -138,10 +142,10 @@ impl Clients {
         };
         if millis > 0
             && let Some(wire) = network.wires.get(&id)
-            && self.all[wire.client as usize].user.is_some()
+            && let Some(user) = self.all[wire.client as usize].user
         {
             let until = rt.now + u64::from(millis.unsigned_abs()) * 1_000;
-            self.shared.throttled_until = self.shared.throttled_until.max(until);
+            rt.disturbances.add(Disturbance::Throttled(user), until);
         }
     }
 

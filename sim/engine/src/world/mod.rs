@@ -281,7 +281,7 @@ impl World {
             let Some((at, event)) = self.cluster.rt.queue.pop() else {
                 unreachable!("a progress check is always scheduled until the run ends")
             };
-            debug_assert!(at >= self.cluster.rt.now, "virtual time went backwards");
+            assert!(at >= self.cluster.rt.now, "virtual time went backwards");
             self.cluster.rt.now = at;
             // An experiment chooses its own load, which may be far higher.
             if let Some(violation) = self.cluster.rt.loops.begin_event(at, self.cluster.rt.steps)
@@ -345,7 +345,7 @@ impl World {
             }
             SimEvent::FullKill { broker_index, down } => kill_on_full_disk(&mut self.cluster, broker_index, down),
             SimEvent::FullCheck { broker_index, incarnation } => {
-                check_full_start(rt, machines, network, oracles, broker_index, incarnation)
+                check_full_start(rt, machines, oracles, broker_index, incarnation)
             }
             SimEvent::RestartClient { client, incarnation } => self.cluster.restart_client(client, incarnation),
             SimEvent::ReleaseHeld { id } => self.disk_faults.release_held(rt, machines, id),

@@ -140,6 +140,7 @@ fn tally_connect_cluster(rt: &mut Runtime, clients: &mut Clients) {
 
 /// Adds the work that shows which features were tested to the counters of the run.
 fn tally_work(rt: &mut Runtime, clients: &mut Clients) {
+    rt.disturbances.take_counts().for_each(|(name, count)| rt.tally.mark_times(name, count));
     let damages = ["bit_rot", "bad_read", "wipe"].iter().filter_map(|fault| rt.tally.faults.get(*fault)).sum();
     clients.shared.count_work("disk_damaged", damages);
     clients.shared.count_work("record_acknowledged", rt.tally.acked);

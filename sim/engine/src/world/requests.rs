@@ -30,9 +30,11 @@ impl World {
         let conn = ConnId(process.next_conn);
         process.next_conn += 1;
         process.connections.insert(conn, id);
-        process.sasl_connections.extend(wire.sasl.is_some().then_some(conn));
-        if wire.sasl.is_some() && clients.all[client as usize].user.is_none() {
-            process.guest_connections.insert(conn);
+        if wire.sasl.is_some() {
+            let state = &clients.all[client as usize];
+            process
+                .sasl_connections
+                .insert(conn, state.user.map(|user| state.program.user_of(wire.name).unwrap_or(user)));
         }
         wire.conn = Some(conn);
         wire.broker_open = true;

@@ -6,6 +6,7 @@ use tidelog_core::rng::Rng;
 use super::loops::{Actor, LoopGuard};
 use super::queue::Queue;
 use super::{Phase, SimEvent};
+use crate::disturbances::Disturbances;
 use crate::random::streams;
 use crate::recording::event::{Process, Weight};
 use crate::recording::recorder::Scope;
@@ -35,6 +36,7 @@ pub(crate) struct Runtime {
     pub(super) story: Story,
     pub(super) partition_names: PartitionNames,
     pub(super) tally: Tally,
+    pub(super) disturbances: Disturbances,
     pub(super) trace: Option<Sink>,
     pub(super) trace_prefix: Option<String>,
     /// Records events for a report. See `World::start_recording`.
@@ -58,6 +60,7 @@ impl Runtime {
             story: Story::default(),
             partition_names: PartitionNames::default(),
             tally: Tally::default(),
+            disturbances: Disturbances::default(),
             trace,
             trace_prefix: keeps_prefix.then(String::new),
             recorder: None,

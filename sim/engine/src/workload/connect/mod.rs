@@ -19,8 +19,3 @@ const SHARED_SINK_SETTINGS: [&str; 3] = [
     "value.converter=org.apache.kafka.connect.converters.ByteArrayConverter",
     "consumer.override.isolation.level=read_committed",
 ];
-
-/// Whether the failure of a worker or a task is a rejected login or a denied request.
-pub(super) fn is_denial(why: &str) -> bool {
-    ["not authorized", "Authentication failed", "AUTHORIZATION_FAILED"].iter().any(|text| why.contains(text))
-}

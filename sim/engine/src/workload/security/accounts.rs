@@ -65,10 +65,10 @@ pub(crate) fn credentials(user: &str, passwords: &Passwords, spec: LoginSpec) ->
 
 /// One right of a user.
 #[derive(Clone, Debug)]
-pub(super) struct Grant {
-    pub(super) user: &'static str,
-    pub(super) operation: AclOperation,
-    pub(super) pattern: (ResourceType, PatternType, String),
+pub(crate) struct Grant {
+    pub(crate) user: &'static str,
+    pub(crate) operation: AclOperation,
+    pub(crate) pattern: (ResourceType, PatternType, String),
 }
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Grants {
 }
 
 /// Returns the rights of the users whose workloads the run has.
-pub(super) fn grants(scenario: &Scenario) -> Vec<Grant> {
+pub(crate) fn grants(scenario: &Scenario) -> Vec<Grant> {
     let mut all = Grants::default();
     let any_topic = (Topic, Literal, "*");
     for topic in &scenario.topics {

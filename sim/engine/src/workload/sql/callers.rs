@@ -13,9 +13,9 @@ use tidelog_sql_service::{Call, Caller, Input as ServiceInput};
 
 use super::server::{Message, Output, Server};
 use super::setup::{Setup, USERS, is_table};
+use crate::disturbances::Rule;
 use crate::scenario::SECOND;
 use crate::workload::connect::cluster::connections::Owner;
-use crate::workload::connect::is_denial;
 use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::servers::{Report, Servers};
 
@@ -226,7 +226,7 @@ impl Callers {
             }
             Report::Output(Output::Restored) => cx.shared.count_work("sql_query_restarted", 1),
             // As in Kafka Connect, an operator restarts what has failed for lack of a right.
-            Report::Output(Output::Failed(problem)) if self.setup.logs_in && is_denial(&problem) => {
+            Report::Output(Output::Failed(problem)) if cx.excuses_denial(Rule::SqlFailed, &problem) => {
                 self.resume_at.get_or_insert(cx.now + RESUME_INTERVAL);
             }
             Report::Output(Output::Failed(problem)) => {

@@ -13,6 +13,7 @@ use tidelog_properties::sql::{Arrival, Case, Record};
 use tidelog_properties::transactions::Partition;
 
 use super::setup::{Setup, is_table};
+use crate::disturbances::Rule;
 use crate::scenario::SECOND;
 use crate::workload::log_reader::{Log, LogReader};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
@@ -91,11 +92,12 @@ impl Verifier {
         let count = logs.values().map(|log| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != count);
         let (_, since) = *self.progress.get_or_insert((count, cx.now));
-        let deadline = since.max(cx.shared.throttled_until) + PROGRESS_TIMEOUT;
+        let is_overdue = cx.is_overdue(Rule::SqlRowMissing, Some(super::SERVER_USER), since, PROGRESS_TIMEOUT);
         let shared = &mut cx.shared.servers.sql;
         let violations: Vec<_> = self.setup.cases.iter().flat_map(|case| check(case, logs, shared)).collect();
         // A table may still change while the results only happen to be right, so they must also stay the same.
-        if cx.now < if violations.is_empty() { since + PAUSE } else { deadline } {
+        let is_final = if violations.is_empty() { cx.now >= since + PAUSE } else { is_overdue };
+        if !is_final {
             self.last_problem = violations.first().map_or("they may still change", |it| &it.sentence).to_owned();
             cx.wake = Some(cx.now + ((cx.now - since) / 3).clamp(PAUSE, PROGRESS_TIMEOUT / 3));
             return;

@@ -3,10 +3,10 @@
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_properties::{Details, Fact};
 
+use crate::disturbances::{Disturbance, Rule};
 use crate::oracle::Oracles;
 use crate::report::invariants;
 use crate::world::machines::Machines;
-use crate::world::network::Network;
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
 
@@ -31,7 +31,7 @@ pub(crate) fn schedule_full_start_check(rt: &mut Runtime, machines: &Machines, b
 pub(crate) fn check_full_start(
     rt: &mut Runtime,
     machines: &Machines,
-    network: &Network,
+
     oracles: &mut Oracles,
     broker_index: u32,
     incarnation: u64,
@@ -51,7 +51,7 @@ pub(crate) fn check_full_start(
         return report_full_start(rt, machines, oracles, broker_index, &problem);
     }
     let all_healthy = machines.hosts.iter().all(|host| host.is_healthy_since(since));
-    if !all_healthy || network.faults_until > since {
+    if !all_healthy || rt.disturbances.excuse(Rule::FullStart, [Disturbance::Network], since) {
         return;
     }
     let leaderless = status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);

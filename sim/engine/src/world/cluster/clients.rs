@@ -80,6 +80,8 @@ impl Cluster {
             clocks: state.clock.read(rt.now),
             recorder: &mut clients.record,
             shared: &mut clients.shared,
+            user: state.user,
+            disturbances: &rt.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,

@@ -27,7 +27,14 @@ impl Cluster {
     pub(super) fn notify_run(&mut self, hook: impl Fn(&mut dyn Oracle, &Run<'_>, &mut Findings)) {
         let Self { rt, machines, clients, oracles, .. } = self;
         let history = clients.record.history();
-        let run = Run { now: rt.now, scenario: &rt.scenario, hosts: &machines.hosts, history, shared: &clients.shared };
+        let run = Run {
+            now: rt.now,
+            scenario: &rt.scenario,
+            hosts: &machines.hosts,
+            history,
+            disturbances: &rt.disturbances,
+            shared: &clients.shared,
+        };
         oracles.notify_run(&run, hook);
     }
 }

@@ -35,6 +35,7 @@ impl Cluster {
         id: RequestId,
         request: &Request,
     ) {
+        self.note_restrictions(broker_index, conn, matches!(request.body, RequestBody::Produce(_)));
         let Self { rt, machines, clients, oracles, .. } = self;
         observe_access(rt, machines, oracles, broker_index, conn, Access::Request(id, request));
         if machines.is_guest(broker_index, conn) {
@@ -64,7 +65,8 @@ impl Cluster {
 
     /// Records a response that a broker sends.
     pub(crate) fn observe_response(&mut self, broker_index: u32, conn: ConnId, id: RequestId, response: &Response) {
-        let Self { rt, machines, network, clients, oracles } = self;
+        self.note_restrictions(broker_index, conn, false);
+        let Self { rt, machines, clients, oracles, .. } = self;
         observe_access(rt, machines, oracles, broker_index, conn, Access::Response(id, response));
         if machines.is_guest(broker_index, conn) {
             return;
@@ -84,14 +86,14 @@ impl Cluster {
             conn,
             id,
             response,
-            is_filtered: process.sasl_connections.contains(&conn),
+            user: process.account(conn),
             broker,
             topics,
             raft_groups: &raft_groups(broker, topics),
-            excused_until: host.excused_until,
+
             leaders_known_until: if settled { rt.now.saturating_sub(LEADER_KNOWN_WITHIN) } else { 0 },
             hosts: &machines.hosts,
-            network_faults_until: network.faults_until,
+            disturbances: &rt.disturbances,
         };
         oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_response(cx, &sent));
         clients.record.incarnations().on_response(broker_index, broker, conn, id, &response.body);

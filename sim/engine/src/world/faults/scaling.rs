@@ -11,6 +11,7 @@ use tidelog_core::membership::MembershipChange;
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 
+use crate::disturbances::Disturbance;
 use crate::machine::host::Host;
 use crate::random::streams;
 use crate::scenario::{SECOND, ScalingSpec, Scenario};
@@ -207,7 +208,7 @@ impl ScalingRun {
         if self.is_due(self.spec.metadata_delays) && self.delayed.is_none_or(|(_, until)| until <= cluster.rt.now) {
             let until = (cluster.rt.now + 2 * down).min(cluster.rt.scenario.chaos);
             self.delayed = Some((broker_index, until));
-            cluster.network.faults_until = cluster.network.faults_until.max(until);
+            cluster.rt.disturbances.add(Disturbance::Network, until);
             cluster.rt.tally.fault("metadata_delay");
             let text = format!("fault: broker {} receives no metadata for {} ms", broker_index + 1, down / 500);
             cluster.rt.add_lasting_fault(broker_index, text, 2 * down);

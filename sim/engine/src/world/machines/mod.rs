@@ -151,7 +151,7 @@ impl Machines {
         self.hosts[broker_index as usize]
             .process
             .as_ref()
-            .is_some_and(|process| process.guest_connections.contains(&conn))
+            .is_some_and(|process| process.sasl_connections.get(&conn) == Some(&None))
     }
 
     pub(super) fn statuses(&self) -> Vec<(u32, Option<Status>)> {

@@ -167,7 +167,8 @@ impl Network {
         id: RequestId,
     ) -> Option<tidelog_core::kafka::Response> {
         let process = machines[broker_index].process.as_ref()?;
-        let wire = process.connections.get(process.sasl_connections.get(&conn)?)?;
+        process.sasl_connections.get(&conn)?;
+        let wire = process.connections.get(&conn)?;
         self.wires.get_mut(wire)?.sasl.as_mut()?.replies.remove(&id)
     }
 }

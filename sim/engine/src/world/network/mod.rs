@@ -15,6 +15,7 @@ use tidelog_core::rng::Rng;
 use super::SimEvent;
 use super::machines::Machines;
 use super::runtime::Runtime;
+use crate::disturbances::Disturbance;
 use crate::network::connection::ClientConnection;
 use crate::network::{CLIENTS, EndpointSet, Net, only};
 use crate::random::streams;
@@ -41,8 +42,7 @@ pub(crate) struct Network {
     /// The random stream of each client, for the latencies and nonces of its connections.
     pub(super) client_rngs: Vec<Rng>,
     last_fault: u64,
-    /// When the last network fault between brokers ends.
-    pub(super) faults_until: u64,
+
     pub(super) lost_rng: Rng,
     /// `None` if every node knows the address of every other.
     pub(super) addresses: Option<Addresses>,
@@ -57,7 +57,7 @@ impl Network {
             next_wire: 1,
             client_rngs: Vec::new(),
             last_fault: 0,
-            faults_until: 0,
+
             lost_rng: Rng::stream(scenario.seed, &[streams::PEER_LOSS]),
             addresses: scenario.variations.scaling.map(|_| Addresses::default()),
             delayed: DelayedMessages::new(scenario.seed, scenario.held),
@@ -93,8 +93,8 @@ impl Network {
         rt.tally.partitions += 1;
     }
 
-    pub(super) fn end_fault_after(&mut self, rt: &mut Runtime, id: u64, lasts: u64) {
-        self.faults_until = self.faults_until.max(rt.now.saturating_add(lasts));
+    pub(super) fn end_fault_after(&self, rt: &mut Runtime, id: u64, lasts: u64) {
+        rt.disturbances.add(Disturbance::Network, rt.now.saturating_add(lasts));
         rt.queue.push(rt.now.saturating_add(lasts), SimEvent::EndFault { id });
     }
 

@@ -15,6 +15,7 @@ use super::faults::disks::DiskFaults;
 use super::network::Network;
 use super::runtime::Runtime;
 use super::{Phase, SimEvent};
+use crate::disturbances::{Disturbance, Rule};
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;
 use crate::workload;
@@ -143,10 +144,12 @@ pub(super) fn heal(cluster: &mut Cluster) {
     rt.queue.push(rt.now, SimEvent::Check);
 }
 
-/// Whether to extend the deadline because a client has had too little time since its throttle time ended.
+/// Whether to extend the deadline because an unfinished client has had too little time since it was throttled.
 fn was_just_throttled(rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
-    let until = clients.shared.throttled_until;
-    until > 0 && rt.now < until.min(deadline + THROTTLE_MAX) + rt.scenario.settle
+    let unfinished = clients.all.iter().filter(|client| !client.program.idle());
+    let users = unfinished.filter_map(|client| client.user.or(client.program.awaited_user()));
+    let since = rt.now.saturating_sub(rt.scenario.settle);
+    since < deadline + THROTTLE_MAX && rt.disturbances.excuse(Rule::Stuck, users.map(Disturbance::Throttled), since)
 }
 
 /// Checks that no connection is still muted after all writes have finished.

@@ -25,9 +25,9 @@ use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
+use crate::disturbances::Rule;
 use crate::random::streams;
 use crate::scenario::{ConnectClusterSpec, SECOND, Scenario};
-use crate::workload::connect::is_denial;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext, client_config, conn_of};
 use crate::workload::topic_names::ROWS_TOPIC;
@@ -67,7 +67,6 @@ pub(in crate::workload) fn programs(
     let config = client_config(scenario, "connect-observer", &mut stream(1));
     let cluster = Cluster {
         config: Config { client_id: CLIENT_ID.to_owned(), ..config.clone() },
-        logs_in: scenario.variations.logins.is_some(),
         uses_registry: setup.converter.is_some(),
         workers: Workers::new(&setup, stream(2)),
         faults: Faults::new(&setup, stream(3)),
@@ -89,8 +88,6 @@ fn around(mean: u64, rng: &mut Rng) -> u64 {
 #[derive(Debug)]
 struct Cluster {
     config: Config,
-    /// Whether logins and requests may be denied for a while.
-    logs_in: bool,
     uses_registry: bool,
     workers: Workers,
     faults: Faults,
@@ -146,7 +143,7 @@ impl Cluster {
                         self.rest.on_response(id, &response, is_stale, cx)?
                     }
                     // As in Kafka, an operator or a supervisor restarts what has failed for lack of a right.
-                    Report::Failed(problem) if self.logs_in && is_denial(&problem) => {
+                    Report::Failed(problem) if cx.excuses_denial(Rule::WorkerFailed, &problem) => {
                         let text = format!("{} is killed, because it {problem}", worker_name(worker));
                         cx.recorder.connect_event(ConnectEvent::new(true, text).on(worker));
                         self.workers.kill(worker, Some(DOWNTIME_AFTER_DENIAL), cx);

@@ -295,7 +295,7 @@ impl Phases {
         if cx.now < deadline && !cx.recorder.cluster_rows().is_whole(&self.setup.systems.lock().output, false) {
             return self.phase;
         }
-        if !cx.shared.reader(READER).await_audit(&self.setup.shared_topics, cx.now) {
+        if !cx.shared.reader(READER).await_audit(&self.setup.shared_topics, cx.user, cx.now) {
             return self.phase;
         }
         self.end_delivery(workers, cx)

@@ -6,9 +6,9 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::process::{Exit, Process};
 use super::settings::Setup;
+use crate::disturbances::Rule;
 use crate::scenario::SECOND;
 use crate::workload::connect::cluster::connections::WORKERS_MAX;
-use crate::workload::connect::is_denial;
 use crate::workload::program::{Program, WorkloadContext, conn_of};
 
 /// The longest downtime of a worker and the longest stall of its connections, in microseconds.
@@ -97,7 +97,9 @@ impl Host {
             Ok(()) => return,
             Err(Exit::Halted) => {}
             // As in Kafka, an operator or a supervisor restarts what has failed for lack of a right.
-            Err(Exit::Failed(problem)) if self.setup.logs_in && is_denial(&problem) => process.log(true, &problem, cx),
+            Err(Exit::Failed(problem)) if cx.excuses_denial(Rule::WorkerFailed, &problem) => {
+                process.log(true, &problem, cx)
+            }
             Err(Exit::Failed(problem)) => {
                 let sentence = format!("The mirror's worker {problem}");
                 let details = Details::new("the worker survives temporary faults", format!("it {problem}"))

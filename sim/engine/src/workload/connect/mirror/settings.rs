@@ -20,8 +20,6 @@ pub(super) struct Setup {
     pub(super) spec: MirrorSpec,
     /// When all faults end.
     pub(super) faults_end: u64,
-    /// Whether logins and requests may be denied for a while.
-    pub(super) logs_in: bool,
     servers: String,
     replicas: u32,
     topics: String,
@@ -38,7 +36,6 @@ impl Setup {
         Self {
             spec,
             faults_end: scenario.chaos,
-            logs_in: scenario.variations.logins.is_some(),
             servers: servers.join(","),
             replicas: scenario.brokers.min(3),
             topics: source_topics(scenario).join(","),

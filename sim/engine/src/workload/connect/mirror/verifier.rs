@@ -14,6 +14,8 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::copies::{self, Delivery, Entry};
 use super::{CHECKPOINTS_TOPIC, GROUP, PARTITIONS, copy_of, source_topics};
+use crate::disturbances::{Disturbance, Rule};
+use crate::scenario::security::MIRROR_USER;
 use crate::scenario::{MirrorSpec, SECOND, Scenario};
 use crate::workload::log_reader::{Log, LogReader};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
@@ -76,11 +78,7 @@ fn checkpoint(record: &Consumed) -> Option<(Partition, (i64, i64))> {
 
 impl Verifier {
     pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, (config, rng): (Config, Rng)) -> Self {
-        let delivery = match (spec.exactly_once, scenario.variations.logins) {
-            (true, _) => Delivery::ExactlyOnce,
-            (false, None) => Delivery::InOrder,
-            (false, Some(_)) => Delivery::AtLeastOnce,
-        };
+        let delivery = if spec.exactly_once { Delivery::ExactlyOnce } else { Delivery::InOrder };
         Self {
             sources: source_topics(scenario),
             recreated: scenario.topics.iter().filter(|it| it.deletions > 0).map(|it| it.name.clone()).collect(),
@@ -174,9 +172,14 @@ impl Verifier {
         let copied = copies.map(|(_, log)| log.records.len()).sum();
         self.progress.take_if(|(before, _)| *before != copied);
         let (_, since) = *self.progress.get_or_insert((copied, cx.now));
+        if matches!(self.delivery, Delivery::InOrder)
+            && cx.disturbances.excuse(Rule::MirrorExtra, [Disturbance::RevokedWriter(MIRROR_USER)], 0)
+        {
+            self.delivery = Delivery::AtLeastOnce;
+        }
         if let Some(Problem { rule, partition, message, expected }) = self.check(logs) {
-            let deadline = since.max(cx.shared.throttled_until) + PROGRESS_TIMEOUT;
-            if cx.now < deadline && !["mirror-extra", "mirror-repeated"].contains(&rule) {
+            let is_overdue = cx.is_overdue(Rule::MirrorLost, Some(MIRROR_USER), since, PROGRESS_TIMEOUT);
+            if !is_overdue && !["mirror-extra", "mirror-repeated"].contains(&rule) {
                 self.last_problem = message;
                 cx.wake = Some(cx.now + ((cx.now - since) / 2).clamp(PAUSE, PROGRESS_TIMEOUT / 2));
                 return;
@@ -247,6 +250,10 @@ impl Program for Verifier {
     }
 
     fn drain(&mut self) {}
+
+    fn awaited_user(&self) -> Option<&'static str> {
+        Some(MIRROR_USER)
+    }
 
     fn idle(&self) -> bool {
         self.is_finished

@@ -30,7 +30,8 @@ use tidelog_properties::Subject;
 use tidelog_spi::contract::ToConnector;
 
 use super::converters::{self, Requests};
-use super::{MESSAGE_DELAY_MAX, SAVE_DELAY_MAX, SPIN_STEPS, is_denial};
+use super::{MESSAGE_DELAY_MAX, SAVE_DELAY_MAX, SPIN_STEPS};
+use crate::disturbances::Rule;
 use crate::scenario::{ConnectSpec, SECOND, Scenario};
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext, config_for_incarnation, conn_of};
@@ -114,8 +115,6 @@ pub(in crate::workload) struct Worker {
     rng: Rng,
     source: Source,
     sinks: Sinks,
-    /// Whether logins and requests may be denied for a while.
-    logs_in: bool,
     offsets: OffsetsFile,
     machine: Option<Machine>,
     tasks: Vec<RunningTask>,
@@ -149,7 +148,6 @@ impl Worker {
             spec,
             config,
             rng,
-            logs_in: scenario.variations.logins.is_some(),
             offsets: OffsetsFile::new(scenario),
             machine: None,
             tasks: Vec::new(),
@@ -478,7 +476,7 @@ impl Worker {
                 );
             }
             // As in Kafka, an operator restarts a task that has failed for lack of a right.
-            FromTask::Is(State::Failed { why }) if self.logs_in && is_denial(why) => {
+            FromTask::Is(State::Failed { why }) if cx.excuses_denial(Rule::WorkerFailed, why) => {
                 let path = format!("/connectors/{}/tasks/{}/restart", id.connector, id.nth);
                 self.rest_request(cx.now + RESTART_DELAY, "POST", &path, "");
             }

@@ -59,7 +59,7 @@ impl SharedSink {
     /// Asks for the audit of what the sink has received, and returns whether it is over.
     pub(super) fn await_audit(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
         self.awaits_audit = !self.topics.is_empty();
-        cx.shared.reader(READER).await_audit(&self.topics, cx.now)
+        cx.shared.reader(READER).await_audit(&self.topics, cx.user, cx.now)
     }
 
     /// Returns when to look again whether the audit is over.

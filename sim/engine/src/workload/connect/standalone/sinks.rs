@@ -5,6 +5,7 @@ use tidelog_core::rng::Rng;
 use super::disk::Disk;
 use super::server::Server;
 use super::shared_sink::{self, SharedSink};
+use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::{ConnectSpec, SECOND, Scenario};
 use crate::workload::program::WorkloadContext;
 
@@ -33,8 +34,7 @@ impl Sinks {
             shared: SharedSink::new(scenario),
             server: Server::new(spec.moods, rng),
             uses_server: spec.outlet != 0,
-            // Records that were in flight may overtake one that was denied, until the task sends them all again.
-            is_ordered: spec.partitions == 1 && scenario.variations.logins.is_none(),
+            is_ordered: spec.partitions == 1,
             missing_checked_at: 0,
             size: 0,
             grown_at: 0,
@@ -75,7 +75,8 @@ impl Sinks {
     /// Returns whether all lines have arrived, and if so reports them to the checker.
     pub(super) fn check_complete(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
         let output = self.output();
-        let ordered = self.is_ordered;
+        let ordered =
+            self.is_ordered && !cx.disturbances.excuse(Rule::RowSkipped, cx.user.map(Disturbance::RevokedWriter), 0);
         let rows = cx.recorder.rows();
         let all = |file: &[u8], refused| if ordered { rows.ends(file, refused) } else { rows.is_whole(file, refused) };
         if !self.server.needs_retry

@@ -14,6 +14,7 @@ use tidelog_properties::{Details, Fact};
 
 use super::failover::voters_without;
 use super::{FAIL_OVER_ELECTIONS, Liveness, STEP_TIMEOUT};
+use crate::disturbances::Disturbance;
 use crate::machine::host;
 use crate::machine::host::Impairment;
 use crate::oracle::Oracles;
@@ -240,9 +241,12 @@ impl LastingCheck {
             LastingFaultKind::Isolate => {
                 self.fault = network.new_fault_id();
                 network.isolate(rt, self.fault, broker_index, IsolationDirection::Both, true);
-                network.faults_until = until;
+                rt.disturbances.add(Disturbance::Network, until);
             }
-            LastingFaultKind::Pause => (host.paused_until, host.excused_until) = (until, until),
+            LastingFaultKind::Pause => {
+                host.paused_until = until;
+                rt.disturbances.add(Disturbance::Slow(host.config.node), until);
+            }
             LastingFaultKind::FullDisk => machines.set_full_until(rt, oracles, broker_index, until),
             LastingFaultKind::HungDisk => disk_faults.hang_disk(machines, broker_index, until),
         }
@@ -290,10 +294,11 @@ impl LastingCheck {
             match kind {
                 LastingFaultKind::Isolate => {
                     cluster.network.end_fault(self.fault);
-                    cluster.network.faults_until = cluster.rt.now;
+                    cluster.rt.disturbances.end(Disturbance::Network, cluster.rt.now);
                 }
                 LastingFaultKind::Pause => {
-                    (host.paused_until, host.excused_until) = (cluster.rt.now, cluster.rt.now);
+                    host.paused_until = cluster.rt.now;
+                    cluster.rt.disturbances.end(Disturbance::Slow(host.config.node), cluster.rt.now);
                     cluster.machines.resume_steps(&mut cluster.rt, broker_index);
                 }
                 LastingFaultKind::FullDisk => {
@@ -301,7 +306,7 @@ impl LastingCheck {
                     host.volume.iter_mut().for_each(|volume| volume.enlarge());
                 }
                 LastingFaultKind::HungDisk => {
-                    host.excused_until = cluster.rt.now;
+                    cluster.rt.disturbances.end(Disturbance::Slow(host.config.node), cluster.rt.now);
                     disk_faults.resume_disk(&mut cluster.rt, &mut cluster.machines);
                 }
                 _ => cluster.boot(broker_index, incarnation),

@@ -1,0 +1,105 @@
+//! The ledger of the disturbances that can excuse a violation: faults, revoked rights and quotas.
+//!
+//! A check names the disturbances that would explain a case, and the time since which they matter. The ledger counts the
+//! checked and the excused cases of each rule, so that a campaign shows a rule that hardly ever applies.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use tidelog_core::id::NodeId;
+
+/// A disturbance with its subject.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Disturbance {
+    /// The broker is paused, or its disk is slow.
+    Slow(NodeId),
+    /// Some link between brokers is cut, slow or lossy.
+    Network,
+    /// A broker that serves the user lacks one of its rights, or its password.
+    Revoked(&'static str),
+    /// The same for a user that has begun to write. Records in flight may then overtake a denied one.
+    RevokedWriter(&'static str),
+    /// A broker that serves the user has a quota for it.
+    Quota(&'static str),
+    /// A client of the user waits for its throttle time, even if the quota has been removed (KIP-219).
+    Throttled(&'static str),
+}
+
+/// Defines [`Rule`] and the names of its counters.
+macro_rules! rules {
+    ($($rule:ident $name:literal,)*) => {
+        /// A rule that a disturbance can excuse.
+        #[derive(Clone, Copy, Debug)]
+        pub(crate) enum Rule { $($rule,)* }
+
+        /// The keys in `Tally::marks` of the checked and the excused cases of each rule.
+        pub(crate) const COUNTERS: &[[&str; 2]] = &[$([concat!("checked:", $name), concat!("excused:", $name)],)*];
+    };
+}
+
+rules! {
+    AnsweredLate "answered-late",
+    FullStart "full-start",
+    LostCommit "lost-commit",
+    MirrorExtra "mirror-extra",
+    MirrorLost "mirror-lost",
+    ReaderSkip "reader-skip",
+    RefusedDespiteReplicas "refused-despite-replicas",
+    RefusedDespiteSpace "refused-despite-space",
+    RowSkipped "row-skipped",
+    SqlFailed "sql-failed",
+    SqlRowMissing "sql-row-missing",
+    Stuck "stuck",
+    WorkerFailed "worker-failed",
+    WrongField "wrong-field",
+}
+
+/// The ledger of a run. An entry starts when it is added, and every case ends at the current time, so only the latest
+/// end of each disturbance is kept.
+#[derive(Debug, Default)]
+pub(crate) struct Disturbances {
+    ends: BTreeMap<Disturbance, u64>,
+    counts: [[Cell<u64>; 2]; COUNTERS.len()],
+}
+
+impl Disturbances {
+    /// Adds a disturbance that lasts from now until `end`.
+    pub(crate) fn add(&mut self, disturbance: Disturbance, end: u64) {
+        let latest = self.ends.entry(disturbance).or_default();
+        *latest = end.max(*latest);
+    }
+
+    /// Ends a disturbance earlier than was planned.
+    pub(crate) fn end(&mut self, disturbance: Disturbance, now: u64) {
+        self.ends.insert(disturbance, now);
+    }
+
+    /// Counts a case of a rule. Returns whether one of `causes` has been active at any time from `since` on.
+    pub(crate) fn excuse(&self, rule: Rule, causes: impl IntoIterator<Item = Disturbance>, since: u64) -> bool {
+        let is_excused = causes.into_iter().any(|cause| self.ends.get(&cause).is_some_and(|end| *end >= since));
+        self.counts[rule as usize][usize::from(is_excused)].update(|count| count + 1);
+        is_excused
+    }
+
+    /// Returns each of the [`COUNTERS`] with its count since the last call.
+    pub(crate) fn take_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        COUNTERS.as_flattened().iter().copied().zip(self.counts.as_flattened().iter().map(Cell::take))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entry_excuses_only_its_subject_and_its_interval() {
+        let mut ledger = Disturbances::default();
+        ledger.add(Disturbance::Throttled("reader"), 20);
+        ledger.add(Disturbance::Throttled("reader"), 10);
+        assert!(ledger.excuse(Rule::Stuck, [Disturbance::Throttled("reader")], 20));
+        assert!(!ledger.excuse(Rule::Stuck, [Disturbance::Throttled("reader")], 21));
+        assert!(!ledger.excuse(Rule::Stuck, [Disturbance::Throttled("writer"), Disturbance::Quota("reader")], 0));
+        let counts: Vec<_> = ledger.take_counts().filter(|(_, count)| *count > 0).collect();
+        assert_eq!(counts, [("checked:stuck", 2), ("excused:stuck", 1)]);
+    }
+}
