@@ -302,7 +302,9 @@ impl Preparation {
         let mut calls = Vec::new();
         for item in &self.items {
             for (name, policy) in item.own_topics(&self.service).filter(|(name, _)| self.found(name).is_none()) {
-                let replication_factor = self.found(item.output()).map_or(-1, |output| output.replicas);
+                // While the output moves, its metadata lists both the old and the new replicas.
+                let listed = self.found(item.output()).map_or(-1, |output| output.replicas);
+                let replication_factor = listed.min(self.service.replicas_max());
                 // A broker whose clock is behind must not stop the query.
                 let any_time = ("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string());
                 let configs = vec![("cleanup.policy".to_owned(), policy.to_owned()), any_time];

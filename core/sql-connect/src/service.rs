@@ -3,6 +3,7 @@
 use tidelog_sql::catalog::Query;
 
 const ID_BYTES_MAX: usize = 80;
+const DEFAULT_REPLICAS: i16 = 3;
 const CHANGELOG: &str = "changelog";
 const ERRORS: &str = "errors";
 const WORKER_TOPICS: [(&str, &str, &str); 3] =
@@ -12,6 +13,7 @@ const WORKER_TOPICS: [(&str, &str, &str); 3] =
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service {
     id: String,
+    replicas: Option<i16>,
 }
 
 /// A service id that cannot be a part of a topic's name.
@@ -31,7 +33,18 @@ impl Service {
         if !is_legal || !(1..=ID_BYTES_MAX).contains(&id.len()) {
             return Err(InvalidServiceId);
         }
-        Ok(Self { id: id.to_owned() })
+        Ok(Self { id: id.to_owned(), replicas: None })
+    }
+
+    /// Sets the value of `ksql.internal.topic.replicas`.
+    pub fn set_replicas(&mut self, replicas: Option<i16>) {
+        self.replicas = replicas;
+    }
+
+    /// Returns the highest replication factor of a query's own topics. More replicas than the topic with its positions has
+    /// would not make a query more durable.
+    pub(crate) fn replicas_max(&self) -> i16 {
+        self.replicas.unwrap_or_default().max(DEFAULT_REPLICAS)
     }
 
     /// Returns the id.
@@ -53,6 +66,7 @@ impl Service {
         for (key, suffix, partitions) in WORKER_TOPICS {
             settings.push((format!("{key}.storage.topic"), format!("{}-{suffix}", self.group())));
             settings.push((format!("{key}.storage.partitions"), partitions.to_owned()));
+            settings.extend(self.replicas.map(|it| (format!("{key}.storage.replication.factor"), it.to_string())));
         }
         settings
     }

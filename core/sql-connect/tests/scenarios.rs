@@ -3,7 +3,7 @@
 use tidelog_client::{Offset, Operation, Outcome, Record};
 use tidelog_connect::shared::{SharedRequest, SharedResponse};
 use tidelog_protocol::time::Timestamp;
-use tidelog_sql_connect::{QuerySpec, QueryState, connector_name};
+use tidelog_sql_connect::{Cluster, QuerySpec, QueryState, Round, connector_name};
 
 use crate::world::{STREAM, World};
 
@@ -331,4 +331,25 @@ fn cleanup_deletes_only_the_topics_of_dropped_queries() {
     let own: Vec<String> = topics(&mut world).into_iter().filter(|topic| topic.contains("CTAS")).collect();
     assert_eq!(own, ["_tidelog-sql-test-CTAS_T_1-1-changelog", "_tidelog-sql-test-CTAS_T_1-1-errors"]);
     assert_eq!(world.output(), [1, 5]);
+}
+
+#[test]
+fn own_topics_do_not_copy_the_extra_replicas_of_a_moving_output() {
+    let mut world = World::new();
+    for (setting, listed, expected) in [(None, 2, 2), (None, 5, 3), (Some(1), 3, 3), (Some(5), 7, 5)] {
+        let mut service = world.cluster.service().clone();
+        service.set_replicas(setting);
+        world.cluster = Cluster::new(service);
+        let mut preparation = world.begin(SUM);
+        let Ok(Round::Call(describe)) = preparation.next(Vec::new()) else { panic!() };
+        let mut results = world.run_all(describe);
+        let Ok(Outcome::Cluster { topics, .. }) = &mut results[0] else { panic!("{results:?}") };
+        topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.replicas = (1..=listed).collect());
+        let Ok(Round::Call(calls)) = preparation.next(results) else { panic!() };
+        let factors = calls.iter().filter_map(|call| match call {
+            Operation::CreateTopic { replication_factor, .. } => Some(*replication_factor),
+            _ => None,
+        });
+        assert_eq!(factors.collect::<Vec<_>>(), [expected; 2]);
+    }
 }

@@ -11,7 +11,7 @@ use tidelog_protocol::time::Duration;
 use tidelog_sql::analyze::{Action, Environment, analyze};
 use tidelog_sql::catalog::Query;
 use tidelog_sql::{Session, syntax};
-use tidelog_sql_connect::{Cluster, QueryStatus, Round, Schemas, Service};
+use tidelog_sql_connect::{Cluster, Preparation, QueryStatus, Round, Schemas, Service};
 
 use crate::process::{Network, Port, Process};
 use crate::support::test_cluster::TestCluster;
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    pub(crate) fn prepare(&mut self, text: &str) -> Option<SharedWrite> {
+    pub(crate) fn begin(&mut self, text: &str) -> Preparation {
         self.update(SharedRequest::Read);
         let session = self.session.clone();
         let statement = syntax::parse(&syntax::split(text).next().unwrap(), &session.variables).unwrap();
@@ -156,7 +156,11 @@ impl World {
         let mut environment =
             Environment { catalog: self.cluster.catalog(), session: &session, registry, now: 0, seed: 0 };
         let Action::Change(change) = analyze(&statement, &mut environment).unwrap().action else { panic!("{text}") };
-        let mut preparation = self.cluster.prepare(&change);
+        self.cluster.prepare(&change)
+    }
+
+    pub(crate) fn prepare(&mut self, text: &str) -> Option<SharedWrite> {
+        let mut preparation = self.begin(text);
         let mut results = Vec::new();
         loop {
             match preparation.next(results).unwrap() {

@@ -91,15 +91,11 @@ impl Config {
         let reader = Reader::new(pairs());
         let streams = |key: &str| reader.get(&format!("{STREAMS_PREFIX}{key}")).or_else(|| reader.get(key));
         let default_names = || Names::new(DEFAULT_SERVICE_ID).expect("the default is valid");
-        let names = reader.parse(SERVICE_ID, Names::new).unwrap_or_else(default_names);
+        let mut names = reader.parse(SERVICE_ID, Names::new).unwrap_or_else(default_names);
+        names.set_replicas(reader.optional_number(REPLICAS, 1..=i16::MAX));
         let mut worker = tidelog_connect::Settings::default();
         names.worker_settings().iter().for_each(|(key, value)| worker.set(key, value));
         WORKER_KEYS.iter().for_each(|(key, name)| streams(key).into_iter().for_each(|value| worker.set(name, value)));
-        if let Some(replicas) = reader.optional_number(REPLICAS, 1..=i16::MAX) {
-            for topic in ["config", "offset", "status"] {
-                worker.set(&format!("{topic}.storage.replication.factor"), &replicas.to_string());
-            }
-        }
         let mut settings = Settings::new(names, default_client());
         settings.queries_max = reader.optional_number(QUERIES_MAX, 0..=500).unwrap_or(settings.queries_max);
         settings.session = session(&reader);
