@@ -36,6 +36,7 @@ pub(super) struct NodeView {
     pub(super) directory: DirectoryId,
     pub(super) is_voter: bool,
     pub(super) is_draining: bool,
+    pub(super) is_fenced: bool,
     pub(super) accepts_replicas: bool,
 }
 
@@ -48,15 +49,22 @@ pub(super) struct PartitionView {
     pub(super) original: Option<Vec<i32>>,
     pub(super) min_insync: usize,
     pub(super) has_leader: bool,
+    /// Whether the disks of a majority of its voters still exist.
+    pub(super) can_recover: bool,
 }
 
 impl ClusterView {
-    pub(crate) fn of(image: &Image, has_leader: impl Fn(RaftGroupId) -> bool) -> Self {
+    pub(crate) fn of(
+        image: &Image,
+        has_leader: impl Fn(RaftGroupId) -> bool,
+        can_recover: impl Fn(RaftGroupId) -> bool,
+    ) -> Self {
         let nodes = image.controllers().iter().map(|(id, member)| NodeView {
             id: *id,
             directory: member.directory,
             is_voter: member.voter,
             is_draining: image.is_draining(*id),
+            is_fenced: image.is_fenced(*id),
             accepts_replicas: image.accepts_replicas(*id),
         });
         let mut partitions = Vec::new();
@@ -71,6 +79,7 @@ impl ClusterView {
                         .map(|running| running.original.iter().map(|node| node.0.cast_signed()).collect()),
                     min_insync: min_insync.unwrap_or(1),
                     has_leader: has_leader(partition.group),
+                    can_recover: can_recover(partition.group),
                 }
             }));
         }

@@ -160,6 +160,7 @@ impl World {
                     .into_iter()
                     .for_each(|(broker, disk)| scope.broker_event(broker_index + 1, broker, disk, &event));
             });
+            self.cluster.machines.quorums.on_event(&self.cluster.machines.hosts[broker_index as usize], &event);
             self.react_to_event(broker_index, &event);
             if let Some(process) = &self.cluster.machines[broker_index].process {
                 let disk = &self.cluster.machines[broker_index].disk;
@@ -204,7 +205,6 @@ impl World {
                 rt.story.record(rt.now, rt.steps, Some(node), format!("broker {node}: {text}"))
             }
             Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) | Event::Placement(_) => {}
-            Event::DeliveryLimitReached { .. } => {}
             Event::Judged { group, judged, .. } => {
                 observe_connect_batch(rt, machines, clients, broker_index, *group, judged.fate)
             }
@@ -222,7 +222,7 @@ impl World {
                 machines.learn_partition_names(rt, broker_index);
                 network.delayed.redeliver(rt, Kind::Command, Some(broker_index));
             }
-            Event::Applied { .. } => {}
+            Event::Applied { .. } | Event::DeliveryLimitReached { .. } => {}
             Event::Configured { group, outgoing, .. } => {
                 network.delayed.on_configured(rt, broker_index, *group, !outgoing.is_empty())
             }

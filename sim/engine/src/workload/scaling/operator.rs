@@ -129,15 +129,14 @@ impl ScalingOperator {
             return Some(Operation::Nodes(NodeOperation::CancelDecommission(node.id)));
         }
         if let Some(node) = view.nodes.iter().find(|node| is_dead(node) && !node.is_draining) {
-            // The topics of a SQL query copy the replica count of its output, which is higher during a move.
-            if let Some(partition) = view.partitions.iter().find(|it| it.target.len() > self.replicas_max) {
-                let others = partition.target.iter().copied().filter(|id| *id != node.id.0.cast_signed());
-                return Some(reassign(partition, Reassignment::Brokers(others.take(self.replicas_max).collect())));
-            }
             return Some(Operation::Nodes(NodeOperation::Decommission(node.id)));
         }
         let is_stranded = |partition: &&PartitionView| {
-            self.is_recovered(partition) && !partition.has_leader && partition.original.is_none()
+            // Any survivor may have the last acknowledged records, so all of them must run.
+            let is_lost = !partition.can_recover
+                && self.stage != Stage::Working
+                && view.nodes.iter().all(|node| !node.is_fenced || is_dead(node));
+            !partition.has_leader && (is_lost || (self.is_recovered(partition) && partition.original.is_none()))
         };
         let stranded = view.partitions.iter().filter(is_stranded).map(|it| (it.topic.clone(), it.index));
         let stranded: Vec<(String, i32)> = stranded.collect();

@@ -2,6 +2,7 @@
 
 mod idle;
 pub(super) mod placement;
+mod quorums;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};
@@ -28,6 +29,7 @@ const FULL_LINGERS: u64 = 1_000_000;
 /// The brokers' machines, and the true state of the cluster that they form.
 pub(crate) struct Machines {
     pub(super) hosts: Vec<Host>,
+    pub(super) quorums: quorums::Quorums,
     /// The broker that was last elected in each Raft group.
     pub(super) leaders: BTreeMap<RaftGroupId, NodeId>,
     /// The highest feature level that any broker has reported as active.
@@ -47,6 +49,7 @@ impl Machines {
     pub(super) fn new(scenario: &Scenario, mutants: Mutants) -> Self {
         Self {
             hosts: (0..scenario.nodes()).map(|broker_index| Host::new(broker_index, scenario, mutants)).collect(),
+            quorums: quorums::Quorums::default(),
             leaders: BTreeMap::new(),
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),
