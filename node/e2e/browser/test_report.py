@@ -14,7 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from .pages import IMAGES, LAPTOP, check_accessibility, check_fits_phone, checked_page
 
-SIMULATOR = os.path.abspath(os.environ.get("TIDELOG_SIM", ROOT / "target/sim/tidelog-sim"))
+SIMULATOR = os.path.abspath(os.environ.get("TIDELOG_SIM", ROOT / "target/optimized/debug/tidelog-sim"))
 SEEDS = ROOT / "sim/seeds"
 VOTE = str(SEEDS / "vote-forgotten.txt")
 

@@ -35,6 +35,13 @@ fn version_names_the_commit() {
     assert_version(env!("CARGO_BIN_EXE_tidelog"), "tidelog");
 }
 
+/// The benchmarks look for this word.
+#[test]
+fn only_an_unoptimized_build_says_so() {
+    let output = tidelog_testkit::Command::new(env!("CARGO_BIN_EXE_tidelog")).arg("--version").output();
+    assert_eq!(String::from_utf8_lossy(&output.stderr).contains("unoptimized"), cfg!(unoptimized), "{output:?}");
+}
+
 /// Runs the steps of a snapshot against a new broker.
 fn assert_outputs(flags: &str, snapshot: &str) {
     let scratch = Scratch::new();
