@@ -117,8 +117,8 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
 /// Returns the command with which cargo runs the simulator. It has this program's profile, and so needs no new build.
 pub(crate) fn cargo_run(has_mutants: bool) -> String {
     let profile = match env!("TIDELOG_CARGO_PROFILE") {
-        "debug" => "",
-        "sim" => " --profile sim",
+        "debug" if cfg!(unoptimized) => "",
+        "debug" | "sim" => " --profile sim",
         _ => " --release",
     };
     let features = if has_mutants { " --features mutants" } else { "" };

@@ -49,7 +49,7 @@ pub(crate) const USAGE: u8 = 1;
 fn report_unoptimized() {
     if cfg!(unoptimized) {
         let command = "cargo run --profile sim --bin tidelog-sim";
-        let _ = writeln!(std::io::stderr(), "This build is unoptimized. For many seeds, run: {command}");
+        let _ = writeln!(std::io::stderr(), "This build is unoptimized. For many seeds, run: {command} -- run");
     }
 }
 
