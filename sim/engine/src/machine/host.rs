@@ -269,7 +269,6 @@ impl Host {
             started_at: None,
             relocations: 0,
             steps: 0,
-
             fail_outside_journal: false,
             failed: None,
             full_until: 0,

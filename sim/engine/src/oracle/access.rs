@@ -69,6 +69,8 @@ struct Pending {
     applied: Index,
     /// No earlier request can hold up the response, so it is sent in the step that builds it.
     is_first: bool,
+    /// It asks for the offsets of named topics, which are authorized only when it arrives.
+    names_topics: bool,
     /// When a Produce request of a user with a quota arrived.
     throttled_write: Option<Instant>,
 }
@@ -324,7 +326,13 @@ impl AccessOracle {
         let is_first = session.pending.is_empty() && !session.ends_with_acks_zero;
         session.ends_with_acks_zero = matches!(&request.body, RequestBody::Produce(it) if it.acks == 0);
         if !session.ends_with_acks_zero {
-            session.pending.insert(id, Pending { errors, applied, is_first, throttled_write });
+            let names_topics = match &request.body {
+                RequestBody::OffsetFetch(it) if it.groups.is_empty() => it.topics.is_some(),
+                RequestBody::OffsetFetch(it) => it.groups.iter().any(|group| group.topics.is_some()),
+                RequestBody::DescribeShareGroupOffsets(it) => it.groups.iter().any(|group| group.topics.is_some()),
+                _ => false,
+            };
+            session.pending.insert(id, Pending { errors, applied, is_first, names_topics, throttled_write });
         }
         if let RequestBody::Produce(produce) = &request.body {
             let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
@@ -352,8 +360,7 @@ impl AccessOracle {
         let Some(pending) = session.pending.remove(&id) else { return Ok(()) };
         let (user, api, applied) = (&session.user, response.api_key, applied(broker));
         let before_step = if state.last_applying_step.0 == cx.now { state.last_applying_step.1 } else { applied };
-        // The topics that a request for offsets names are authorized when it arrives, as in Kafka.
-        let is_rechecked = pending.is_first && !matches!(api, ApiKey::OffsetFetch | ApiKey::DescribeShareGroupOffsets);
+        let is_rechecked = pending.is_first && !pending.names_topics;
         let models = states(&self.models, if is_rechecked { before_step } else { pending.applied }, applied);
         let missing: Option<Vec<String>> = models.iter().map(|model| model.missing_right(user, response)).collect();
         require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", || {

@@ -50,14 +50,14 @@ pub(super) struct PartitionView {
     pub(super) min_insync: usize,
     pub(super) has_leader: bool,
     /// Whether the disks of a majority of its voters still exist.
-    pub(super) can_recover: bool,
+    pub(super) has_majority: bool,
 }
 
 impl ClusterView {
     pub(crate) fn of(
         image: &Image,
         has_leader: impl Fn(RaftGroupId) -> bool,
-        can_recover: impl Fn(RaftGroupId) -> bool,
+        has_majority: impl Fn(RaftGroupId) -> bool,
     ) -> Self {
         let nodes = image.controllers().iter().map(|(id, member)| NodeView {
             id: *id,
@@ -79,7 +79,7 @@ impl ClusterView {
                         .map(|running| running.original.iter().map(|node| node.0.cast_signed()).collect()),
                     min_insync: min_insync.unwrap_or(1),
                     has_leader: has_leader(partition.group),
-                    can_recover: can_recover(partition.group),
+                    has_majority: has_majority(partition.group),
                 }
             }));
         }

@@ -51,6 +51,7 @@ impl MultiClientProcess {
             recorder: &mut *cx.recorder,
             shared: &mut *cx.shared,
             user: cx.user,
+            faults_end: cx.faults_end,
             disturbances: cx.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),

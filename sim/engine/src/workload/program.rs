@@ -29,6 +29,8 @@ pub(crate) struct WorkloadContext<'a> {
     /// The account with which the client logs in.
     pub(crate) user: Option<&'static str>,
     pub(crate) disturbances: &'a Disturbances,
+    /// When the faults end, in virtual microseconds.
+    pub(crate) faults_end: u64,
     /// Output: calls to the Kafka client.
     pub(crate) calls: Vec<(CallId, Operation)>,
     /// Output of a raw program: connections to open or close, and bytes to send.
@@ -40,21 +42,22 @@ pub(crate) struct WorkloadContext<'a> {
 /// A host's clock is slow by less than one part in this many.
 const DRIFT: u64 = 16;
 
-/// The time within which a worker or a server reports a denied request, even if it is paused, in microseconds.
+/// The time within which a worker or a server reports a denied request once no fault can pause it, in microseconds.
 const DENIAL_REPORTED_WITHIN: u64 = 15_000_000;
 
 impl WorkloadContext<'_> {
     /// Whether a failure is a rejected login or a denied request that a revocation of the client's rights explains.
     pub(super) fn excuses_denial(&self, rule: Rule, why: &str) -> bool {
         let since = self.now.saturating_sub(DENIAL_REPORTED_WITHIN);
+        let since = if since <= self.faults_end { 0 } else { since };
         ["not authorized", "Authentication failed", "AUTHORIZATION_FAILED"].iter().any(|text| why.contains(text))
             && self.disturbances.excuse(rule, self.user.map(Disturbance::Revoked), since)
     }
 
     /// Whether `user` has had `timeout` microseconds without being throttled since its last progress.
     pub(super) fn is_overdue(&self, rule: Rule, user: Option<&'static str>, progressed_at: u64, timeout: u64) -> bool {
-        self.now >= progressed_at + timeout
-            && !self.disturbances.excuse(rule, user.map(Disturbance::Throttled), self.now - timeout)
+        !self.disturbances.excuse(rule, user.map(Disturbance::Throttled), self.now.saturating_sub(timeout))
+            && self.now >= progressed_at + timeout
     }
 
     /// Returns a virtual time, in microseconds, by which the host's clock has certainly reached `moment`.

@@ -133,7 +133,7 @@ impl ScalingOperator {
         }
         let is_stranded = |partition: &&PartitionView| {
             // Any survivor may have the last acknowledged records, so all of them must run.
-            let is_lost = !partition.can_recover
+            let is_lost = !partition.has_majority
                 && self.stage != Stage::Working
                 && view.nodes.iter().all(|node| !node.is_fenced || is_dead(node));
             !partition.has_leader && (is_lost || (self.is_recovered(partition) && partition.original.is_none()))

@@ -31,7 +31,6 @@ pub(crate) fn schedule_full_start_check(rt: &mut Runtime, machines: &Machines, b
 pub(crate) fn check_full_start(
     rt: &mut Runtime,
     machines: &Machines,
-
     oracles: &mut Oracles,
     broker_index: u32,
     incarnation: u64,

@@ -81,6 +81,7 @@ impl Cluster {
             recorder: &mut clients.record,
             shared: &mut clients.shared,
             user: state.user,
+            faults_end: rt.scenario.chaos,
             disturbances: &rt.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),

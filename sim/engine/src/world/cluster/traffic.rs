@@ -90,7 +90,6 @@ impl Cluster {
             broker,
             topics,
             raft_groups: &raft_groups(broker, topics),
-
             leaders_known_until: if settled { rt.now.saturating_sub(LEADER_KNOWN_WITHIN) } else { 0 },
             hosts: &machines.hosts,
             disturbances: &rt.disturbances,

@@ -186,8 +186,8 @@ impl ScalingRun {
         let is_dead = |absence: &Absence| matches!(absence, Absence::Dead(_));
         shared.dead = self.absent.iter().filter(|(_, it)| is_dead(it)).map(|(index, _)| NodeId(index + 1)).collect();
         shared.absent = machines.hosts.iter().filter(|host| host.lost || !placement.is_member(host)).count();
-        let can_recover = |group| machines.quorums.can_recover(group, &machines.hosts);
-        shared.view = Some(ClusterView::of(placement.image, |group| placement.has_leader(group), can_recover));
+        let has_majority = |group| machines.quorums.has_majority(group, &machines.hosts);
+        shared.view = Some(ClusterView::of(placement.image, |group| placement.has_leader(group), has_majority));
         let missing = placement.missing_replica();
         let is_recovering = self.spec.recoveries && placement.image.moves().len() > 0;
         let voters = placement.image.controllers().values().filter(|member| member.voter).count();

@@ -33,7 +33,7 @@ impl Quorums {
     }
 
     /// Whether the disks of a majority of the group's voters still exist. Otherwise only `partition recover` helps.
-    pub(crate) fn can_recover(&self, group: RaftGroupId, hosts: &[Host]) -> bool {
+    pub(crate) fn has_majority(&self, group: RaftGroupId, hosts: &[Host]) -> bool {
         let exists = |disk: &DirectoryId| hosts.iter().any(|host| host.config.directory == *disk);
         let survives = |replica: &&ReplicaId| self.disks.get(&(group, **replica)).is_none_or(exists);
         let mut sets = self.configurations.get(&group).into_iter().flat_map(|(_, sets)| sets);
@@ -61,7 +61,7 @@ mod tests {
         for (sets, expected) in cases {
             let sets = sets.map(|ids| ids.iter().copied().map(ReplicaId).collect());
             quorums.configurations.insert(group, (Index(1), sets));
-            assert_eq!(quorums.can_recover(group, &hosts), expected, "{quorums:?}");
+            assert_eq!(quorums.has_majority(group, &hosts), expected, "{quorums:?}");
         }
     }
 }

@@ -42,7 +42,6 @@ pub(crate) struct Network {
     /// The random stream of each client, for the latencies and nonces of its connections.
     pub(super) client_rngs: Vec<Rng>,
     last_fault: u64,
-
     pub(super) lost_rng: Rng,
     /// `None` if every node knows the address of every other.
     pub(super) addresses: Option<Addresses>,
@@ -57,7 +56,6 @@ impl Network {
             next_wire: 1,
             client_rngs: Vec::new(),
             last_fault: 0,
-
             lost_rng: Rng::stream(scenario.seed, &[streams::PEER_LOSS]),
             addresses: scenario.variations.scaling.map(|_| Addresses::default()),
             delayed: DelayedMessages::new(scenario.seed, scenario.held),

@@ -4,6 +4,8 @@ mod connect_cluster;
 pub(super) mod liveness;
 mod transactions;
 
+use std::collections::BTreeSet;
+
 use tidelog_core::id::NodeId;
 use tidelog_properties::{Details, Fact, Subject};
 
@@ -39,6 +41,8 @@ pub(crate) struct Phases {
     transaction_check: TransactionCheck,
     /// The number of records polled when reads last made progress, and the time of that.
     read_progress: (u64, u64),
+    /// The accounts of the clients that were unfinished at a deadline.
+    late_users: BTreeSet<&'static str>,
 }
 
 impl Phases {
@@ -81,7 +85,7 @@ impl Phases {
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
                 if cluster.rt.now >= deadline
                     && !self.is_still_reading(&cluster.rt, &cluster.clients, deadline)
-                    && !was_just_throttled(&cluster.rt, &cluster.clients, deadline) =>
+                    && !self.was_just_throttled(&cluster.rt, &cluster.clients, deadline) =>
             {
                 report_stuck(&cluster.rt, &mut cluster.oracles, stuck);
                 cluster.rt.phase = Phase::Done;
@@ -123,6 +127,15 @@ impl Phases {
             && self.transaction_check.poll(cluster, &mut self.liveness)
     }
 
+    /// Whether to extend the deadline because a client that missed it has had too little time since it was throttled.
+    fn was_just_throttled(&mut self, rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
+        let unfinished = clients.all.iter().filter(|client| !client.program.idle());
+        self.late_users.extend(unfinished.filter_map(|client| client.user.or(client.program.awaited_user())));
+        let causes = self.late_users.iter().copied().map(Disturbance::Throttled);
+        let since = rt.now.saturating_sub(rt.scenario.settle);
+        since < deadline + THROTTLE_MAX && rt.disturbances.excuse(Rule::Stuck, causes, since)
+    }
+
     /// Whether to extend the deadline because consumers or sinks still make progress, as one with a small fetch size
     /// and a long backlog does.
     fn is_still_reading(&mut self, rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
@@ -142,14 +155,6 @@ pub(super) fn heal(cluster: &mut Cluster) {
     let rt = &mut cluster.rt;
     rt.phase = Phase::Settling { deadline: rt.now + rt.scenario.settle, quiet_from: rt.now + crate::scenario::SECOND };
     rt.queue.push(rt.now, SimEvent::Check);
-}
-
-/// Whether to extend the deadline because an unfinished client has had too little time since it was throttled.
-fn was_just_throttled(rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
-    let unfinished = clients.all.iter().filter(|client| !client.program.idle());
-    let users = unfinished.filter_map(|client| client.user.or(client.program.awaited_user()));
-    let since = rt.now.saturating_sub(rt.scenario.settle);
-    since < deadline + THROTTLE_MAX && rt.disturbances.excuse(Rule::Stuck, users.map(Disturbance::Throttled), since)
 }
 
 /// Checks that no connection is still muted after all writes have finished.
