@@ -413,6 +413,7 @@ mod tests {
         campaign.add(&outcome(3));
         let mut report = serde_json::to_value(&campaign).unwrap();
         report.as_object_mut().unwrap().remove("pairs").unwrap();
+        report.as_object_mut().unwrap().remove("rules").unwrap();
         report["failures"]["liveness"].as_object_mut().unwrap().remove("focus").unwrap();
         let loaded = Campaign::parse(&report.to_string()).unwrap();
         assert!(loaded.totals().starts_with("1 seeds, "), "{}", loaded.totals());
