@@ -48,7 +48,7 @@ pub struct TransactionMetrics {
 }
 
 /// The replicated state of a partition of an internal topic. The topic's kind fixes the variant at creation.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Coordinator {
     Groups(Groups),
     Transactions(Transactions),

@@ -29,7 +29,7 @@ use producers::Producers;
 use share::ShareState;
 
 /// The replicated state of a partition, apart from its records.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Partition {
     /// The last batches of each producer.
     pub(crate) producers: Producers,

@@ -441,6 +441,7 @@ impl Replica {
     pub(crate) fn check(&self) {
         self.raft.check();
         self.machine.log.check();
+        self.machine.check_checkpoint();
         assert_eq!(
             self.recovery.map_or(self.raft.applied_index(), |recovery| recovery.index),
             self.machine.applied,

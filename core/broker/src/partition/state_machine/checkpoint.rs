@@ -12,7 +12,7 @@ use crate::coordinator::transactions::table::{self as txn_table, Transactions};
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Term};
 use crate::level::FeatureLevel;
-use crate::mutants::Mutant;
+use crate::mutants::{Mutant, Mutants};
 use crate::partition::Partition;
 use crate::partition::compaction::Goal;
 use crate::partition::producers::{Producers, TRANSACTIONAL_VERSION};
@@ -182,6 +182,20 @@ impl Machine {
             return Err(Unreadable::malformed("the checkpoint state has a duplicate or out-of-order part"));
         }
         Ok(Loaded { version, replicated, digest, group_time })
+    }
+
+    /// Asserts that a restart from a checkpoint would give a partition its current state, with all derived indexes.
+    pub(crate) fn check_checkpoint(&self) {
+        let ReplicatedState::Partition(partition) = &self.replicated else { return };
+        if self.mutants != Mutants::NONE {
+            return;
+        }
+        let loaded = self.read(self.state(self.version_min())).expect("a replica can read its own checkpoint");
+        assert!(
+            matches!(&loaded.replicated, ReplicatedState::Partition(read) if read == partition),
+            "a checkpoint restores the state of its partition, but {partition:?} becomes {:?}",
+            loaded.replicated
+        );
     }
 
     /// Replaces the state with that of a checkpoint.
