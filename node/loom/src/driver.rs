@@ -1,0 +1,82 @@
+//! A stub of the server's driver, which checks how it is called.
+
+use loom::cell::UnsafeCell;
+
+use crate::inbox::{Kind, Message};
+use crate::time::{self, Duration, Instant};
+
+pub(crate) trait Machine: Send + 'static {}
+
+impl Machine for () {}
+
+#[derive(PartialEq, Debug)]
+pub(crate) enum Ended {
+    Stopped,
+    Panicked(String),
+}
+
+impl Ended {
+    pub(crate) fn is_orderly(&self) -> bool {
+        *self == Self::Stopped
+    }
+}
+
+/// Stands for the disk and the compute threads.
+pub(crate) struct Threads;
+
+impl Threads {
+    pub(crate) fn finish(self) {}
+
+    pub(crate) fn abandon(self) {}
+}
+
+pub(crate) struct Driver<M> {
+    /// loom fails if two accesses to the cell are not ordered by a lock.
+    machine: UnsafeCell<M>,
+    messages_left: usize,
+    next_sequences: [usize; 2],
+    alarm: Option<Instant>,
+    has_stopped: bool,
+}
+
+impl Driver<()> {
+    /// Creates a driver that stops on request, or once it has handled this many messages and waits for no alarm.
+    pub(crate) fn new(messages_left: usize, alarm: Option<Instant>) -> Self {
+        Self { machine: UnsafeCell::new(()), messages_left, next_sequences: [0; 2], alarm, has_stopped: false }
+    }
+}
+
+impl<M> Driver<M> {
+    pub(crate) fn start(&mut self) -> Option<Ended> {
+        None
+    }
+
+    pub(crate) fn handle(&mut self, message: Option<Message>) -> Option<Ended> {
+        self.machine.with_mut(|_| assert!(!self.has_stopped, "the driver runs after it has stopped"));
+        if let Some(Message { kind, sender, sequence, .. }) = message {
+            assert_eq!(sequence, self.next_sequences[sender], "a message is lost or out of order");
+            self.next_sequences[sender] += 1;
+            self.messages_left -= 1;
+            self.has_stopped = kind == Kind::Stop;
+            if kind == Kind::SetAlarm {
+                self.alarm = Some(time::LATER);
+            }
+        } else {
+            assert!(self.alarm.take().is_some_and(|alarm| alarm <= Instant::now()), "the alarm is not due");
+        }
+        self.has_stopped |= self.messages_left == 0 && self.alarm.is_none_or(|alarm| alarm == time::NEVER);
+        self.has_stopped.then_some(Ended::Stopped)
+    }
+
+    pub(crate) fn alarm_time(&self) -> Option<Instant> {
+        self.alarm
+    }
+
+    pub(crate) fn time_until_alarm(&self) -> Option<Duration> {
+        self.alarm.map(|alarm| alarm.saturating_duration_since(Instant::now()))
+    }
+
+    pub(crate) fn finish(self) -> (Threads, Threads) {
+        (Threads, Threads)
+    }
+}
