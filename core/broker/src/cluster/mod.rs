@@ -9,6 +9,8 @@ pub(crate) mod fencing;
 pub(crate) mod full_disk;
 pub(crate) mod leaders;
 pub(crate) mod members;
+#[cfg(test)]
+mod model_tests;
 pub(crate) mod moves;
 pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
