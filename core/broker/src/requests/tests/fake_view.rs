@@ -10,6 +10,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::partition::share::ShareState;
 use crate::requests::view::{ControllerView, PartitionView, View};
 use crate::time::{Instant, Timestamp};
 
@@ -20,6 +21,8 @@ pub(super) struct FakeView {
     pub(super) replicas_holding: usize,
     /// The highest feature level that the other brokers support.
     pub(super) newest: Option<FeatureLevel>,
+    /// The share state of every partition.
+    pub(super) shares: ShareState,
 }
 
 impl View for FakeView {
@@ -35,8 +38,8 @@ impl View for FakeView {
         None
     }
 
-    fn shares(&self, _: RaftGroupId) -> Option<&crate::partition::share::ShareState> {
-        None
+    fn shares(&self, _: RaftGroupId) -> Option<&ShareState> {
+        Some(&self.shares)
     }
 
     fn compacted(&self, _: RaftGroupId) -> Option<(Offset, u64)> {

@@ -196,7 +196,7 @@ fn each_out_of_range_partition_is_read_only_twice() {
             next.extend(barriers.pop().map(|waiter| (waiter, Outcome::Confirmed(true))));
         }
         for (waiter, outcome) in next {
-            let Output { responses, actions } = harness.resume(waiter, outcome);
+            let Output { responses, actions, .. } = harness.resume(waiter, outcome);
             output.responses.extend(responses);
             output.actions.extend(actions);
         }

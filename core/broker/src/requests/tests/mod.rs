@@ -7,6 +7,7 @@ mod fake_view;
 mod fetch;
 mod offsets;
 mod produce;
+mod share_model;
 mod slices;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::fake_view::FakeView;
-use crate::config::{Config, Settings};
+use crate::config::{Config, Options, Settings};
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::Image;
@@ -41,6 +42,7 @@ const WALL: Timestamp = Timestamp(1_750_000_000_000);
 struct Harness {
     view: FakeView,
     config: Config,
+    options: Options,
     now: Now,
     connections: Connections,
     requests: Requests,
@@ -53,6 +55,8 @@ struct Harness {
 /// The responses and actions produced by one call.
 struct Output {
     responses: Vec<ResponseBody>,
+    /// The connection of each response.
+    conns: Vec<ConnId>,
     actions: Vec<Action>,
 }
 
@@ -118,8 +122,10 @@ impl Harness {
                 partitions: BTreeMap::from([(group, partition)]),
                 replicas_holding: 2,
                 newest: None,
+                shares: Default::default(),
             },
             config,
+            options: Options::default(),
             now: Now { mono: Instant(1_000_000), wall: WALL },
             connections,
             requests: Requests::default(),
@@ -145,7 +151,7 @@ impl Harness {
             now: self.now,
             clock: WallClock::new(Duration::ZERO),
             config: &self.config,
-            options: &crate::config::Options::default(),
+            options: &self.options,
             view: &self.view,
             connections: &mut self.connections,
             ids: &mut self.ids,
@@ -157,10 +163,11 @@ impl Harness {
         work(&mut self.requests, &mut cx);
         self.connections.check();
         let response_of = |effect| match effect {
-            Effect::Respond { response, .. } => Some(response.body),
+            Effect::Respond { conn, response, .. } => Some((conn, response.body)),
             _ => None,
         };
-        Output { responses: out.effects.into_iter().filter_map(response_of).collect(), actions }
+        let (conns, responses) = out.effects.into_iter().filter_map(response_of).unzip();
+        Output { responses, conns, actions }
     }
 
     fn send(&mut self, api_key: ApiKey, api_version: i16, body: RequestBody, batches: Vec<Batch>) -> Output {
