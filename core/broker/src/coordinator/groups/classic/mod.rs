@@ -11,6 +11,8 @@
 
 mod join;
 mod members;
+#[cfg(test)]
+mod model_tests;
 mod sync;
 #[cfg(test)]
 mod tests;
