@@ -90,7 +90,8 @@ pub struct Options {
     /// Settings of the consumer protocol (KIP-848) and of share groups.
     pub groups: GroupProtocolSettings,
     /// The work in one slice of a tick, of offset lookups or of config descriptions, in units of about half a
-    /// microsecond. Tests lower it, so that a small cluster needs several slices. Recordings do not store it.
+    /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a
+    /// step fall with it. Recordings do not store it.
     pub slice_units: usize,
 }
 
@@ -128,6 +129,11 @@ impl Default for TransactionSettings {
 }
 
 impl Options {
+    /// Lowers a limit on the work of one step in proportion to [`Options::slice_units`].
+    pub(crate) fn scaled(&self, limit: usize) -> usize {
+        (limit * self.slice_units.min(SLICE_UNITS) / SLICE_UNITS).max(1)
+    }
+
     /// The server's default for [`Self::bulk_busy_batch_bytes_min`]: half of the Java producer's default batch size.
     #[doc(hidden)]
     pub const BULK_BUSY_BATCH_BYTES_MIN: u64 = 8 * 1024;

@@ -92,7 +92,7 @@ impl Replicas {
         let mut damaged = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
         damaged.extend(replica.is_damaged().then(|| replica.raft.replica()));
         let may_join = |node: NodeId| {
-            let has_turn = learners.get(&node).is_none_or(|count| *count < LEARNERS_PER_BROKER_MAX);
+            let has_turn = learners.get(&node).is_none_or(|count| *count < cx.options.scaled(LEARNERS_PER_BROKER_MAX));
             has_turn && health.is_up(node) && !health.has_full_disk(node)
         };
         let joining = target.iter().find(|member| !replica.raft.conf().contains(member.1) && may_join(member.0));

@@ -115,7 +115,7 @@ impl Query {
     }
 
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let limit = cx.actions.len() + LOOKUPS_PER_STEP;
+        let limit = cx.actions.len() + cx.options.scaled(LOOKUPS_PER_STEP);
         for (call, Lookup { coordinator, partition, position, resend }) in &mut self.lookups {
             if cx.actions.len() >= limit {
                 return;

@@ -287,9 +287,10 @@ impl GroupCoordinator {
         }
         let mut remaining = GROUPS_ENTRY_BYTES_MAX;
         let mut count = 0;
+        let count_max = cx.options.scaled(ENTRY_WRITES_MAX);
         let fits = |write: &GroupWrite| {
             count += 1;
-            let fits = write.batch.len() <= remaining && count <= ENTRY_WRITES_MAX;
+            let fits = write.batch.len() <= remaining && count <= count_max;
             remaining = remaining.saturating_sub(write.batch.len());
             fits
         };

@@ -84,6 +84,7 @@ pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config 
         heartbeat_interval: timers.heartbeat_interval,
         assignment_interval: timers.assignment_interval,
         size_max: members.size_max as usize,
+        inline_work_max: cx.options.scaled(1_000),
         assignor: assignor.unwrap_or(Assignor::Uniform),
         auto_offset_reset: config.auto_offset_reset,
         may_upgrade: settings.consumer.migration_policy.allows_upgrade(),

@@ -24,7 +24,7 @@ use crate::requests::{Action, Cx, Kind, Outcome, Waiter, authorize, fetch, throt
 use crate::time::{Duration, Instant};
 
 /// The most that one read returns, unless the first batch is larger.
-const READ_BYTES: u64 = 1024 * 1024;
+const READ_BYTES: usize = 1024 * 1024;
 /// How long a buffer is kept after its last use.
 const BUFFER_LIFETIME: Duration = Duration::from_secs(1);
 
@@ -192,7 +192,8 @@ impl Queue {
                 Offer::Declined => after = Bound::Excluded(key),
                 Offer::Archived => {}
                 Offer::NeedsRead => {
-                    let bytes = READ_BYTES.min(requests.memory.budget(cx.config.settings.fetch_bytes));
+                    let budget = requests.memory.budget(cx.config.settings.fetch_bytes);
+                    let bytes = budget.min(cx.options.scaled(READ_BYTES) as u64);
                     return self.start_read(cx, writer.partition, (readable, config.read_committed), bytes);
                 }
             }

@@ -352,7 +352,7 @@ impl Shard {
     fn schedule_expiries(&mut self, cx: &Cx<'_>) {
         let (Some(now), Some(table)) = (cx.clock.trusted(), cx.view.transactions(self.partition)) else { return };
         let age = i64::try_from(cx.options.transactions.id_expiration.as_millis()).unwrap_or(i64::MAX);
-        for id in table.idle_since(Timestamp(now.0.saturating_sub(age))).take(EXPIRIES_PER_POLL) {
+        for id in table.idle_since(Timestamp(now.0.saturating_sub(age))).take(cx.options.scaled(EXPIRIES_PER_POLL)) {
             let task = table.get(id).map(|stored| Task::Expire(stored.version));
             self.active.entry(id.clone()).or_insert_with(|| Active { task, ..Active::default() });
             self.busy.insert(id.clone());

@@ -84,7 +84,7 @@ impl Deliveries {
     /// Sends the requests that are due.
     pub(in crate::requests::groups) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
         let Some(image) = cx.view.image() else { return };
-        let limit = cx.actions.len() + REQUESTS_PER_STEP;
+        let limit = cx.actions.len() + cx.options.scaled(REQUESTS_PER_STEP);
         for ((topic, index), Delivery { change, epoch, stage, resend }) in &mut self.partitions {
             if cx.actions.len() >= limit {
                 return;
