@@ -53,6 +53,8 @@ struct Write {
     at: u64,
     /// Requests on one connection are processed in order, so a later fetch on this connection must see the commit.
     connection: Connection,
+    /// Its transaction may abort, so it replaces no earlier commit. A later commit replaces it like any other.
+    is_transactional: bool,
 }
 
 /// A generation: the protocol and members that its leader received, and the assignments that the leader sent.
@@ -117,7 +119,7 @@ struct Group {
     commits: BTreeMap<RaftGroupId, Vec<Write>>,
     /// The sequence number at which the offset of each partition last expired.
     expired: BTreeMap<RaftGroupId, u64>,
-    /// Offsets that were sent to a transaction, or committed for a topic that the broker did not know at the time.
+    /// Offsets that were committed for a topic that the broker did not know at the time.
     unresolved_offsets: BTreeSet<i64>,
     /// The latest period in which heartbeats show that the group had members throughout, in microseconds.
     active: Option<(u64, u64)>,
@@ -146,7 +148,7 @@ impl Group {
 
     /// Whether a fetch that completes at `now` may find that the offset of `target` has expired.
     fn may_have_expired(&self, expiry: Expiry, target: RaftGroupId, fetch: (u64, Connection), now: u64) -> bool {
-        let writes = self.commits.get(&target).into_iter().flatten();
+        let writes = self.commits.get(&target).into_iter().flatten().filter(|write| !write.is_transactional);
         match expiry {
             Expiry::Never => false,
             Expiry::WhenEmpty => {
@@ -245,20 +247,14 @@ impl ConsumerGroups {
         match &request.body {
             RequestBody::OffsetCommit(commit) => {
                 targets = commit_targets(commit, partitions);
-                let group = self.groups.entry(commit.group_id.clone()).or_default();
-                for (target, offset) in &targets {
-                    match target {
-                        Some(target) => {
-                            let write = Write { offset: *offset, began: at, ended: None, at: self.now, connection };
-                            group.commits.entry(*target).or_default().push(write);
-                        }
-                        None => drop(group.unresolved_offsets.insert(*offset)),
-                    }
-                }
+                self.committing(&commit.group_id, &targets, connection, false);
             }
             RequestBody::TxnOffsetCommit(commit) => {
-                let offsets = commit.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.committed_offset);
-                return self.groups.entry(commit.group_id.clone()).or_default().unresolved_offsets.extend(offsets);
+                for topic in &commit.topics {
+                    let target = |index| partitions(Topic::Name(&topic.name), index);
+                    targets.extend(topic.partitions.iter().map(|it| (target(it.partition_index), it.committed_offset)));
+                }
+                self.committing(&commit.group_id, &targets, connection, true);
             }
             RequestBody::ConsumerGroupHeartbeat(heartbeat) => {
                 let group = self.groups.entry(heartbeat.group_id.clone()).or_default();
@@ -344,6 +340,13 @@ impl ConsumerGroups {
                     );
                 }
                 self.committed(at, &request, targets.into_iter().zip(errors));
+            }
+            (RequestBody::TxnOffsetCommit(request), ResponseBody::TxnOffsetCommit(response)) => {
+                if response.topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0) {
+                    let writes =
+                        self.groups.get_mut(&request.group_id).into_iter().flat_map(|it| it.commits.values_mut());
+                    writes.flatten().filter(|write| write.began == at).for_each(|write| write.ended = Some(self.seq));
+                }
             }
             (RequestBody::OffsetFetch(request), ResponseBody::OffsetFetch(response)) => {
                 self.check_fetched_offsets((at, connection), response, partitions);
@@ -632,6 +635,7 @@ impl ConsumerGroups {
 /// Whether a linearizable register with these writes may return `offset` to a read that was sent at `requested_at`.
 fn is_legal(writes: &[Write], offset: i64, (requested_at, connection): (u64, Connection)) -> bool {
     let over = |write: &Write| match write.ended {
+        _ if write.is_transactional => false,
         Some(_) if write.connection == connection => write.began < requested_at,
         ended => ended.is_some_and(|ended| ended < requested_at),
     };

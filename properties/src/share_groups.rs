@@ -3,6 +3,7 @@
 //! | rule | property |
 //! |---|---|
 //! | `lock-broken` | No second member receives a record while the first holds it, has its session, and has used under 7/8 of the lock. |
+//! | `foreign-acknowledgement` | While a member holds a record in that way, the acknowledgement of another member fails. |
 //! | `delivery-count` | The delivery counts of a record rise strictly, and never exceed the limit. |
 //! | `redelivered` | No record is delivered after a successful accept or reject. |
 //! | `share-skip` | Every record below the start offset was accepted, rejected or delivered as often as the limit allows. |
@@ -156,6 +157,14 @@ impl ShareGroups {
                 for (partition, offset, kind) in request.acknowledgements.iter().filter(|it| succeeded.contains(&it.0))
                 {
                     let state = group.partitions.entry(*partition).or_default();
+                    if self.logs.get(partition).is_none_or(|log| log.start <= *offset) && !group.is_unchecked {
+                        let result =
+                            state.check_holder(*offset, &request.member, [requested, self.now], &group.session_ends);
+                        result
+                            .err()
+                            .into_iter()
+                            .for_each(|it| it.report(&request.group, *partition, &mut self.violations));
+                    }
                     state.acknowledged((*offset, *kind), (key, &request.member), [requested, self.now]);
                     self.situations.extend(requests::situation(*kind));
                 }
@@ -237,7 +246,7 @@ impl ShareGroups {
     pub fn finished(&mut self, name: &str, partition: RaftGroupId, committed: &[i64], from_earliest: bool) {
         let group = self.groups.entry(name.to_owned()).or_default();
         let log = self.logs.entry(partition).or_default();
-        if group.is_unchecked || log.is_compacted {
+        if group.is_unchecked {
             return;
         }
         let Some(limit) = self.delivery_limit else { return };

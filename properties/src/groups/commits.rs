@@ -8,6 +8,24 @@ use crate::fields::{Groups as Partitions, Topic};
 use crate::{Details, Fact, Stamp, Subject};
 
 impl ConsumerGroups {
+    /// Records the offsets of the current request.
+    pub(super) fn committing(
+        &mut self,
+        name: &str,
+        targets: &[(Option<RaftGroupId>, i64)],
+        connection: Connection,
+        is_transactional: bool,
+    ) {
+        let group = self.groups.entry(name.to_owned()).or_default();
+        for &(target, offset) in targets {
+            let write = Write { offset, began: self.seq, ended: None, at: self.now, connection, is_transactional };
+            match target {
+                Some(target) => group.commits.entry(target).or_default().push(write),
+                None => drop(group.unresolved_offsets.insert(offset)),
+            }
+        }
+    }
+
     pub(super) fn committed(
         &mut self,
         began: u64,
@@ -144,13 +162,15 @@ fn fetch_details(
     [requested, responded]: [Stamp; 2],
 ) -> Details {
     let describe = |offset| if offset < 0 { "no offset".to_owned() } else { format!("offset {offset}") };
-    let last = writes.iter().rfind(|write| write.ended.is_some() && write.at <= requested.at);
+    let last =
+        writes.iter().rfind(|write| write.ended.is_some() && !write.is_transactional && write.at <= requested.at);
     let commit = |write: &Write| {
         let result = if write.ended.is_some() { "later acknowledges it" } else { "does not acknowledge it" };
+        let kind = if write.is_transactional { "transactional commit" } else { "commit" };
         Fact::broker(
             write.at,
             write.connection.0,
-            format!("receives a commit of offset {} for {group}, and {result}", write.offset),
+            format!("receives a {kind} of offset {} for {group}, and {result}", write.offset),
         )
     };
     Details::new(describe(last.map_or(-1, |write| write.offset)), describe(offset))

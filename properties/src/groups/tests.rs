@@ -4,7 +4,8 @@ use tidelog_core::kafka::messages::{
     JoinGroupRequest, JoinGroupResponseMember, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetFetchRequest,
     OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
-    OffsetFetchResponseTopics, SyncGroupRequestAssignment, SyncGroupResponse,
+    OffsetFetchResponseTopics, SyncGroupRequestAssignment, SyncGroupResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
 use tidelog_core::kafka::{ApiKey, RequestHeader};
 
@@ -100,6 +101,28 @@ impl Fixture {
     fn kinds(&self) -> Vec<&'static str> {
         self.checker.violations().iter().map(|violation| violation.kind).collect()
     }
+}
+
+#[test]
+fn transactional_commit_is_replaced_by_a_later_commit() {
+    let mut fixture = Fixture::default();
+    let mut request = TxnOffsetCommitRequest::default();
+    request.group_id = "g".into();
+    request.topics.resize_with(1, Default::default);
+    request.topics[0].partitions.resize_with(1, Default::default);
+    request.topics[0].partitions[0].committed_offset = 5;
+    let pending = fixture.request(request);
+    fixture.respond(pending, TxnOffsetCommitResponse::default());
+    for offset in [-1, 5] {
+        let read = fixture.read();
+        fixture.fetch_response(read, offset);
+    }
+    assert!(fixture.kinds().is_empty(), "the transaction may or may not have committed");
+    let later = fixture.commit(-1, 9);
+    fixture.commit_response(later, ErrorCode::None);
+    let read = fixture.read();
+    fixture.fetch_response(read, 5);
+    assert_eq!(fixture.kinds(), ["commit-regress"]);
 }
 
 #[test]

@@ -66,6 +66,8 @@ struct Record {
     releases: BTreeMap<String, u64>,
     /// Whether a member has tried to accept or reject it, or its history is incomplete because of a reset.
     may_be_finished: bool,
+    /// The members that have sent any acknowledgement other than a renewal.
+    acknowledgers: BTreeSet<String>,
     finish: Option<Finish>,
     /// The latest request or response that had the record.
     touched: Moment,
@@ -85,10 +87,13 @@ impl Record {
     /// Finds the delivery to another member whose lock must still be in force.
     fn holder(&self, next: &Delivery, session_ends: &BTreeMap<String, u64>) -> Option<&Delivery> {
         let previous = self.deliveries.iter().filter(|it| it.count < next.count).max_by_key(|it| it.count)?;
-        let ends = [&self.releases, session_ends].map(|ends| ends.get(&previous.member));
-        let is_released = ends.into_iter().flatten().any(|end| *end > previous.requested.sequence);
-        let is_running = next.responded.clock < previous.locked.clock + previous.lock / 8 * 7;
-        (previous.member != next.member && !is_released && is_running).then_some(previous)
+        (previous.member != next.member && self.is_locked(previous, next.responded, session_ends)).then_some(previous)
+    }
+
+    fn is_locked(&self, delivery: &Delivery, now: Moment, session_ends: &BTreeMap<String, u64>) -> bool {
+        let ends = [&self.releases, session_ends].map(|ends| ends.get(&delivery.member));
+        let is_released = ends.into_iter().flatten().any(|end| *end > delivery.requested.sequence);
+        !is_released && now.clock < delivery.locked.clock + delivery.lock / 8 * 7
     }
 }
 
@@ -159,9 +164,36 @@ impl Partition {
         let record = self.records.entry(offset).or_default();
         record.touched = now;
         record.may_be_finished |= matches!(kind, AcknowledgeType::Accept | AcknowledgeType::Reject);
+        if kind != AcknowledgeType::Renew {
+            record.acknowledgers.insert(member.to_owned());
+        }
         if kind == AcknowledgeType::Release {
             record.releases.insert(member.to_owned(), now.sequence);
         }
+    }
+
+    /// Checks that no other member held a record throughout a successful acknowledgement.
+    pub(super) fn check_holder(
+        &self,
+        offset: i64,
+        member: &str,
+        [requested, responded]: [Moment; 2],
+        session_ends: &BTreeMap<String, u64>,
+    ) -> Result<(), Problem> {
+        let (Some(record), true) = (self.records.get(&offset), self.open_resets.is_empty()) else { return Ok(()) };
+        let holder = record.last_delivery().filter(|it| {
+            let is_earlier = it.responded.sequence < requested.sequence && it.member != member;
+            is_earlier && !record.acknowledgers.contains(&it.member) && record.is_locked(it, responded, session_ends)
+        });
+        let Some(holder) = holder else { return Ok(()) };
+        let arrival = requested.stamp.fact(format!("Member {member} acknowledges offset {offset}"));
+        Err(Problem {
+            rule: "foreign-acknowledgement",
+            offset,
+            observed: format!("was acknowledged by member {member} while member {} held it", holder.member),
+            expected: "INVALID_RECORD_STATE".to_owned(),
+            facts: vec![holder.fact(offset), arrival, responded.stamp.fact("The leader confirms the acknowledgement")],
+        })
     }
 
     pub(super) fn acknowledged(

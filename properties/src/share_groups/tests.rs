@@ -78,8 +78,16 @@ fn lock_holds_until_it_is_released_or_expires() {
     assert_finds(&[Fetch(1, 1), Wait(7_000), Fetch(2, 2)], &[]);
     assert_finds(&[Fetch(1, 1), Wait(5_000), Acknowledge(1, Renew), Wait(5_000), Fetch(2, 2)], &["lock-broken"]);
     assert_finds(&[Fetch(1, 1), Acknowledge(1, Release), Fetch(2, 2)], &[]);
-    assert_finds(&[Fetch(1, 1), Acknowledge(2, Release), Fetch(2, 2)], &["lock-broken"]);
+    assert_finds(&[Fetch(1, 1), Acknowledge(2, Release), Fetch(2, 2)], &["foreign-acknowledgement", "lock-broken"]);
     assert_finds(&[Fetch(1, 1), Close(1), Fetch(2, 2)], &[]);
+}
+
+#[test]
+fn late_acknowledgement_fails_while_another_member_holds_the_record() {
+    let taken_over = [Fetch(1, 1), Wait(LOCK_MS), Fetch(2, 2)];
+    assert_finds(&[&taken_over[..], &[Acknowledge(1, Accept)]].concat(), &["foreign-acknowledgement"]);
+    // An acknowledgement below the start offset succeeds without effect.
+    assert_finds(&[&taken_over[..], &[Acknowledge(2, Accept), Acknowledge(1, Accept)]].concat(), &[]);
 }
 
 #[test]
