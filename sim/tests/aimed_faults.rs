@@ -1,4 +1,4 @@
-//! Directed runs with a fault that stays, and with faults that are aimed at single disk operations.
+//! Directed runs with a fault that stays, and with faults that are aimed at single disk operations and decisions.
 
 use serde_json::{Value, json};
 use tidelog_sim::{Options, Outcome, Plan, SECOND, Scenario, Verdict};
@@ -20,7 +20,7 @@ fn passing(scenario: Scenario) -> Outcome {
 sharded_test!(reports_and_progress_meet_their_deadlines_while_a_fault_stays, run_lasting_faults);
 
 fn run_lasting_faults(shard: usize, shards: usize) {
-    let kinds = ["kill", "power", "stop", "two_down", "isolate", "pause", "full_disk", "hung_disk"];
+    let kinds = ["kill", "power", "stop", "two_down", "isolate", "pause", "full_disk", "hung_disk", "overload"];
     for kind in kinds.into_iter().skip(shard).step_by(shards) {
         let outcome = passing(scenario(2, json!({"lasting_fault": {"kind": kind, "target": {"leader": 0}}})));
         let victims = if kind == "two_down" { 2 } else { 1 };
@@ -49,4 +49,15 @@ fn damage_is_found_by_the_read_that_it_was_aimed_at() {
     let outcome = passing(scenario);
     assert!(outcome.tally.faults.contains_key("damaged_read"), "{:?}", outcome.tally.faults);
     assert!(outcome.tally.marks.contains_key(tidelog_core::coverage::READ_DAMAGED), "{:?}", outcome.tally.marks);
+}
+
+#[test]
+fn perturbed_run_checks_the_isr_and_the_assignments() {
+    let perturbations = json!({"sites": 1_000, "interval": 8 * SECOND, "job_time": SECOND / 10, "short_lag": true});
+    let variations = json!({"perturbations": perturbations, "consumer_protocol": {"misbehaviour": 100}});
+    let tally = passing(scenario(4, variations)).tally;
+    assert!(tally.faults.get("perturbation") >= Some(&3), "{:?}", tally.faults);
+    for situation in ["checked:stale-isr", "consumer_group_described"] {
+        assert!(tally.marks.contains_key(situation), "no {situation} in {:?}", tally.marks);
+    }
 }

@@ -11,10 +11,10 @@ fn focuses(first: u64, count: u64) -> Vec<Vec<Feature>> {
 }
 
 #[test]
-fn every_fifth_seed_is_long_and_the_others_are_short() {
+fn every_twentieth_seed_is_long_and_the_others_are_short() {
     for seed in 0..1_000 {
         let scenario = Scenario::draw(seed);
-        let is_long = seed % 5 == 0;
+        let is_long = seed % 20 == 0;
         assert_eq!((scenario.focus().is_empty(), scenario.chaos >= 60 * SECOND), (is_long, is_long), "seed {seed}");
         assert!(failure::can_run(&scenario, &Plan::draw(&scenario)), "seed {seed}");
     }

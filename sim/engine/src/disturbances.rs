@@ -13,6 +13,10 @@ use tidelog_core::id::NodeId;
 pub(crate) enum Disturbance {
     /// The broker is paused, or its disk is slow.
     Slow(NodeId),
+    /// The broker takes its steps late, because it is paused or its machine is overloaded.
+    Paused(NodeId),
+    /// The broker's disk is full.
+    FullDisk(NodeId),
     /// Some link between brokers is cut, slow or lossy.
     Network,
     /// A broker that serves the user lacks one of its rights, or its password.
@@ -49,6 +53,9 @@ rules! {
     RowSkipped "row-skipped",
     SqlFailed "sql-failed",
     SqlRowMissing "sql-row-missing",
+    StaleAssignment "stale-assignment",
+    StaleFollower "stale-follower",
+    StaleIsr "stale-isr",
     Stuck "stuck",
     WorkerFailed "worker-failed",
     WrongField "wrong-field",

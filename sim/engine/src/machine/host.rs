@@ -17,12 +17,16 @@ use tidelog_core::sasl::Users;
 use tidelog_core::security::Secret;
 use tidelog_core::time::{Duration, Instant};
 
+use crate::disturbances::{Disturbance, Disturbances};
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
 use crate::random::distribution::{self, Latency};
 use crate::random::streams;
 use crate::scenario::{LastingFaultKind, Scenario};
+
+/// How many times slower an overloaded machine is.
+const OVERLOAD: u64 = 15;
 
 /// One machine.
 #[derive(Debug)]
@@ -49,6 +53,10 @@ pub(crate) struct Host {
     pub(crate) sync_latency: Latency,
     /// Disk operations are slow until this time.
     pub(crate) stalled_until: u64,
+    /// Steps and disk operations take [`OVERLOAD`] times as long until this time.
+    pub(crate) overloaded_until: u64,
+    /// Some background job is slow until this time.
+    pub(crate) computes_until: u64,
     /// Some disk operation or job is held until this time at most, or was until then.
     pub(crate) held_until: u64,
     /// When the disk last refused an operation for lack of space.
@@ -184,7 +192,8 @@ pub(crate) fn longest_election(scenario: &Scenario) -> u64 {
 pub(crate) fn options(scenario: &Scenario) -> Options {
     let mut options = Options::default();
     options.broker_session_timeout = Duration(4 * longest_election(scenario));
-    options.replica_lag_time_max = Duration(8 * longest_election(scenario));
+    let has_short_lag = scenario.variations.perturbations.is_some_and(|spec| spec.short_lag);
+    options.replica_lag_time_max = Duration(if has_short_lag { 2 } else { 8 } * longest_election(scenario));
     options.balancer = Some(false);
     options.transactions = scenario.transaction_settings();
     options.groups = scenario.group_protocol_settings();
@@ -257,6 +266,8 @@ impl Host {
             process: None,
             sync_latency: Latency::Weighted(distribution::DISK_SYNC),
             stalled_until: 0,
+            overloaded_until: 0,
+            computes_until: 0,
             held_until: 0,
             refused_at: None,
             impairment: None,
@@ -346,7 +357,22 @@ impl Host {
 
     /// Returns until when disk operations are slow or held.
     pub(crate) fn slow_until(&self) -> u64 {
-        self.stalled_until.max(self.held_until)
+        self.stalled_until.max(self.held_until).max(self.overloaded_until).max(self.computes_until)
+    }
+
+    /// Returns the factor by which work takes longer than usual.
+    pub(crate) fn slowdown(&self, now: u64) -> u64 {
+        if now < self.overloaded_until { OVERLOAD } else { 1 }
+    }
+
+    /// Adds the state of the machine to the ledger, before a step of its broker.
+    pub(crate) fn record_disturbances(&self, now: u64, ledger: &mut Disturbances) {
+        let node = self.config.node;
+        ledger.add(Disturbance::Slow(node), self.paused_until.max(self.slow_until()));
+        ledger.add(Disturbance::Paused(node), self.paused_until.max(self.overloaded_until).min(now));
+        if now < self.full_until {
+            ledger.add(Disturbance::FullDisk(node), now);
+        }
     }
 
     /// Whether the process has been running since `at` without any process or disk fault, other than a full disk.

@@ -46,6 +46,11 @@ impl Stream {
         }
     }
 
+    /// Delays the bytes that are sent from now on until the time `until`.
+    pub(crate) fn stall(&mut self, until: u64) {
+        self.last = self.last.max(until);
+    }
+
     /// Returns the time of the next delivery, unless one is already scheduled.
     pub(crate) fn schedule(&mut self) -> Option<u64> {
         if self.scheduled {

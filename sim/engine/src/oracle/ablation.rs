@@ -13,7 +13,7 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
     server_kill server_pause server_partition lost_response registry_outage step_crash store_damage store_full \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
-    address_change metadata_delay disk_replaced broker_lost acquisition_fault";
+    address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -170,6 +170,9 @@ impl Without {
                 ("damaged_read", &mut spec.damaged_reads),
             ];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
+        if self.0.contains("perturbation") {
+            variations.perturbations.iter_mut().for_each(|spec| (spec.sites, spec.job_time) = (0, 0));
         }
         if self.0.contains("acquisition_fault") {
             variations.share_group.iter_mut().for_each(|spec| spec.acquisition_faults = 0);

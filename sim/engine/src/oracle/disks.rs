@@ -1,13 +1,16 @@
 //! Checks that a broker does not trust its disk too much: it reports no entry as durable before the write has
-//! completed, and serves no corrupt batch.
+//! completed, checkpoints only bytes that are synced, and serves no corrupt batch.
 
-use tidelog_core::id::OpId;
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::id::{FileKind, OpId};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::{Details, Subject};
 
+use super::bulk_files::checkpoints::plain_segments;
 use super::durability::Writes;
 use super::hooks::{Context, Emitted, Oracle, Responded};
+use crate::machine::host::Host;
 use crate::scenario::Scenario;
 
 pub(super) struct DisksOracle {
@@ -16,7 +19,7 @@ pub(super) struct DisksOracle {
 
 impl Oracle for DisksOracle {
     fn rules() -> &'static str {
-        "damage-made damage-served durable-early restart went-on full-start"
+        "damage-made damage-served durable-early checkpoint-unsynced restart went-on full-start"
     }
 
     fn new(_: &Scenario) -> Self {
@@ -43,6 +46,22 @@ impl Oracle for DisksOracle {
                 .about([Subject::Request(cx.node, sent.conn, sent.id)])
                 .fact(cx.fact("returns a corrupt batch in a Fetch response"));
             cx.findings.invariant("damage-served", cx.node, message, details);
+        }
+    }
+
+    fn on_disk_command(&mut self, cx: &mut Context<'_>, host: &Host, command: &DiskCommand) {
+        let DiskCommand::Write { file, bytes, .. } = command else { return };
+        if file.kind() != FileKind::State {
+            return;
+        }
+        for (segment, len) in plain_segments(&bytes.concat()) {
+            let Some(at) = host.disk.first_unsynced(segment).filter(|at| *at < len) else { continue };
+            let action =
+                format!("writes a checkpoint with {len} bytes of {segment}, which is synced only up to byte {at}");
+            let details = Details::new("a sync covers the bytes first", format!("byte {at} is only in the page cache"))
+                .about([Subject::File(segment)])
+                .fact(cx.fact(&action));
+            cx.findings.invariant("checkpoint-unsynced", cx.node, format!("Broker {} {action}.", cx.node), details);
         }
     }
 

@@ -185,6 +185,7 @@ pub(crate) struct Received<'a> {
     pub(crate) conn: ConnId,
     pub(crate) id: RequestId,
     pub(crate) request: &'a Request,
+    pub(crate) broker: &'a Broker,
     /// The broker's own wall clock.
     pub(crate) wall: Timestamp,
     pub(crate) topics: &'a [TopicSpec],

@@ -15,6 +15,7 @@
 
 pub(crate) mod ablation;
 mod access;
+mod assignments;
 mod bulk_files;
 mod cleanup;
 pub(crate) mod cluster_state;
@@ -27,6 +28,7 @@ mod durability;
 mod fastest_clock;
 mod fields;
 mod findings;
+mod followers;
 mod forbidden_changes;
 mod full_disks;
 mod groups;
@@ -69,6 +71,8 @@ dispatch::register! {
     bulk: bulk_files::BulkFilesOracle,
     volumes: volumes::VolumesOracle,
     moves: moves::MovesOracle,
+    followers: followers::FollowersOracle,
+    assignments: assignments::AssignmentsOracle,
 }
 
 /// The rules for Connect workers.

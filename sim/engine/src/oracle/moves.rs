@@ -1,11 +1,11 @@
-//! Checks the moves of replicas: a replica is deleted only when its partition no longer needs it, the Raft groups end
-//! with the voters that the metadata image lists, and copies stay within the throttle. It also checks what followers
-//! return to consumers.
+//! Checks the moves of replicas: a move finishes only at its target, a replica is deleted and a node removed only when no
+//! Raft group needs it, the Raft groups end with the voters that the metadata image lists, and copies stay within the
+//! throttle. It also checks what followers return to consumers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId};
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::membership::MembershipChange;
@@ -35,16 +35,60 @@ struct Committed {
     removed: BTreeMap<ReplicaId, Index>,
     /// The replica that each broker last started.
     local: BTreeMap<NodeId, ReplicaId>,
+    /// The broker of each replica that has been a voter.
+    nodes: BTreeMap<ReplicaId, NodeId>,
+    /// The controller index of the latest change of the target, and where it was first applied.
+    listed: (Index, Stamp),
+    /// The running brokers that have applied that change. `None` once one of them has finished the move.
+    moving: Option<BTreeSet<NodeId>>,
+    /// The brokers of each target of that move. The leader may not know the latest yet.
+    targets: Vec<Vec<NodeId>>,
 }
 
 impl Committed {
     fn configure(&mut self, configured: (Index, Stamp), voters: &[(NodeId, ReplicaId)], outgoing: &[ReplicaId]) {
         let before: Vec<ReplicaId> = self.voters.union(&self.outgoing).copied().collect();
         self.configured = configured;
+        self.nodes.extend(voters.iter().map(|(node, replica)| (*replica, *node)));
         self.voters = voters.iter().map(|(_, replica)| *replica).collect();
         self.outgoing = outgoing.iter().copied().collect();
         self.removed.extend(before.into_iter().map(|replica| (replica, configured.0)));
         self.removed.retain(|replica, _| !self.voters.contains(replica) && !self.outgoing.contains(replica));
+    }
+
+    fn voters_fact(&self, group: RaftGroupId) -> Fact {
+        let (index, configured) = self.configured;
+        let nodes = |replicas: &BTreeSet<ReplicaId>| {
+            replicas.iter().filter_map(|replica| Some(self.nodes.get(replica)?.0)).collect::<Vec<_>>()
+        };
+        let outgoing = if self.outgoing.is_empty() {
+            String::new()
+        } else {
+            format!(", jointly with {:?}", nodes(&self.outgoing))
+        };
+        let name = group_name(group);
+        configured.fact(format!("Entry {index} of {name} makes brokers {:?} the voters{outgoing}", nodes(&self.voters)))
+    }
+
+    /// Checks that a move has given up voters only as far as one of its targets is smaller.
+    fn check_redundancy(&self, cx: &mut Context<'_>, group: RaftGroupId, (before, fact): (BTreeSet<ReplicaId>, Fact)) {
+        let Some(target) = self.targets.iter().min_by_key(|target| target.len()) else { return };
+        // A voter on a broker of the target makes way for the replacement of its lost disk.
+        let is_replaced = |it: &ReplicaId| self.targets.iter().flatten().any(|node| self.nodes.get(it) == Some(node));
+        let count = self.voters.len() + before.difference(&self.voters).filter(|it| is_replaced(it)).count();
+        if count >= before.len().min(target.len()) {
+            return;
+        }
+        let action = format!(
+            "reduces {} to {} voters during a move to {} brokers",
+            group_name(group),
+            self.voters.len(),
+            target.len()
+        );
+        let details = Details::new("a voter leaves only when its successor votes", "it leaves earlier")
+            .about([Subject::RaftGroup(group)])
+            .facts([fact, self.listed.1.fact("The target changes"), self.voters_fact(group)]);
+        cx.findings.invariant("under-replicated", cx.node, format!("Broker {} {action}.", cx.node), details);
     }
 
     /// Returns why the group still needs a replica, if it does.
@@ -64,6 +108,7 @@ pub(super) struct MovesOracle {
     has_racks: bool,
     piece_bytes: u64,
     groups: BTreeMap<RaftGroupId, Committed>,
+    removed: BTreeSet<DirectoryId>,
     /// The bytes that each throttled broker has sent beyond its rate, and when it last sent some.
     excess: BTreeMap<NodeId, (u64, u64)>,
     /// The digest of the first batch that a Fetch returned at each offset.
@@ -83,12 +128,49 @@ impl MovesOracle {
         let Some(reason) = committed.need_for(replica).or(listed) else { return };
         let name = group_name(group);
         let message = format!("Broker {} deleted its replica of {name}, although {reason}.", cx.node);
-        let (index, configured) = committed.configured;
         let details = Details::new(format!("replica {replica} keeps its data"), "it is deleted")
             .about([Subject::RaftGroup(group)])
-            .fact(configured.fact(format!("The voters of {name} become {:?} in entry {index}", committed.voters)))
+            .fact(committed.voters_fact(group))
             .fact(cx.fact(format!("deletes replica {replica} of {name}")));
         cx.findings.invariant("replica-deleted-early", cx.node, message, details);
+    }
+
+    /// Checks the voters when the first broker applies the end of a move.
+    fn on_finished(&mut self, cx: &mut Context<'_>, group: RaftGroupId, target: &[(NodeId, ReplicaId)]) {
+        let Some(committed) = self.groups.get_mut(&group) else { return };
+        let is_first = committed.moving.take_if(|brokers| brokers.contains(&cx.node)).is_some();
+        if is_first {
+            committed.targets.clear();
+        }
+        let replicas: BTreeSet<ReplicaId> = target.iter().map(|(_, replica)| *replica).collect();
+        if !is_first || (committed.outgoing.is_empty() && committed.voters == replicas) {
+            return;
+        }
+        let name = group_name(group);
+        let nodes: Vec<u32> = target.iter().map(|(node, _)| node.0).collect();
+        let action = format!("finishes the move of {name} to brokers {nodes:?}, which are not its voters yet");
+        let details = Details::new("the voters are the target", "they are not")
+            .about([Subject::RaftGroup(group)])
+            .fact(committed.voters_fact(group))
+            .fact(committed.listed.1.fact(format!("The target of {name} becomes brokers {nodes:?}")))
+            .fact(cx.fact(&action));
+        cx.findings.invariant("finished-early", cx.node, format!("Broker {} {action}.", cx.node), details);
+    }
+
+    /// Checks that no Raft group counts on the vote of a node, when the first broker applies its removal.
+    fn on_removed(&self, cx: &mut Context<'_>, emitted: &Emitted<'_>, node: NodeId) {
+        let Some(image) = emitted.broker.inspect().image() else { return };
+        for (group, committed) in &self.groups {
+            let exists = *group == RaftGroupId::CONTROLLER || image.partition_of(*group).is_some();
+            if exists && committed.voters.union(&committed.outgoing).any(|it| committed.nodes.get(it) == Some(&node)) {
+                let action = format!("removes node {node}, which is still a voter of {}", group_name(*group));
+                let details = Details::new("the node loses its vote first", "it is removed as a voter")
+                    .about([Subject::RaftGroup(*group), Subject::Broker(node)])
+                    .fact(committed.voters_fact(*group))
+                    .fact(cx.fact(&action));
+                cx.findings.invariant("voter-removed", cx.node, format!("Broker {} {action}.", cx.node), details);
+            }
+        }
     }
 
     /// Checks that every broker returns the same batch for an offset.
@@ -110,7 +192,7 @@ impl MovesOracle {
 
 impl Oracle for MovesOracle {
     fn rules() -> &'static str {
-        "replica-deleted-early wrong-voters throttle-exceeded follower-misread"
+        "replica-deleted-early finished-early voter-removed under-replicated wrong-voters throttle-exceeded follower-misread"
     }
 
     fn new(scenario: &Scenario) -> Self {
@@ -125,6 +207,8 @@ impl Oracle for MovesOracle {
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
         self.excess.remove(&cx.node);
+        // After a restart, the broker applies the ends of earlier moves again.
+        self.groups.values_mut().flat_map(|it| &mut it.moving).for_each(|brokers| _ = brokers.remove(&cx.node));
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
@@ -144,7 +228,9 @@ impl Oracle for MovesOracle {
             Event::Configured { group, index, voters, outgoing } if !voters.is_empty() => {
                 let committed = self.groups.entry(*group).or_default();
                 if committed.voters.is_empty() || *index > committed.configured.0 {
+                    let before = (committed.voters.clone(), committed.voters_fact(*group));
                     committed.configure((*index, cx.stamp()), voters, outgoing);
+                    committed.check_redundancy(cx, *group, before);
                 }
                 return;
             }
@@ -156,8 +242,30 @@ impl Oracle for MovesOracle {
                 self.groups.entry(*group).or_default().local.insert(cx.node, *replica);
                 "partition_recovered"
             }
-            Event::Placement(PlacementEvent::Listed { index: None, .. }) => "move_finished",
-            Event::MembershipChanged(MembershipChange::Removed { .. }) => {
+            Event::Placement(PlacementEvent::Forcing { group, .. }) => {
+                self.groups.entry(*group).or_default().targets.push(vec![cx.node]);
+                return;
+            }
+            Event::Placement(PlacementEvent::Listed { group, replicas, index: Some(index), .. }) => {
+                let committed = self.groups.entry(*group).or_default();
+                if *index > committed.listed.0 {
+                    committed.targets.push(replicas.iter().map(|(node, _)| *node).collect());
+                    committed.listed = (*index, cx.stamp());
+                    committed.moving = Some(BTreeSet::new());
+                }
+                if *index == committed.listed.0 {
+                    committed.moving.iter_mut().for_each(|brokers| _ = brokers.insert(cx.node));
+                }
+                return;
+            }
+            Event::Placement(PlacementEvent::Listed { group, replicas, .. }) => {
+                self.on_finished(cx, *group, replicas);
+                "move_finished"
+            }
+            Event::MembershipChanged(MembershipChange::Removed { node, directory, .. }) => {
+                if self.removed.insert(*directory) {
+                    self.on_removed(cx, emitted, *node);
+                }
                 cx.findings.situations.insert("members_changed");
                 "node_removed"
             }

@@ -47,12 +47,13 @@ impl ShareGroupsOracle {
     fn check_logs(&mut self, run: &Run<'_>, spec: ShareGroupSpec, broker: &Broker) {
         let Some(logs) = &run.shared.share_group.passed else { return };
         self.is_finished = true;
-        for ((topic, index), log) in logs.iter().filter(|((topic, _), _)| !is_compacted(topic)) {
+        for ((topic, index), log) in logs {
             let partitions = broker.inspect().topic(topic).map(|(_, partitions)| partitions).unwrap_or_default();
             let Some(&partition) = partitions.get(*index as usize) else { continue };
             let from_earliest = !spec.from_latest && !self.may_lack_configs;
             self.checker.finished(ShareGroupSpec::GROUP, partition, &log.offsets, from_earliest);
-            if spec.read_committed && !self.may_lack_configs {
+            // Compaction may have removed a committed record since its delivery.
+            if spec.read_committed && !self.may_lack_configs && !is_compacted(topic) {
                 self.checker.check_isolation(ShareGroupSpec::GROUP, partition, log.range.clone(), &log.offsets);
             }
         }
@@ -62,7 +63,7 @@ impl ShareGroupsOracle {
 impl Oracle for ShareGroupsOracle {
     fn rules() -> &'static str {
         // The checker also reports `aborted-read`, which is a rule of `transactions`.
-        "lock-broken delivery-count redelivered share-skip share-late"
+        "lock-broken foreign-acknowledgement delivery-count redelivered share-skip share-late"
     }
 
     fn new(scenario: &Scenario) -> Self {

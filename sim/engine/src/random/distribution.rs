@@ -65,6 +65,9 @@ pub(crate) const DISK_STALL: Table = Table(&[(700, 50_000, 200_000), (300, 200_0
 /// The retransmission delay on a connection that is cut, in microseconds.
 pub(crate) const RETRANSMIT: Table = Table(&[(1, 150_000, 400_000)]);
 
+/// The duration of a perturbation, in microseconds.
+pub(crate) const PERTURBATION: Table =
+    Table(&[(400, 20_000, 200_000), (450, 200_000, 800_000), (150, 800_000, 2_000_000)]);
 /// The delay between a rare event and the power loss that it triggers, in microseconds.
 pub(crate) const TARGETED_CRASH: Table = Table(&[(500, 1, 400), (400, 400, 3_000), (100, 3_000, 50_000)]);
 

@@ -144,7 +144,11 @@ pub(crate) const VOLUMES: u64 = 162;
 pub(crate) const LAB: u64 = 640;
 /// The clients of a Rust application in the lab: `[APPLICATION]`.
 pub(crate) const APPLICATION: u64 = 650;
-/// Whether a run's consumer groups use the protocol of KIP-848: `[CONSUMER_PROTOCOL]`.
+/// Whether a run is perturbed: `[PERTURBATIONS]`. The perturbations: `[PERTURBATIONS, 1]`. Whether a site is enabled:
+/// `[PERTURBATIONS, 2, site]`.
+pub(crate) const PERTURBATIONS: u64 = 850;
+/// Whether a run's consumer groups use the protocol of KIP-848: `[CONSUMER_PROTOCOL]`. The misbehaving consumers:
+/// `[CONSUMER_PROTOCOL, 1]`.
 pub(crate) const CONSUMER_PROTOCOL: u64 = 848;
 /// Whether a run has a share group: `[SHARE_GROUP]`. Its clients: `[SHARE_GROUP, 1, client]`. The faults that are aimed
 /// at it: `[SHARE_GROUP, 2]`.

@@ -30,6 +30,14 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ),
     ("replica-deleted-early", None, "The partition could lose its majority, and with it acknowledged records."),
     ("wrong-voters", None, "The partition would depend on brokers that no tool lists as its replicas."),
+    (
+        "finished-early voter-removed under-replicated",
+        None,
+        "A Raft group could lose its majority when the next broker fails.",
+    ),
+    ("stale-isr", None, "A write with acks=all could be on fewer replicas than min.insync.replicas promises."),
+    ("stale-follower", None, "A consumer could wait for records that the leader has long had."),
+    ("foreign-acknowledgement", None, "A record could count as done although its holder has not processed it."),
     ("throttle-exceeded", None, "A move could take the bandwidth that clients need."),
     ("follower-misread", None, "Consumers in different racks would read different records."),
     (
@@ -395,7 +403,7 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ("redelivered", None, "The application would process a record again that it has finished."),
     ("delivery-count", None, "A record could be retried more or less often than the delivery limit allows."),
     ("share-late", None, "A record would wait although members of its share group are idle."),
-    ("stale-subscription not-converged", None, "The group could leave a subscribed topic unread."),
+    ("stale-subscription not-converged stale-assignment", None, "The group could leave a subscribed topic unread."),
     (
         "compacted-early deleted-early retention",
         None,
@@ -409,7 +417,11 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ),
     ("wrong-page", None, "A search or an export in the web console could miss or repeat messages."),
     ("deleted-record deletion-forgotten", None, "Consumers could read data that was meant to be erased."),
-    ("damage-made durable-early went-on misrecovered", None, "A crash could lose acknowledged records."),
+    (
+        "damage-made durable-early checkpoint-unsynced went-on misrecovered",
+        None,
+        "A crash could lose acknowledged records.",
+    ),
     (
         "damage-served wrong-bytes misread forgery-believed",
         None,

@@ -21,6 +21,20 @@ pub struct DiskFaultSpec {
     pub damaged_reads: u64,
 }
 
+/// Short faults at the moments of the brokers' decisions. See `world/faults/perturbations.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PerturbationSpec {
+    /// The share of the sites that are enabled, per thousand.
+    pub(crate) sites: u64,
+    /// The mean time between two perturbations of one site, in microseconds.
+    pub(crate) interval: u64,
+    /// The longest duration of a background job during the faults, in microseconds.
+    pub(crate) job_time: u64,
+    /// Whether `replica.lag.time.max.ms` is so short that a perturbation can outlast it.
+    pub(crate) short_lag: bool,
+}
+
 /// A fault of one broker that stays while the cluster's reports and its progress are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,6 +67,8 @@ pub enum LastingFaultKind {
     FullDisk,
     /// Its disk completes no operation.
     HungDisk,
+    /// Its steps and its disk are many times slower than usual.
+    Overload,
 }
 
 /// A fault of a Connect cluster that stays while the REST API and the progress of the tasks are checked.
@@ -71,7 +87,7 @@ pub enum LastingWorkerFault {
 impl LastingFaultKind {
     /// Whether the other brokers receive nothing from the broker.
     pub(crate) fn is_silent(self) -> bool {
-        !matches!(self, Self::FullDisk | Self::HungDisk)
+        !matches!(self, Self::FullDisk | Self::HungDisk | Self::Overload)
     }
 
     /// Whether the broker's process ends, so that clients cannot connect to it.
@@ -90,7 +106,7 @@ impl LastingFault {
 impl Scenario {
     /// Adds the aimed and the lasting faults to some runs. Everything else must have been drawn before.
     pub(super) fn draw_aimed_faults(&mut self, shape: &Shape) {
-        use LastingFaultKind::{FullDisk, HungDisk, Isolate, Kill, Pause, Power, Stop, TwoDown};
+        use LastingFaultKind::{FullDisk, HungDisk, Isolate, Kill, Overload, Pause, Power, Stop, TwoDown};
         let mut rng = Rng::stream(self.seed, &[streams::AIMED_FAULTS]);
         let mut spec = DiskFaultSpec::default();
         if rng.per_mille(500) {
@@ -104,7 +120,7 @@ impl Scenario {
 
         let is_drawn = rng.per_mille(if self.is_focused() { 150 } else { 500 });
         if self.brokers >= 3 && !self.older && shape.has(Feature::LastingFault, is_drawn) {
-            let kinds = [Kill, Power, Stop, TwoDown, Isolate, Isolate, Pause, FullDisk, FullDisk, HungDisk];
+            let kinds = [Kill, Power, Stop, TwoDown, Isolate, Isolate, Pause, FullDisk, FullDisk, HungDisk, Overload];
             let kind = kinds[rng.below(kinds.len() as u64) as usize];
             self.variations.lasting_fault = Some(LastingFault::new(kind, Target::Leader(rng.below(16) as u32)));
         }
@@ -115,6 +131,16 @@ impl Scenario {
             cluster.lasting_fault = rng.pick(&kinds).copied();
             cluster.failover = false;
         }
+    }
+
+    /// Perturbs most runs: a few sites often, or many sites about once.
+    pub(super) fn draw_perturbations(&mut self) {
+        let mut rng = Rng::stream(self.seed, &[streams::PERTURBATIONS]);
+        let sites = [0, 60, 150, 150, 400, 400][rng.below(6) as usize];
+        let interval = self.paced(sites * rng.between(60_000, 160_000));
+        let short_lag = rng.per_mille(400);
+        let job_time = [0, SECOND / 20, SECOND / 2][rng.below(3) as usize];
+        self.variations.perturbations = Some(PerturbationSpec { sites, interval, job_time, short_lag });
     }
 
     /// Whether the metadata log and every topic keep a majority, and accept writes, if one broker loses its data.

@@ -12,7 +12,7 @@ use crate::network::NetworkFaults;
 use crate::random::streams;
 
 impl Scenario {
-    /// Draws the scenario of a seed. A multiple of five gives a long run, and any other seed a short one with a
+    /// Draws the scenario of a seed. A multiple of twenty gives a long run, and any other seed a short one with a
     /// [focus](Scenario::focus).
     pub fn draw(seed: u64) -> Self {
         Shape::default().draw(seed)
@@ -84,6 +84,7 @@ impl Scenario {
         scenario.finish_focus();
         scenario.draw_aimed_faults(shape);
         scenario.draw_scaling(shape);
+        scenario.draw_perturbations();
         scenario
     }
 

@@ -34,11 +34,14 @@ pub struct ConsumerProtocolSpec {
     pub migration_period: u64,
     /// The share of subscriptions, per thousand, that use a regular expression.
     pub patterns: u64,
+    /// The share of a misbehaving consumer's heartbeats, per thousand, with which it leaves, rejoins or resubscribes. If
+    /// this is 0, the run has no such consumers.
+    pub(crate) misbehaviour: u64,
 }
 
 impl Default for ConsumerProtocolSpec {
     fn default() -> Self {
-        Self { session: 2 * SECOND, assignment_interval: 0, migration_period: 0, patterns: 0 }
+        Self { session: 2 * SECOND, assignment_interval: 0, migration_period: 0, patterns: 0, misbehaviour: 0 }
     }
 }
 
@@ -83,6 +86,8 @@ pub struct ShareGroupSpec {
     pub renewals: u64,
     /// The share of records that a member never acknowledges.
     pub abandons: u64,
+    /// The share of polls with records after which a member does nothing until about when its locks expire.
+    pub(crate) stalls: u64,
     /// The share of polls with records after which a member crashes.
     pub crashes: u64,
     /// The share of polls with records after which a member leaves the group. It rejoins later.
@@ -108,6 +113,7 @@ impl Default for ShareGroupSpec {
             rejects: 0,
             renewals: 0,
             abandons: 0,
+            stalls: 0,
             crashes: 0,
             leaves: 0,
             resets: 0,
@@ -165,6 +171,7 @@ impl Scenario {
             assignment_interval: if rng.per_mille(500) { rng.between(SECOND / 10, SECOND) } else { 0 },
             migration_period: if rng.per_mille(500) { migration_period } else { 0 },
             patterns: [0, 300, 1_000][rng.below(3) as usize],
+            misbehaviour: [10, 40, 150, 300][rng.below(4) as usize],
         });
     }
 
@@ -195,6 +202,7 @@ impl Scenario {
             read_committed: rng.per_mille(700),
             from_latest: rng.per_mille(200),
             pause: rng.between(20_000, 200_000),
+            stalls: [0, 50, 150][rng.below(3) as usize],
             ..behaviour
         });
     }

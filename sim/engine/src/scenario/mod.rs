@@ -34,6 +34,7 @@ mod upgrades;
 mod variations;
 mod volumes;
 
+pub(crate) use aimed_faults::PerturbationSpec;
 pub use aimed_faults::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
 pub use bulk_files::BulkFileSpec;
 pub use changes::ChangeSpec;

@@ -1,14 +1,36 @@
 //! Chooses the focus of a seed from its number, so that every range of seeds is balanced.
 //!
-//! Of five consecutive seeds, two focus on one feature, two on a pair, and the multiple of five is a long run. Single
-//! features and pairs each follow a cycle of their own.
+//! Of twenty consecutive seeds, eight focus on one feature, eight on any pair, and three on a related pair. Each kind
+//! follows a cycle of its own. The multiple of twenty is a long run, which costs as much as about ten focused ones.
 
 use super::features::{Feature, FeatureSet};
+
+/// The pairs of features for which the product has code that neither reaches alone.
+const RELATED: [[Feature; 2]; 12] = {
+    use Feature::{
+        Compaction, ConsumerProtocol, Corruption, Membership, Moves, ShareGroups, TopicChanges, Transactions,
+    };
+    [
+        [ShareGroups, Transactions],
+        [ConsumerProtocol, TopicChanges],
+        [Moves, Membership],
+        [Transactions, Compaction],
+        [ShareGroups, TopicChanges],
+        [ConsumerProtocol, Transactions],
+        [Moves, Corruption],
+        [ShareGroups, Compaction],
+        [ConsumerProtocol, TopicChanges],
+        [Moves, Transactions],
+        [Membership, Corruption],
+        [Moves, ShareGroups],
+    ]
+};
 
 /// Returns the focus of a seed, which is empty for a long run.
 pub(super) fn of_seed(seed: u64) -> FeatureSet {
     let (cycle, second) = match seed % 5 {
-        0 => return FeatureSet::default(),
+        0 if seed.is_multiple_of(20) => return FeatureSet::default(),
+        0 => return FeatureSet::from_iter(RELATED[((seed / 5 - seed / 20 - 1) % RELATED.len() as u64) as usize]),
         nth @ (1 | 3) => (singles(), nth == 3),
         nth => (pairs(), nth == 4),
     };

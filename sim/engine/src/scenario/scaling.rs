@@ -46,6 +46,8 @@ pub struct ScalingSpec {
     pub address_changes: u64,
     /// The interval at which one node receives no metadata for a while.
     pub metadata_delays: u64,
+    /// The share of the operator's changes, per thousand, that another follows before they can have finished.
+    pub(crate) bursts: u64,
 }
 
 impl Scenario {
@@ -97,11 +99,12 @@ impl Scenario {
             losses: some(600, 2 * pace, 6 * pace),
             address_changes: some(if members { 500 } else { 0 }, 2 * pace, 6 * pace),
             metadata_delays: some(600, 2 * pace, 6 * pace),
+            bursts: some(700, 200, 600),
             ..ScalingSpec::default()
         };
         if members && !self.older {
             self.draw_topology(&mut spec, &mut rng);
-        } else if is_lossless && !members && !self.older && rng.per_mille(250) {
+        } else if is_lossless && !members && !self.older && rng.per_mille(400) {
             self.draw_recoveries(&mut spec);
         }
         if spec.few_replicas || self.voters < 3 || !(spec.recoveries || self.survives_a_lost_disk()) {

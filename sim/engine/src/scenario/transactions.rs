@@ -26,6 +26,8 @@ pub struct TransactionSpec {
     pub copies: bool,
     /// Whether a raw producer sends late batches, reuses sequence numbers, and writes to a topic that is recreated.
     pub raw: bool,
+    /// Whether a client commits offsets both in transactions and outside them.
+    pub(crate) mixed_commits: bool,
     /// Whether an operator aborts open transactions and deletes records.
     pub operator: bool,
     /// The number of instances that compete for each transactional id of the transfer and copy workloads.
@@ -72,6 +74,7 @@ impl Default for TransactionSpec {
             transfers: false,
             copies: false,
             raw: false,
+            mixed_commits: false,
             operator: false,
             instances: 1,
             old_protocol: 500,
@@ -139,6 +142,7 @@ impl Scenario {
         }
         spec.copies |= shape.features.contains(Feature::ConsumerProtocol);
         spec.clock_shift &= self.expires_producers();
+        spec.mixed_commits = !self.older && rng.per_mille(600);
         // The transactions take the place of half of the other records, so that the run costs about the same.
         self.producers.iter_mut().for_each(|producer| producer.pause *= 2);
         if spec.copies {

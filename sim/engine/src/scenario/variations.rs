@@ -112,6 +112,9 @@ pub struct Variations {
     /// The faults that are aimed at single disk operations, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_faults: Option<super::DiskFaultSpec>,
+    /// The perturbations, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) perturbations: Option<super::PerturbationSpec>,
     /// The fault that stays during the first liveness check, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingFault>,
@@ -160,6 +163,6 @@ impl Scenario {
         self.variations.file_rotations = some(700, 20, 300);
         self.variations.page_records = NonZeroU8::new(some(250, 2, 40) as u8);
         self.variations.deferred_commit_notices = some(800, 1, 1) > 0;
-        self.variations.slice_units = NonZeroU8::new(some(100, 8, 40) as u8);
+        self.variations.slice_units = NonZeroU8::new(some(300, 8, 40) as u8);
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod lasting_fault;
 pub(crate) mod ledger;
 mod log_reader;
 mod long_poll;
+mod misbehaving_consumers;
 mod misbehaving_members;
 mod model_check;
 mod multi_client;
@@ -145,6 +146,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(scaling::programs(scenario));
     programs.extend(share_group::programs(scenario));
     programs.extend(sql::programs(scenario, mutants));
+    programs.extend(misbehaving_consumers::program(scenario));
     programs
 }
 

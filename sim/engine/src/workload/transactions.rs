@@ -12,6 +12,7 @@ mod abandoned;
 mod admin;
 mod copy;
 mod instance;
+mod mixed_commits;
 mod monitor;
 mod raw;
 mod reader;
@@ -37,6 +38,7 @@ const TRANSFER_IDS: [&str; 2] = ["transfer-0", "transfer-1"];
 const COPY_IDS: [&str; 2] = ["copy-0", "copy-1"];
 const RAW_ID: &str = "raw";
 const ABANDONED_ID: &str = "abandoned";
+const MIXED_ID: &str = "mixed-commits";
 pub(crate) const COPY_GROUP: &str = "copy";
 
 /// The delay before a retry, in microseconds.
@@ -91,6 +93,9 @@ pub(super) fn programs(scenario: &Scenario, spec: TransactionSpec) -> Vec<Box<dy
                 programs.push(Box::new(instance::Instance::new(application, (ids.1, nth), scenario, client)));
             }
         }
+    }
+    if spec.mixed_commits {
+        programs.push(Box::new(mixed_commits::MixedCommits::new(client(scenario, "txn-mixed", 4))));
     }
     programs
 }

@@ -38,5 +38,6 @@ impl World {
             *rng = Rng::stream(seeds.next_u64(), &[]);
         }
         self.acquisition_faults.rng = Rng::stream(seeds.next_u64(), &[]);
+        self.perturbations.rng = Rng::stream(seeds.next_u64(), &[]);
     }
 }

@@ -18,12 +18,12 @@ use tidelog_core::time::{Now, Timestamp};
 use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters};
 use super::cluster::Cluster;
 use super::cluster::traffic::observe_connect_batch;
+use super::faults::perturbations::Site;
 use super::faults::triggered::{apply_clock_glitch, maybe_delete_topic_now};
 use super::loops::{Actor, Cause};
 use super::network::delayed_messages::Kind;
 use super::network::joined;
 use super::{CHECK_EVERY, SimEvent, World};
-use crate::disturbances::Disturbance;
 use crate::oracle::Emitted;
 use crate::random::distribution;
 use crate::report::{invariants, trace};
@@ -65,9 +65,9 @@ impl World {
         rt.extend_trace_prefix();
         rt.if_recording(|scope| scope.begin_step(broker_index + 1, &input));
         let host = &mut machines[broker_index];
-        let cost = distribution::STEP_COST.draw(&mut host.step_rng);
+        let cost = distribution::STEP_COST.draw(&mut host.step_rng) * host.slowdown(now);
         host.steps += 1;
-        rt.disturbances.add(Disturbance::Slow(host.config.node), host.paused_until.max(host.slow_until()));
+        host.record_disturbances(now, &mut rt.disturbances);
         rt.begin_step_of(Actor::Broker(broker_index, Cause::from(&input)));
         let process = machines[broker_index].alive(incarnation).expect("the process was found above");
         let mut effects = std::mem::take(&mut process.effects);
@@ -162,6 +162,7 @@ impl World {
             });
             self.cluster.machines.quorums.on_event(&self.cluster.machines.hosts[broker_index as usize], &event);
             self.react_to_event(broker_index, &event);
+            self.perturbations.on_event(&mut self.cluster, broker_index, &event);
             if let Some(process) = &self.cluster.machines[broker_index].process {
                 let disk = &self.cluster.machines[broker_index].disk;
                 let emitted = Emitted { event: &event, broker: &process.broker, disk, clocks, after_pause: paused };
@@ -391,8 +392,9 @@ impl World {
         if self.is_observed(broker_index, conn) {
             self.cluster.observe_response(broker_index, conn, id, &response);
         }
-        let Cluster { rt, machines, network, clients, .. } = &mut self.cluster;
-        if let Some(wire) = machines.wire_of(broker_index, incarnation, conn) {
+        if let Some(wire) = self.cluster.machines.wire_of(broker_index, incarnation, conn) {
+            self.perturbations.on_wire(&mut self.cluster, Site::Response(response.body.api_key()), broker_index, wire);
+            let Cluster { rt, network, clients, .. } = &mut self.cluster;
             clients.record_throttle(rt, network, wire, &response.body);
             network.respond(rt, wire, at, bytes);
         }
@@ -411,7 +413,8 @@ impl World {
             self.transaction_faults.maybe_crash_in_compaction(rt, machines, broker_index);
         }
         let completion = SimEvent::Computed { broker_index, incarnation, job, output };
-        self.disk_faults.complete_or_hold(rt, machines, network, broker_index, at + COMPUTE_MICROS, completion);
+        let at = self.perturbations.delay_job(rt, &mut machines[broker_index], at + COMPUTE_MICROS);
+        self.disk_faults.complete_or_hold(rt, machines, network, broker_index, at, completion);
     }
 
     fn issue_disk_command(&mut self, broker_index: u32, incarnation: u64, at: u64, op: OpId, command: DiskCommand) {
@@ -433,8 +436,10 @@ impl World {
         if let (true, Some(lab)) = (syncs, &mut self.lab) {
             lab.counters.on_sync();
         }
+        let slowdown = host.slowdown(at);
         let rng = &mut host.disk_rng;
-        let mut latency = if syncs { host.sync_latency.draw(rng) } else { distribution::DISK_QUICK.draw(rng) };
+        let mut latency =
+            slowdown * if syncs { host.sync_latency.draw(rng) } else { distribution::DISK_QUICK.draw(rng) };
         if at < host.stalled_until {
             latency += distribution::DISK_STALL.draw(rng);
         }

@@ -23,6 +23,7 @@ const ROUTINE_MAX: usize = 8;
 
 impl World {
     pub(super) fn send_envelope(&mut self, broker_index: u32, at: u64, to: NodeId, mut envelope: Envelope) {
+        self.perturbations.on_envelope(&mut self.cluster, broker_index, &envelope);
         let Cluster { rt, machines, network, oracles, .. } = &mut self.cluster;
         let from = NodeId(broker_index + 1);
         let another = (1..=rt.scenario.nodes()).contains(&to.0) && to != from;
@@ -43,12 +44,12 @@ impl World {
         for message in &envelope.copies {
             oracles.notify(rt.now, from, |oracle, cx| oracle.on_snapshot_message(cx, host, to, message));
         }
-        self.scaling.iter().for_each(|run| run.intercept(rt.now, target, &mut envelope));
         if let Some(addresses) = &mut network.addresses
             && !addresses.connect(host, &machines[target])
         {
             return rt.trace_line(Some(broker_index), || format!("  no address of {to:?}: {envelope:?}"));
         }
+        network.filter(rt, at, (broker_index, target), &mut envelope);
         self.lab.iter_mut().for_each(|lab| lab.counters.on_envelope(&envelope));
         rt.if_recording(|scope| scope.envelope_sent(&envelope));
         self.transaction_faults.intercept_envelope(rt, machines, network, broker_index, target, &mut envelope);

@@ -8,6 +8,7 @@ use tidelog_core::kafka::{RequestBody, decode_request};
 use tidelog_core::sasl::derive_verifiers;
 
 use super::cluster::Cluster;
+use super::faults::perturbations::Site;
 use super::lab::outside::report_invalid_request;
 use super::{SimEvent, World};
 use crate::network::CLIENTS;
@@ -118,6 +119,8 @@ impl World {
             match decode_request(frame) {
                 Ok(mut decoded) => {
                     derive_verifiers(&mut decoded);
+                    let site = Site::Request(decoded.header.api_key);
+                    self.perturbations.on_wire(&mut self.cluster, site, broker_index, id);
                     match decoded.body {
                         RequestBody::DeleteTopics(_) => {
                             self.triggered.maybe_stall_during_deletion(&mut self.cluster.rt, &mut self.cluster.machines)

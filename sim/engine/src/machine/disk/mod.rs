@@ -298,6 +298,17 @@ impl Disk {
         self.files.get(&range.file)?.cache.get(range.at as usize..)?.get(..range.len as usize)
     }
 
+    /// Returns the position of the first byte of a file that a power loss could change.
+    pub(crate) fn first_unsynced(&self, file: FileId) -> Option<u64> {
+        let file = self.files.get(&file)?;
+        file.dirty.iter().find_map(|(sector, dirty)| {
+            let start = *sector as usize * SECTOR;
+            let differs =
+                file.cache.get(start..)?.iter().zip(dirty.durable.iter()).position(|(new, old)| new != old)?;
+            Some((start + differs) as u64)
+        })
+    }
+
     /// Returns the command of an operation in flight.
     pub fn in_flight(&self, op: OpId) -> Option<&DiskCommand> {
         self.pending.get(&op).map(|operation| &operation.command)

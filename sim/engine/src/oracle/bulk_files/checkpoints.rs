@@ -69,6 +69,13 @@ pub(super) fn mapped_segments(blob: &[u8]) -> impl Iterator<Item = (FileId, Segm
     mapped.map(|segment| (FileId::from_raw(segment.file).expect("a stored segment has a file"), segment))
 }
 
+/// Returns the file and the length of each of the other segments.
+pub(in crate::oracle) fn plain_segments(blob: &[u8]) -> Vec<(FileId, u64)> {
+    let segments = StateBlob::decode(blob).expect("a broker writes valid state blobs").segments.into_iter();
+    let plain = segments.filter(|segment| segment.active_map.is_none() && !segment.is_sealed());
+    plain.filter_map(|segment| Some((FileId::from_raw(segment.file)?, segment.len))).collect()
+}
+
 impl Segment {
     pub(super) fn is_sealed(&self) -> bool {
         self.sealed_map.is_some()

@@ -1,7 +1,7 @@
 //! Checks a broker's use of bulk files: segments refer to the right bytes, needed bytes are neither overwritten nor
 //! freed, the other bytes are freed in time, and no such file exists before the feature level allows it.
 
-mod checkpoints;
+pub(super) mod checkpoints;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -194,6 +194,7 @@ fn check_scaling(scenario: &Scenario) -> Result<(), String> {
     within("controllers", spec.controllers.into(), 0..=5)?;
     within("racks", spec.racks.into(), 0..=BROKERS_MAX.into())?;
     within("throttle (bytes per second)", spec.throttle, 0..=KIB * KIB * KIB)?;
+    within("bursts (per thousand)", spec.bursts, PER_MILLE)?;
     within("joins_within (microseconds)", spec.joins_within, 0..=DURATION_MAX)?;
     within("voter_timeout (microseconds)", spec.voter_timeout, 0..=DURATION_MAX)
 }
@@ -203,6 +204,11 @@ fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {
         within("hold_interval (microseconds)", spec.hold_interval, 0..=DURATION_MAX)?;
         within("isolations (per thousand)", spec.isolations, PER_MILLE)?;
         within("damaged_reads (per thousand)", spec.damaged_reads, PER_MILLE)?;
+    }
+    if let Some(spec) = scenario.variations.perturbations {
+        within("sites (per thousand)", spec.sites, PER_MILLE)?;
+        within("job_time (microseconds)", spec.job_time, 0..=SECOND)?;
+        within("interval (microseconds)", spec.interval, spec.sites.min(1) * 100_000..=DURATION_MAX)?;
     }
     let Some(fault) = scenario.variations.lasting_fault else { return Ok(()) };
     check_reserved_topics(scenario)?;
@@ -248,6 +254,7 @@ fn check_group_protocols(scenario: &Scenario) -> Result<(), String> {
         within("assignment_interval (microseconds)", spec.assignment_interval, 0..=SECOND)?;
         within("migration_period (microseconds)", spec.migration_period, 0..=DURATION_MAX)?;
         within("patterns", spec.patterns, PER_MILLE)?;
+        within("misbehaviour", spec.misbehaviour, PER_MILLE)?;
     }
     let Some(spec) = share_group else { return Ok(()) };
     let all = [
@@ -260,6 +267,7 @@ fn check_group_protocols(scenario: &Scenario) -> Result<(), String> {
         ("releases", spec.releases, PER_MILLE),
         ("rejects", spec.rejects, PER_MILLE),
         ("renewals", spec.renewals, PER_MILLE),
+        ("stalls", spec.stalls, PER_MILLE),
         ("abandons", spec.abandons, PER_MILLE),
         ("crashes", spec.crashes, PER_MILLE),
         ("leaves", spec.leaves, PER_MILLE),

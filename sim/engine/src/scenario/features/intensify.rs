@@ -1,5 +1,7 @@
 //! Adapts the settings of each feature to a focused run: more operations and faults per second, and shorter timeouts.
 
+use std::num::NonZeroU8;
+
 use tidelog_core::rng::Rng;
 
 use super::Feature;
@@ -20,6 +22,10 @@ pub(super) fn consumer_protocol(scenario: &mut Scenario, rng: &mut Rng) {
         scenario.groups.iter_mut().for_each(|group| group.strays = 0);
     }
     scenario.groups.iter_mut().for_each(|group| group.members = group.members.max(2));
+    // With such small slices, a job computes the assignments.
+    if rng.per_mille(400) {
+        scenario.variations.slice_units = NonZeroU8::new(8);
+    }
 }
 
 pub(super) fn transactions(scenario: &mut Scenario, rng: &mut Rng) {
@@ -100,6 +106,8 @@ pub(super) fn groups(scenario: &mut Scenario, _: &mut Rng) {
 }
 
 pub(super) fn compaction(scenario: &mut Scenario, _: &mut Rng) {
+    // Only the transfers write transactions to a compacted topic.
+    scenario.variations.transactions.iter_mut().for_each(|spec| spec.transfers = true);
     let Some(table) = &mut scenario.table else { return };
     table.pause = table.pause.min(SECOND / 12);
     table.tombstones_stay_ms = (table.tombstones_stay_ms / PACE).max(1_500);
@@ -120,7 +128,11 @@ pub(super) fn connect(scenario: &mut Scenario, _: &mut Rng) {
     spec.orders = spec.orders.min(2 * SECOND);
 }
 
-pub(super) fn topic_changes(scenario: &mut Scenario, _: &mut Rng) {
+pub(super) fn topic_changes(scenario: &mut Scenario, rng: &mut Rng) {
+    // A topic gains partitions only if no producer relies on their number.
+    if rng.per_mille(700) {
+        scenario.producers.iter_mut().for_each(|producer| producer.keyed = false);
+    }
     if let Some(spec) = &mut scenario.changes {
         spec.pause /= 2 * PACE;
     }

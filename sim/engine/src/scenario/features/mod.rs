@@ -78,7 +78,7 @@ register! {
     ShareGroups, "share-groups", "A share group whose members accept, release, reject and renew records.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("share_records_acquired", 10)],
-        weight: 3,
+        weight: 4,
         profile: Profile {
             records_per_second: 18,
             faults: Rates { client_kill: 8, leap: 5, full: 4, ..CRASHES },
@@ -90,7 +90,7 @@ register! {
     ConsumerProtocol, "consumer-protocol", "Consumer groups of KIP-848, also during a migration of their members.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("consumer_protocol_records", 5)],
-        weight: 2,
+        weight: 4,
         profile: Profile {
             seconds: 14,
             records_per_second: 10,
@@ -103,7 +103,7 @@ register! {
     Sql, "sql", "SQL servers that run drawn queries, whose results are compared with a batch evaluation.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("sql_query_checked", 1)],
-        weight: 2,
+        weight: 4,
         profile: Profile {
             seconds: 16,
             faults: Rates { kill: 6, power: 6, partition: 8, pause: 4, reset: 12, clock: 3, client_kill: 4, ..Rates::NONE },
@@ -114,7 +114,7 @@ register! {
     Moves, "moves", "Replicas that move, with throttles, cancellations, the balancer and forced recoveries.", Entry {
         brokers_min: 3,
         work: &[("move_finished", 1)],
-        weight: 3,
+        weight: 5,
         profile: Profile {
             records_per_second: 20,
             faults: Rates { storm: 6, full: 4, targeted_crash: 4, ..CRASHES },
@@ -125,7 +125,7 @@ register! {
     Membership, "membership", "Nodes that join, change their addresses and votes, and are decommissioned.", Entry {
         brokers_min: 3,
         work: &[("members_changed", 1)],
-        weight: 2,
+        weight: 4,
         profile: Profile {
             seconds: 14,
             records_per_second: 10,
@@ -143,13 +143,14 @@ register! {
     SchemaRegistry, "schema-registry", "Three schema registries that share a compacted topic.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("schema_registered", 4)],
+        weight: 3,
         profile: Profile { faults: Rates { clock: 5, client_kill: 6, ..CRASHES }, ..PROFILE },
         ..ENTRY
     };
     Mirror, "mirror", "MirrorMaker 2's connectors, which copy the other workloads' topics and group offsets.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("record_mirrored", 10)],
-        weight: 2,
+        weight: 1,
         profile: Profile {
             faults: Rates { kill: 8, power: 8, partition: 8, pause: 4, reset: 12, client_kill: 6, ..Rates::NONE },
             ..PROFILE
@@ -170,7 +171,7 @@ register! {
     Security, "security", "Tenants and intruders on a SASL listener, while users, ACLs and quotas change.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("logged_in", 3), ("request_allowed", 1), ("request_denied", 1)],
-        weight: 4,
+        weight: 3,
         profile: Profile { seconds: 20, intensify: intensify::security, ..PROFILE },
         ..ENTRY
     };
@@ -204,7 +205,7 @@ register! {
         brokers_min: 3,
         excludes: &[(Feature::Upgrade, "older brokers do not report each other's state")],
         work: &[("lasting_fault", 1)],
-        weight: 3,
+        weight: 2,
         profile: Profile { seconds: 6, records_per_second: 10, ..PROFILE },
     };
     SizedDisks, "sized-disks", "Disks of a limited size, which the brokers and other programs fill.", Entry {

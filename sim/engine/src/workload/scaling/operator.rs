@@ -44,6 +44,8 @@ pub(super) struct ScalingOperator {
     stage: Stage,
     /// The partition that was last moved.
     latest: Option<PartitionView>,
+    /// Shortens the mean time until the next change, in microseconds.
+    burst_interval: u64,
     unsettled: Option<String>,
 }
 
@@ -83,6 +85,7 @@ impl ScalingOperator {
             in_flight: 0,
             stage: Stage::Working,
             latest: None,
+            burst_interval: u64::MAX,
             unsettled: None,
         }
     }
@@ -104,8 +107,10 @@ impl ScalingOperator {
             Stage::Working if self.spec.balancer && self.is_due(SECOND) => {
                 Some(configure_balancer(Some(BALANCER_DELAY_MS)))
             }
-            Stage::Working if self.is_due(self.spec.members) => self.change_members(view, shared),
-            Stage::Working if self.is_due(self.spec.moves) => self.change_partition(view),
+            Stage::Working if self.is_due(self.spec.members.min(self.burst_interval)) => {
+                self.change_members(view, shared)
+            }
+            Stage::Working if self.is_due(self.spec.moves.min(self.burst_interval)) => self.change_partition(view),
             Stage::Working if self.spec.throttle > 0 && self.is_due(2 * SECOND) => {
                 Some(set_throttle(self.rng.per_mille(800).then_some(self.spec.throttle)))
             }
@@ -264,6 +269,8 @@ impl Program for ScalingOperator {
             && let Some(operation) = self.next_operation(&cx.shared.scaling)
         {
             self.in_flight += 1;
+            let is_burst = self.spec.bursts > 0 && self.rng.per_mille(self.spec.bursts);
+            self.burst_interval = if is_burst { 2 * PAUSE } else { u64::MAX };
             self.pending.begin(self.stage, operation, cx);
         }
         if !self.idle() {

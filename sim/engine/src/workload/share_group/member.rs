@@ -177,7 +177,13 @@ impl Program for Member {
                 return;
             }
             (Call::Subscribe, Ok(_)) => self.process.is_subscribed = true,
-            (Call::Poll, Ok(Outcome::Acquired { records, .. })) => self.hold(records, cx),
+            (Call::Poll, Ok(Outcome::Acquired { records, .. })) => {
+                if self.spec.stalls > 0 && !records.is_empty() && !self.draining && self.rng.per_mille(self.spec.stalls)
+                {
+                    pause = self.rng.between(self.spec.lock * 19 / 20, self.spec.lock * 5 / 4);
+                }
+                self.hold(records, cx);
+            }
             (Call::Leave, _) => {
                 self.process.is_subscribed = false;
                 self.process.wants_to_leave = false;

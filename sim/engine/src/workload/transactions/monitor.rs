@@ -17,7 +17,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::model::OFFSETS_TOPIC;
 use tidelog_properties::transactions::Partition;
 
-use super::{ABANDONED_ID, COPY_IDS, RAW_ID, TRANSFER_IDS, checked_partitions};
+use super::{ABANDONED_ID, COPY_IDS, MIXED_ID, RAW_ID, TRANSFER_IDS, checked_partitions};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
 use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::raw_connections::RawConnections;
@@ -64,7 +64,7 @@ pub(super) struct Monitor {
 }
 
 fn transactional_ids() -> impl Iterator<Item = &'static str> {
-    TRANSFER_IDS.into_iter().chain(COPY_IDS).chain([RAW_ID, ABANDONED_ID])
+    TRANSFER_IDS.into_iter().chain(COPY_IDS).chain([RAW_ID, ABANDONED_ID, MIXED_ID])
 }
 
 fn offsets(response: ListOffsetsResponse) -> impl Iterator<Item = (Partition, i64)> {

@@ -143,6 +143,7 @@ impl Cluster {
             let now = self.rt.now;
             let host = &mut self.machines[broker_index];
             host.stalled_until = 0;
+            host.overloaded_until = host.overloaded_until.min(now);
             host.paused_until = host.paused_until.min(now);
             host.fail_next = None;
             // The oracles still need to know that the disk was full until now.

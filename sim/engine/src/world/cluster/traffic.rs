@@ -58,7 +58,7 @@ impl Cluster {
             _ => None,
         };
         let raft_groups = &raft_groups(broker, topics);
-        let received = Received { conn, id, request, wall, topics, raft_groups, batches: batches.as_deref() };
+        let received = Received { conn, id, request, broker, wall, topics, raft_groups, batches: batches.as_deref() };
         oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_request(cx, &received));
         clients.record.incarnations().on_request(broker_index, broker, conn, id, request);
     }

@@ -4,6 +4,7 @@ pub(super) mod acquisitions;
 mod bulk_damage;
 pub(super) mod disks;
 pub(super) mod nemesis;
+pub(super) mod perturbations;
 pub(super) mod repair_restarts;
 pub(super) mod scaling;
 pub(super) mod transactions;

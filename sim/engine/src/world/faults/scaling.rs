@@ -8,10 +8,8 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::membership::MembershipChange;
-use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 
-use crate::disturbances::Disturbance;
 use crate::machine::host::Host;
 use crate::random::streams;
 use crate::scenario::{SECOND, ScalingSpec, Scenario};
@@ -21,6 +19,7 @@ use crate::world::cluster::Cluster;
 use crate::world::machines::Machines;
 use crate::world::machines::placement::Placement;
 use crate::world::network::Network;
+use crate::world::network::withheld::{Links, Traffic, Withheld};
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
 
@@ -51,8 +50,8 @@ pub(crate) struct ScalingRun {
     absent: BTreeMap<u32, Absence>,
     /// The number of replaced disks when every replica was last seen in its place.
     repaired_disks: Option<u64>,
-    /// The broker index that receives no metadata, and until when.
-    delayed: Option<(u32, u64)>,
+    /// Until when some broker receives no metadata.
+    delayed_until: u64,
 }
 
 fn replaced_disks(hosts: &[Host]) -> u64 {
@@ -68,7 +67,7 @@ impl ScalingRun {
             removed: BTreeSet::new(),
             absent: BTreeMap::new(),
             repaired_disks: None,
-            delayed: None,
+            delayed_until: 0,
         }))
     }
 
@@ -83,15 +82,6 @@ impl ScalingRun {
             // The metadata lists a third voter again before that voter has caught up.
             MembershipChange::VotersChanged { voters } if voters.len() < 3 => self.repaired_disks = None,
             _ => {}
-        }
-    }
-
-    /// Removes the metadata from an envelope if it is being delayed.
-    pub(crate) fn intercept(&self, now: u64, to: u32, envelope: &mut Envelope) {
-        if self.delayed.is_some_and(|(delayed, until)| delayed == to && now < until) {
-            let is_append = |kind| kind == MessageKind::Append;
-            envelope.messages.retain(|it| it.group != RaftGroupId::CONTROLLER || !is_append(it.raft.kind));
-            envelope.copies.retain(|it| it.group != RaftGroupId::CONTROLLER);
         }
     }
 
@@ -206,10 +196,12 @@ impl ScalingRun {
         if cluster.machines[broker_index].process.is_none() {
             return;
         }
-        if self.is_due(self.spec.metadata_delays) && self.delayed.is_none_or(|(_, until)| until <= cluster.rt.now) {
+        if self.is_due(self.spec.metadata_delays) && self.delayed_until <= cluster.rt.now {
             let until = (cluster.rt.now + 2 * down).min(cluster.rt.scenario.chaos);
-            self.delayed = Some((broker_index, until));
-            cluster.rt.disturbances.add(Disturbance::Network, until);
+            self.delayed_until = until;
+            let traffic = Traffic::Entries(RaftGroupId::CONTROLLER);
+            let withheld = Withheld { traffic, links: Links::To(broker_index), until, arrives: false };
+            cluster.network.withhold(&mut cluster.rt, withheld);
             cluster.rt.tally.fault("metadata_delay");
             let text = format!("fault: broker {} receives no metadata for {} ms", broker_index + 1, down / 500);
             cluster.rt.add_lasting_fault(broker_index, text, 2 * down);

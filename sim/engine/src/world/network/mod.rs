@@ -3,6 +3,7 @@
 mod addresses;
 mod connections;
 pub(super) mod delayed_messages;
+pub(super) mod withheld;
 
 use std::collections::BTreeMap;
 
@@ -46,6 +47,7 @@ pub(crate) struct Network {
     /// `None` if every node knows the address of every other.
     pub(super) addresses: Option<Addresses>,
     pub(super) delayed: DelayedMessages,
+    withheld: Vec<withheld::Withheld>,
 }
 
 impl Network {
@@ -59,6 +61,7 @@ impl Network {
             lost_rng: Rng::stream(scenario.seed, &[streams::PEER_LOSS]),
             addresses: scenario.variations.scaling.map(|_| Addresses::default()),
             delayed: DelayedMessages::new(scenario.seed, scenario.held),
+            withheld: Vec::new(),
         }
     }
 

@@ -86,6 +86,7 @@ impl LastingFaultKind {
             Self::Pause => "is paused",
             Self::FullDisk => "has a full disk",
             Self::HungDisk => "has a disk that completes no operation",
+            Self::Overload => "is overloaded",
         }
     }
 }
@@ -249,6 +250,7 @@ impl LastingCheck {
             }
             LastingFaultKind::FullDisk => machines.set_full_until(rt, oracles, broker_index, until),
             LastingFaultKind::HungDisk => disk_faults.hang_disk(machines, broker_index, until),
+            LastingFaultKind::Overload => host.overloaded_until = until,
         }
     }
 
@@ -308,6 +310,10 @@ impl LastingCheck {
                 LastingFaultKind::HungDisk => {
                     cluster.rt.disturbances.end(Disturbance::Slow(host.config.node), cluster.rt.now);
                     disk_faults.resume_disk(&mut cluster.rt, &mut cluster.machines);
+                }
+                LastingFaultKind::Overload => {
+                    host.overloaded_until = cluster.rt.now;
+                    cluster.rt.disturbances.end(Disturbance::Slow(host.config.node), cluster.rt.now);
                 }
                 _ => cluster.boot(broker_index, incarnation),
             }

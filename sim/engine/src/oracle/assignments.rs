@@ -1,0 +1,237 @@
+//! Checks, also during the faults, that the coordinator of a KIP-848 group leaves no work undone.
+//!
+//! ConsumerGroupDescribe shows a group as its coordinator has stored it, so this oracle need not guess which requests took
+//! effect. A problem counts once the same coordinator has described it twice, and had the time and the heartbeats to
+//! resolve it in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::controller::image::Image;
+use tidelog_core::event::Event;
+use tidelog_core::id::{Index, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_core::kafka::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedAssignment, DescribedConsumerGroup,
+    DescribedConsumerGroupMember, GroupHeartbeatTopic,
+};
+use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
+use tidelog_properties::{Details, Fact, Subject};
+
+use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
+use crate::disturbances::{Disturbance, Rule};
+use crate::scenario::{ConsumerProtocolSpec, SECOND, Scenario};
+
+type Partitions = BTreeSet<(TopicId, i32)>;
+
+#[derive(Default)]
+struct Member {
+    /// When its last heartbeat arrived.
+    last_request: u64,
+    received: Partitions,
+    owned: Partitions,
+    /// When the last two heartbeats arrived that found it in step: with its epoch, and with nothing to revoke.
+    in_step: [u64; 2],
+}
+
+#[derive(Default)]
+struct Group {
+    members: BTreeMap<String, Member>,
+    user: Option<&'static str>,
+    coordinator: Option<(NodeId, Term)>,
+    /// The problems in the last description, each with the time of its first.
+    problems: BTreeMap<Problem, u64>,
+}
+
+/// Each text completes the sentence "The group ...".
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Problem {
+    /// The next heartbeats must resolve it, once the assignment interval is over.
+    Unassigned(String),
+    Silent(String),
+}
+
+#[derive(Default)]
+pub(super) struct AssignmentsOracle {
+    spec: ConsumerProtocolSpec,
+    /// The latest entry of the metadata log that any broker has applied.
+    metadata: Index,
+    heartbeats: BTreeMap<RequestKey, (u64, ConsumerGroupHeartbeatRequest)>,
+    groups: BTreeMap<String, Group>,
+}
+
+fn listed(topics: &[GroupHeartbeatTopic]) -> Partitions {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
+}
+
+fn described(assignment: &DescribedAssignment) -> BTreeSet<(&str, i32)> {
+    let topics = assignment.topic_partitions.iter();
+    topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_name.as_str(), *index))).collect()
+}
+
+/// The patterns of the workloads are alternatives of names.
+fn subscribed(member: &DescribedConsumerGroupMember) -> impl Iterator<Item = &str> {
+    let matched = member.subscribed_topic_regex.iter().flat_map(|pattern| pattern.split('|'));
+    member.subscribed_topic_names.iter().map(String::as_str).chain(matched)
+}
+
+/// Describes a step of the assignment or of the reconciliation that the coordinator could take.
+fn undone(group: &DescribedConsumerGroup, image: &Image) -> Option<String> {
+    if group.assignment_epoch != group.group_epoch {
+        return Some("has no target assignment".to_owned());
+    }
+    let mut targets = BTreeSet::new();
+    for member in &group.members {
+        for (topic, index) in described(&member.target_assignment) {
+            if !targets.insert((topic, index)) {
+                return Some(format!("has {topic}-{index} in the targets of two members"));
+            } else if subscribed(member).all(|name| name != topic) {
+                return Some(format!(
+                    "has {topic}-{index} in the target of member {}, which did not subscribe",
+                    member.member_id
+                ));
+            }
+        }
+    }
+    for topic in group.members.iter().flat_map(subscribed).filter_map(|name| image.topic_named(name)) {
+        if let Some(index) = (0..topic.partition_count()).find(|index| !targets.contains(&(&topic.name, *index))) {
+            return Some(format!("has {}-{index} in no member's target", topic.name));
+        }
+    }
+    let behind = group.members.iter().find(|member| {
+        member.member_epoch != group.assignment_epoch
+            || described(&member.assignment) != described(&member.target_assignment)
+    })?;
+    let held: Vec<_> =
+        group.members.iter().map(|member| (member.member_epoch, described(&member.assignment).len())).collect();
+    Some(format!("leaves member {} without its target (epochs and partition counts: {held:?})", behind.member_id))
+}
+
+impl AssignmentsOracle {
+    fn on_heartbeat(&mut self, cx: &Context<'_>, sent: &Responded<'_>, response: &ConsumerGroupHeartbeatResponse) {
+        let Some((at, request)) = self.heartbeats.remove(&(cx.node, sent.conn, sent.id)) else { return };
+        let group = self.groups.entry(request.group_id).or_default();
+        group.user = sent.user;
+        let member = group.members.entry(request.member_id).or_default();
+        if response.error_code != 0 {
+            return;
+        }
+        if let Some(owned) = &request.topic_partitions {
+            member.owned = listed(owned);
+        }
+        if let Some(assignment) = &response.assignment {
+            member.received = listed(&assignment.topic_partitions);
+        }
+        if request.member_epoch > 0
+            && response.member_epoch == request.member_epoch
+            && member.owned.is_subset(&member.received)
+        {
+            member.in_step = [member.in_step[1], at];
+        }
+    }
+
+    fn on_description(
+        &mut self,
+        cx: &mut Context<'_>,
+        sent: &Responded<'_>,
+        described: &DescribedConsumerGroup,
+    ) -> Option<()> {
+        let broker = sent.broker.inspect();
+        let name = &described.group_id;
+        let (_, partitions) = broker.topic(OFFSETS_TOPIC)?;
+        let partition = partitions[partition_of_key(name, partitions.len())];
+        let replica = sent.broker.status().groups.into_iter().find(|replica| replica.group == partition)?;
+        let image = broker.image()?;
+        let group = self.groups.get_mut(name)?;
+        let mut before = std::mem::take(&mut group.problems);
+        if group.coordinator.replace((cx.node, replica.term)) != Some((cx.node, replica.term)) {
+            before.clear();
+        }
+        // `Ownership` checks the groups that have classic members.
+        if described.members.iter().any(|member| member.member_type != 1) {
+            return None;
+        }
+        let members = described.members.iter().map(|member| group.members.get(&member.member_id));
+        let members: Vec<&Member> = members.collect::<Option<_>>()?;
+        let in_step = members.iter().map(|member| member.in_step[0]).min()?;
+        let silent = described.members.iter().zip(&members).map(|(it, member)| {
+            Problem::Silent(format!(
+                "keeps member {}, whose last heartbeat came at {} ms",
+                it.member_id,
+                member.last_request / 1_000
+            ))
+        });
+        let unassigned =
+            undone(described, image).map(|it| Problem::Unassigned(format!("{it}, in epoch {}", described.group_epoch)));
+        for problem in silent.chain(unassigned) {
+            // A coordinator waits for the metadata that an earlier one has seen.
+            let first = (image.applied() == self.metadata).then_some(cx.now);
+            let Some(since) = before.get(&problem).copied().or(first) else { continue };
+            let (text, is_due) = match &problem {
+                Problem::Unassigned(text) => (text, in_step > since + self.spec.assignment_interval * 9 / 8),
+                Problem::Silent(text) => (text, cx.now > since + self.spec.session * 9 / 8 + SECOND / 2),
+            };
+            let causes = [Disturbance::Slow(cx.node), Disturbance::FullDisk(cx.node)];
+            let causes = causes.into_iter().chain(group.user.map(Disturbance::Revoked));
+            // The entry in flight may resolve the problem.
+            if is_due
+                && replica.last == replica.applied
+                && !sent.disturbances.excuse(Rule::StaleAssignment, causes, since)
+            {
+                let millis = (cx.now - since) / 1_000;
+                let details = Details::new("the coordinator resolves that", format!("the group still {text}"))
+                    .about([Subject::ConsumerGroup(name.clone())])
+                    .fact(Fact::broker(since, cx.node, format!("describes group {name}, which {text}")))
+                    .fact(cx.fact("describes the same again, although it has no write in flight"));
+                let message = format!("For {millis} ms, consumer group {name} {text}.");
+                cx.findings.invariant("stale-assignment", cx.node, message, details);
+            }
+            group.problems.insert(problem, since);
+        }
+        cx.findings.situations.insert("consumer_group_described");
+        Some(())
+    }
+}
+
+impl Oracle for AssignmentsOracle {
+    fn rules() -> &'static str {
+        "stale-assignment"
+    }
+
+    fn new(scenario: &Scenario) -> Self {
+        Self { spec: scenario.variations.consumer_protocol.unwrap_or_default(), ..Self::default() }
+    }
+
+    fn on_exit(&mut self, cx: &mut Context<'_>) {
+        self.heartbeats.retain(|(node, ..), _| *node != cx.node);
+    }
+
+    fn on_event(&mut self, _: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let Event::Applied { group: RaftGroupId::CONTROLLER, index, .. } = *emitted.event {
+            self.metadata = self.metadata.max(index);
+        }
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        // Only the misbehaving consumers describe groups often enough.
+        if let RequestBody::ConsumerGroupHeartbeat(request) = &received.request.body
+            && self.spec.misbehaviour > 0
+            && !received.is_model_check()
+        {
+            let group = self.groups.entry(request.group_id.clone()).or_default();
+            group.members.entry(request.member_id.clone()).or_default().last_request = cx.now;
+            self.heartbeats.insert((cx.node, received.conn, received.id), (cx.now, request.clone()));
+        }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        match &sent.response.body {
+            ResponseBody::ConsumerGroupHeartbeat(response) => self.on_heartbeat(cx, sent, response),
+            ResponseBody::ConsumerGroupDescribe(response) => {
+                for group in response.groups.iter().filter(|group| group.error_code == 0) {
+                    self.on_description(cx, sent, group);
+                }
+            }
+            _ => {}
+        }
+    }
+}
