@@ -246,8 +246,8 @@ pub(crate) async fn consume(fixture: Fixture, process: u64, mut rng: Rng) {
     reader.driver.finish().await;
 }
 
-/// After everything: reads every partition from its start to its end.
-pub(crate) async fn read_everything(fixture: Fixture, process: u64, mut rng: Rng) {
+/// After everything: reads every partition from its start to its end. Returns the end offsets.
+pub(crate) async fn read_everything(fixture: Fixture, process: u64, mut rng: Rng) -> [i64; PARTITIONS as usize] {
     let mut reader = Reader::new(&fixture, process, &mut rng);
     let mut ends = BTreeMap::new();
     for partition in 0..PARTITIONS {
@@ -272,6 +272,7 @@ pub(crate) async fn read_everything(fixture: Fixture, process: u64, mut rng: Rng
         }
     }
     reader.driver.finish().await;
+    std::array::from_fn(|partition| ends[&(partition as i32)])
 }
 
 /// A consumer of all partitions, from their starts.

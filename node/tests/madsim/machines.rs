@@ -10,17 +10,18 @@ use tidelog::cluster::Cluster;
 use tidelog::driver::Ended;
 use tidelog::options::Options;
 use tidelog::simulated::{self, MemoryDir, TcpStream};
-use tidelog_core::broker::{Broker, Settings};
+use tidelog_core::broker::{self, Broker, Settings};
 use tidelog_core::halt::Halt;
 use tidelog_core::id::NodeId;
+use tidelog_core::membership::PeerAddress;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::witness::Witness;
 
-/// How many brokers there are.
-pub(crate) const BROKERS: u32 = 3;
+/// The broker that joins the running cluster. Those with lower ids are the founders.
+pub(crate) const JOINER: NodeId = NodeId(4);
 const PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const ADMIN_PORT: u16 = 8080;
@@ -34,7 +35,11 @@ pub(crate) struct Machines {
 }
 
 pub(crate) fn brokers() -> impl Iterator<Item = NodeId> {
-    (1..=BROKERS).map(NodeId)
+    (1..=JOINER.0).map(NodeId)
+}
+
+pub(crate) fn founders() -> impl Iterator<Item = NodeId> {
+    (1..JOINER.0).map(NodeId)
 }
 
 fn ip(node: NodeId) -> IpAddr {
@@ -52,9 +57,9 @@ pub(crate) fn client(number: u8) -> NodeHandle {
 }
 
 impl Machines {
-    /// Starts every broker, on empty disks.
+    /// Starts the founders. [`Self::restart`] starts the [`JOINER`]. All disks are empty.
     pub(crate) fn start(witness: &Witness, settings: &Settings) -> Self {
-        let list: Vec<String> = brokers().map(|node| format!("{node}@{}:{PEER_PORT}", ip(node))).collect();
+        let list: Vec<String> = founders().map(|node| format!("{node}@{}:{PEER_PORT}", ip(node))).collect();
         let cluster = Cluster::parse(&list.join(",")).expect("a good list");
         let start = |node| {
             let options = Options {
@@ -69,7 +74,10 @@ impl Machines {
             let life = move || life(options.clone(), dir.clone(), witness.clone(), settings.clone());
             Handle::current().create_node().name(format!("broker {node}")).ip(ip(node)).init(life).build()
         };
-        Self { brokers: brokers().map(start).collect(), operator: client(201), witness: witness.clone() }
+        let machines =
+            Self { brokers: brokers().map(start).collect(), operator: client(201), witness: witness.clone() };
+        machines.kill(JOINER);
+        machines
     }
 
     fn machine(&self, node: NodeId) -> &NodeHandle {
@@ -190,9 +198,12 @@ async fn life(options: Options, dir: MemoryDir, witness: Witness, settings: Sett
             told.seen().ready.insert(node);
         }
     });
-    let broker = |mut config: tidelog_core::broker::Config, boot| {
+    let broker = |mut config: broker::Config, boot| {
         config.settings = settings;
-        witness.watch(node, Broker::new(config, boot))
+        let mut options = broker::Options::default();
+        options.membership.joins = node == JOINER;
+        options.membership.peer_address = Some(PeerAddress::new(ip(node).to_string(), PEER_PORT));
+        witness.watch(node, Broker::with_options(config, options, boot))
     };
     let ended = simulated::run(&options, &dir, asker, broker).await;
     let mut seen = witness.seen();

@@ -1,5 +1,6 @@
 //! Whole nodes on simulated machines: listeners, framing, connections, links between brokers, timeouts, shutdown, and the real
 //! broker behind them, while machines are killed, stopped and paused, links are clogged and connections are reset.
+//! Meanwhile a broker joins the cluster, partitions move, and a consumer group reads.
 //!
 //! One seed is one run. `MADSIM_TEST_SEED` names the first seed, `MADSIM_TEST_NUM` how many; without them a fixed set is run.
 //! Each run is judged by `properties` (what clients saw; what brokers did; that requests are answered in line) and by
@@ -8,7 +9,9 @@
 #![cfg(madsim)]
 
 mod clients;
+mod group;
 mod machines;
+mod moves;
 mod prober;
 mod story;
 mod witness;

@@ -3,19 +3,25 @@
 use std::time::Duration;
 
 use tidelog_core::broker::Settings;
+use tidelog_core::client::GroupProtocol;
 use tidelog_core::id::NodeId;
 use tidelog_core::rng::Rng;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::Report;
-use crate::clients::{Fixture, Stage, consume, create_topic, produce, read_everything};
-use crate::machines::{Machines, brokers, client};
+use crate::clients::{Fixture, PARTITIONS, Stage, consume, create_topic, produce, read_everything};
+use crate::group::Group;
+use crate::machines::{JOINER, Machines, brokers, client, founders};
+use crate::moves::move_partitions;
 use crate::prober::probe;
 use crate::witness::Witness;
 
 const PRODUCERS: u8 = 3;
 const CONSUMERS: u8 = 1;
 const PROBERS: u8 = 2;
+const CLIENTS: u8 = PRODUCERS + CONSUMERS + PROBERS;
+const MEMBERS: u8 = PARTITIONS as u8;
 /// How many faults follow one another.
 const FAULTS: u64 = 8;
 /// How long a cluster of which nothing is broken may take to be ready.
@@ -28,6 +34,9 @@ const CALM: Duration = Duration::from_secs(12);
 const ELECTED_AGAIN: Duration = Duration::from_secs(3);
 /// How long a broker may be dead before those that heard it know.
 const MISSED_AFTER: Duration = Duration::from_secs(1);
+/// How long the moves and the group's last rebalance may take after the faults. A member whose request to leave was lost
+/// keeps its partitions for 45 s.
+const CONVERGED_AFTER: Duration = Duration::from_secs(60);
 
 // The streams of a seed.
 const STREAM_SETTINGS: u64 = 1;
@@ -41,38 +50,30 @@ pub(crate) async fn tell(seed: u64) -> Report {
     let (settings, bytes_max) = settings(&mut rng);
     let machines = Machines::start(&witness, &settings);
     let fixture = Fixture::new(&witness);
-    all_ready(&machines, &witness, "at first").await;
+    all_ready(&machines, &witness, founders(), "at first").await;
 
     let of_client = |number: u8| Rng::stream(seed, &[STREAM_CLIENTS, number.into()]);
     let operator = client(200);
     operator.spawn(create_topic(of_client(200))).await.expect("nobody kills a client");
-    let mut numbers = 1_u8..;
-    let mut machine = || {
-        let number = numbers.next().expect("a few clients");
-        (number, client(number), of_client(number))
-    };
-    let mut running = Vec::new();
-    for _ in 0..PRODUCERS {
-        let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(produce(fixture.clone(), number.into(), rng, bytes_max))));
-    }
-    for _ in 0..CONSUMERS {
-        let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(consume(fixture.clone(), number.into(), rng))));
-    }
-    for _ in 0..PROBERS {
-        let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(probe(fixture.clone(), rng))));
-    }
+    let running = start_clients(&fixture, bytes_max, of_client);
+    let group = Group::default();
+    let protocol = GroupProtocol::ALL[seed as usize % 2];
+    let join =
+        |number| client(number).spawn(group.clone().consume(fixture.clone(), number, protocol, of_client(number)));
+    let members = (CLIENTS + 1..=CLIENTS + MEMBERS).map(join).collect();
+    let moves = operator.spawn(move_partitions(of_client(202)));
 
     let mut rng = Rng::stream(seed, &[STREAM_FAULTS]);
-    let mut resets = 0;
-    for _ in 0..FAULTS {
-        sleep(Duration::from_millis(rng.between(100, 3_000))).await;
-        resets += fault(&machines, &mut rng).await;
-    }
-    all_ready(&machines, &witness, "after the faults").await;
+    let resets = faults(&machines, &mut rng).await;
+    group.state().is_stable = true;
+    all_ready(&machines, &witness, brokers(), "after the faults").await;
     sleep(SETTLE).await;
+    if timeout(CONVERGED_AFTER, moves).await.is_err() {
+        fixture.wrong("a partition move does not finish".to_owned());
+    }
+    if !machines.until(CONVERGED_AFTER, || group.is_balanced()).await {
+        fixture.wrong(format!("the group's assignment stays at {:?}", group.state().assignments));
+    }
 
     fixture.enter(Stage::Calm);
     let owed = witness.seen().owed();
@@ -80,7 +81,7 @@ pub(crate) async fn tell(seed: u64) -> Report {
     witness.seen().overdue(&owed);
     fixture.enter(Stage::Faults);
     one_is_missed(&machines, &witness, &mut rng).await;
-    all_ready(&machines, &witness, "after the last kill").await;
+    all_ready(&machines, &witness, brokers(), "after the last kill").await;
 
     fixture.enter(Stage::Drain);
     for (number, client) in running {
@@ -90,8 +91,12 @@ pub(crate) async fn tell(seed: u64) -> Report {
         }
     }
     let reading = operator.spawn(read_everything(fixture.clone(), 200, of_client(201)));
-    if timeout(Duration::from_secs(60), reading).await.is_err() {
-        fixture.wrong("what was written cannot be read to its end".to_owned());
+    match timeout(Duration::from_secs(60), reading).await {
+        Ok(ends) => {
+            let checking = group.finish(fixture.clone(), ends.expect("no client is killed"), members, of_client(203));
+            operator.spawn(checking).await.expect("no client is killed");
+        }
+        Err(_) => fixture.wrong("what was written cannot be read to its end".to_owned()),
     }
     look_at(&machines, &witness, &fixture).await;
     for node in brokers() {
@@ -103,6 +108,21 @@ pub(crate) async fn tell(seed: u64) -> Report {
     let seen = witness.seen();
     wrong.extend(seen.verdict());
     Report { digest: seen.digest(), acked, read, resets, mutes: seen.mutes, losses: seen.losses, wrong }
+}
+
+/// Starts the producers, the consumers and the probers, each on a machine with its number.
+fn start_clients(fixture: &Fixture, bytes_max: u64, of_client: impl Fn(u8) -> Rng) -> Vec<(u8, JoinHandle<()>)> {
+    let start = |number: u8| {
+        let machine = client(number);
+        if number <= PRODUCERS {
+            machine.spawn(produce(fixture.clone(), number.into(), of_client(number), bytes_max))
+        } else if number <= PRODUCERS + CONSUMERS {
+            machine.spawn(consume(fixture.clone(), number.into(), of_client(number)))
+        } else {
+            machine.spawn(probe(fixture.clone(), of_client(number)))
+        }
+    };
+    (1..=CLIENTS).map(|number| (number, start(number))).collect()
 }
 
 /// How large everything is in this run: brokers' sizes, and the largest record.
@@ -127,19 +147,37 @@ fn settings(rng: &mut Rng) -> (Settings, u64) {
     (large, 300_000)
 }
 
-async fn all_ready(machines: &Machines, witness: &Witness, when: &str) {
-    let ready = || brokers().all(|node| witness.seen().ready.contains(&node));
+async fn all_ready(machines: &Machines, witness: &Witness, nodes: impl Iterator<Item = NodeId>, when: &str) {
+    let nodes: Vec<NodeId> = nodes.collect();
+    let ready = || nodes.iter().all(|node| witness.seen().ready.contains(node));
     if !machines.until(READY_MAX, ready).await {
-        let waiting: Vec<NodeId> = brokers().filter(|node| !witness.seen().ready.contains(node)).collect();
+        let waiting: Vec<NodeId> = nodes.into_iter().filter(|node| !witness.seen().ready.contains(node)).collect();
         witness.seen().wrong.push(format!("{when}: {waiting:?} are not ready after {READY_MAX:?}"));
     }
 }
 
+/// Injects the faults, and starts the joiner between two of them. Returns the number of connections that were reset.
+async fn faults(machines: &Machines, rng: &mut Rng) -> u64 {
+    let mut resets = 0;
+    let joins_at = rng.below(FAULTS / 2);
+    let mut started: Vec<NodeId> = founders().collect();
+    for nth in 0..FAULTS {
+        sleep(Duration::from_millis(rng.between(100, 3_000))).await;
+        if nth == joins_at {
+            machines.restart(JOINER);
+            started.push(JOINER);
+            // The next fault may interrupt the join.
+            sleep(Duration::from_millis(rng.between(10, 300))).await;
+        }
+        resets += fault(machines, &started, rng).await;
+    }
+    resets
+}
+
 /// One fault, from its beginning to its end. Gives how many connections were reset.
-async fn fault(machines: &Machines, rng: &mut Rng) -> u64 {
-    let all: Vec<NodeId> = brokers().collect();
-    let node = *rng.pick(&all).expect("there are brokers");
-    let others: Vec<NodeId> = brokers().filter(|other| *other != node).collect();
+async fn fault(machines: &Machines, all: &[NodeId], rng: &mut Rng) -> u64 {
+    let node = *rng.pick(all).expect("there are brokers");
+    let others: Vec<NodeId> = all.iter().copied().filter(|other| *other != node).collect();
     let other = *rng.pick(&others).expect("there are brokers");
     let long = Duration::from_millis(rng.between(50, 8_000));
     match rng.below(7) {
@@ -187,7 +225,7 @@ async fn fault(machines: &Machines, rng: &mut Rng) -> u64 {
         _ => {
             let mut resets = 0;
             for _ in 0..rng.between(1, 10) {
-                resets += machines.cut_client(node, rng.between(1, 6) as u8);
+                resets += machines.cut_client(node, rng.between(1, (CLIENTS + MEMBERS).into()) as u8);
                 sleep(Duration::from_millis(rng.between(1, 300))).await;
             }
             resets

@@ -190,4 +190,8 @@ impl Machine for Watched {
     fn answers(&self) -> bool {
         self.broker.accepts_clients()
     }
+
+    fn emits_peers(&self) -> bool {
+        self.broker.emits_peers()
+    }
 }

@@ -58,9 +58,12 @@ pub async fn run<M: Machine>(
         Some(listen) => Some(bind("--admin-listen", listen).await?),
         None => None,
     };
-    let peers = match options.listen_for_peers()? {
-        Some(listen) => Some(bind("--peer-listen", &listen).await?),
-        None => None,
+    let (peers, peer_address) = match PeerSettings::default().port(options)? {
+        Some(port) => {
+            let bound = resolve("--peer-listen", &port.listen)?.port();
+            (Some(bind("--peer-listen", &port.listen).await?), Some(port.advertised(bound)))
+        }
+        None => (None, None),
     };
     let sockets = Sockets { clients, client_limits: Default::default(), peers, admin, peer_tls: None, admin_tls: None };
 
@@ -71,7 +74,7 @@ pub async fn run<M: Machine>(
     let config = options.config(dir.directory(), &advertised);
     let recorder = options.recorder(&config, &Default::default(), &boot)?;
     let machine = machine(config, boot);
-    let contacts = PeerSettings::default().contacts(options, None);
+    let contacts = PeerSettings::default().contacts(options, peer_address);
     let (peers, links) = peer::queues(options.node, dir.directory(), contacts, machine.emits_peers());
     let (port_signal, open_port) = oneshot::channel();
     let (compute, elections) = (Compute::start(&inbox), Arc::clone(&counters.elections));
