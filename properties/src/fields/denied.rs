@@ -7,6 +7,8 @@ use tidelog_core::kafka::{ErrorCode, RequestBody, Response, ResponseBody};
 use crate::access::authorization_errors;
 
 const DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
+/// The authorizer also takes out a topic whose id it cannot resolve, and lists its result after the others.
+const SET_ASIDE: [i16; 2] = [DENIED, ErrorCode::UnknownTopicId.code()];
 
 fn remove<A, B>(items: &mut Vec<A>, results: &mut Vec<B>, is_denied: fn(&B) -> bool, matches: fn(&A, &B) -> bool) {
     items.retain(|item| !results.iter().any(|result| is_denied(result) && matches(item, result)));
@@ -17,7 +19,12 @@ fn remove<A, B>(items: &mut Vec<A>, results: &mut Vec<B>, is_denied: fn(&B) -> b
 pub(super) fn remove_denied(request: &mut RequestBody, response: &mut Response) -> bool {
     macro_rules! remove_topics {
         ($items:expr, $results:expr, $matches:expr) => {
-            remove($items, $results, |topic| topic.partitions.iter().any(|it| it.error_code == DENIED), $matches)
+            remove(
+                $items,
+                $results,
+                |topic| topic.partitions.iter().any(|it| SET_ASIDE.contains(&it.error_code)),
+                $matches,
+            )
         };
     }
     match (request, &mut response.body) {
@@ -41,7 +48,7 @@ pub(super) fn remove_denied(request: &mut RequestBody, response: &mut Response) 
         (RequestBody::OffsetFetch(request), ResponseBody::OffsetFetch(it)) => {
             for (group, result) in request.groups.iter_mut().zip(&mut it.groups) {
                 let Some(topics) = &mut group.topics else { continue };
-                remove_topics!(topics, &mut result.topics, |a, b| a.name == b.name);
+                remove_topics!(topics, &mut result.topics, |a, b| a.name == b.name && a.topic_id == b.topic_id);
             }
         }
         (RequestBody::CreateTopics(request), ResponseBody::CreateTopics(it)) => remove(
