@@ -5,10 +5,13 @@ use bytes::Bytes;
 use tidelog_core::controller::command::{AllocateProducerIds, Command, Origin};
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::formation::Message;
-use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::AddRaftVoterRequest;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::UNCONFIRMED_BROKERS_MAX;
 use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
+use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{blank, hear, others, said, serves, step, strict};
@@ -67,6 +70,25 @@ fn strangers_without_end_fill_neither_the_log_nor_the_memory() {
         hear(&mut cluster, ONE, from, envelope);
     }
     assert_eq!((strays(&cluster, ONE), said(&cluster, ONE, "is dropping messages")), (100, UNCONFIRMED_BROKERS_MAX));
+}
+
+#[test]
+fn delayed_admission_request_of_a_former_disk_expires_while_its_broker_runs() {
+    let mut cluster = strict(3, |_| {});
+    let directory = DirectoryId([9; 16]);
+    let formation = join(cluster.cluster_id(ONE), directory, 0);
+    let envelope = Envelope { cluster: ClusterId::ZERO, formation, ..blank(&cluster, TWO, ONE) };
+    hear(&mut cluster, ONE, TWO, envelope);
+    cluster.pass(Duration::from_secs(1));
+
+    let request = AddRaftVoterRequest {
+        timeout_ms: 1_000,
+        voter_id: 2,
+        voter_directory_id: TopicId(directory.0),
+        ..Default::default()
+    };
+    let ResponseBody::AddRaftVoter(response) = cluster.request(ONE, 0, request) else { panic!("not AddRaftVoter") };
+    assert!(response.error_message.as_ref().is_some_and(|it| it.contains("no admission request")), "{response:?}");
 }
 
 #[test]

@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
     outbox: Vec<Envelope>,
     /// The newest feature level that each live broker supports.
     newest: VecMap<NodeId, FeatureLevel>,
+    /// The brokers that have acted as members since their last formation message.
+    active_members: BTreeSet<NodeId>,
     /// The number of dropped envelopes. `reported_strays` holds the senders that have already been logged.
     pub(crate) strays: u64,
     reported_strays: BTreeSet<NodeId>,
@@ -127,7 +129,8 @@ impl Cluster {
     /// Returns the brokers with an empty disk that have requested admission through this one.
     pub(crate) fn applicants(&self) -> Vec<(NodeId, DirectoryId)> {
         let applicants = self.formation.iter().flat_map(Formation::applicants);
-        let observers = applicants.filter(|(_, applicant)| applicant.renews == 0);
+        // A delayed request of a former disk must not be admitted in place of the disk that runs.
+        let observers = applicants.filter(|(node, it)| it.renews == 0 && !self.active_members.contains(node));
         observers.map(|(node, applicant)| (*node, applicant.directory)).collect()
     }
 
@@ -199,6 +202,7 @@ impl Cluster {
         let mut accepted = addressed && envelope.newest >= self.level();
         if accepted && envelope.cluster == ClusterId::ZERO {
             if let (Some(formation), Some(message)) = (&mut self.formation, envelope.formation.take()) {
+                self.active_members.remove(&from);
                 formation.receive(from, envelope.newest, message);
             }
             return Ok(false);
@@ -229,6 +233,7 @@ impl Cluster {
             }
         } else {
             self.newest.insert(from, envelope.newest);
+            self.active_members.insert(from);
         }
         Ok(accepted)
     }
