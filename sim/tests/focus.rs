@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_sim::{Feature, Plan, SECOND, Scenario, Shape, failure};
 
-const STARTS: [u64; 4] = [1, 77, 0xbbf_4204, u64::MAX - 1_000];
+const STARTS: [u64; 4] = [1, 77, 0xbbf_4204, u64::MAX - 2_000];
 
 fn focuses(first: u64, count: u64) -> Vec<Vec<Feature>> {
     (first..first + count).map(|seed| Scenario::draw(seed).focus()).collect()
@@ -21,9 +21,9 @@ fn every_twentieth_seed_is_long_and_the_others_are_short() {
 }
 
 #[test]
-fn any_hundred_seeds_focus_on_every_feature_at_least_twice() {
+fn any_two_hundred_seeds_focus_on_every_feature_at_least_twice() {
     for first in STARTS {
-        let focuses = focuses(first, 100);
+        let focuses = focuses(first, 200);
         for feature in Feature::all() {
             let runs = focuses.iter().filter(|focus| focus.contains(&feature)).count();
             assert!(runs >= 2, "{feature:?} has {runs} runs from seed {first}");
@@ -32,11 +32,11 @@ fn any_hundred_seeds_focus_on_every_feature_at_least_twice() {
 }
 
 #[test]
-fn any_seven_hundred_seeds_focus_on_exactly_the_possible_pairs() {
+fn any_fourteen_hundred_seeds_focus_on_exactly_the_possible_pairs() {
     let all = Feature::all().flat_map(|one| Feature::all().map(move |other| vec![one, other]));
     let possible: BTreeSet<_> = all.filter(|pair| pair[0] < pair[1] && pair[0].conflict(pair[1]).is_none()).collect();
     for first in STARTS {
-        let pairs: BTreeSet<_> = focuses(first, 700).into_iter().filter(|focus| focus.len() == 2).collect();
+        let pairs: BTreeSet<_> = focuses(first, 1_400).into_iter().filter(|focus| focus.len() == 2).collect();
         assert_eq!(pairs, possible, "from seed {first}");
     }
 }

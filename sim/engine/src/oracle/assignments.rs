@@ -1,8 +1,8 @@
 //! Checks, also during the faults, that the coordinator of a KIP-848 group leaves no work undone.
 //!
 //! ConsumerGroupDescribe shows a group as its coordinator has stored it, so this oracle need not guess which requests took
-//! effect. A problem counts once the same coordinator has described it twice, and had the time and the heartbeats to
-//! resolve it in between.
+//! effect. Work counts as undone once the same coordinator has described it twice, and had the time and the heartbeats to
+//! do it in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +36,7 @@ struct Member {
 #[derive(Default)]
 struct Group {
     members: BTreeMap<String, Member>,
+    assigned: Partitions,
     user: Option<&'static str>,
     coordinator: Option<(NodeId, Term)>,
     /// The problems in the last description, each with the time of its first.
@@ -45,6 +46,7 @@ struct Group {
 /// Each text completes the sentence "The group ...".
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Problem {
+    Wrong(String),
     /// The next heartbeats must resolve it, once the assignment interval is over.
     Unassigned(String),
     Silent(String),
@@ -74,27 +76,40 @@ fn subscribed(member: &DescribedConsumerGroupMember) -> impl Iterator<Item = &st
     member.subscribed_topic_names.iter().map(String::as_str).chain(matched)
 }
 
-/// Describes a step of the assignment or of the reconciliation that the coordinator could take.
-fn undone(group: &DescribedConsumerGroup, image: &Image) -> Option<String> {
+/// Finds a mistake in the targets, or a step that the coordinator could take. `assigned` collects the partitions that have
+/// had a target, which every later assignment must know.
+fn find_problem(group: &DescribedConsumerGroup, image: &Image, assigned: &mut Partitions) -> Option<Problem> {
+    let unassigned = |text: String| Some(Problem::Unassigned(format!("{text}, in epoch {}", group.group_epoch)));
     if group.assignment_epoch != group.group_epoch {
-        return Some("has no target assignment".to_owned());
+        return unassigned("has no target assignment".to_owned());
     }
     let mut targets = BTreeSet::new();
     for member in &group.members {
         for (topic, index) in described(&member.target_assignment) {
             if !targets.insert((topic, index)) {
-                return Some(format!("has {topic}-{index} in the targets of two members"));
+                return Some(Problem::Wrong(format!("has {topic}-{index} in the targets of two members")));
             } else if subscribed(member).all(|name| name != topic) {
-                return Some(format!(
-                    "has {topic}-{index} in the target of member {}, which did not subscribe",
-                    member.member_id
+                let id = &member.member_id;
+                return unassigned(format!(
+                    "has {topic}-{index} in the target of member {id}, which did not subscribe"
                 ));
             }
         }
     }
     for topic in group.members.iter().flat_map(subscribed).filter_map(|name| image.topic_named(name)) {
-        if let Some(index) = (0..topic.partition_count()).find(|index| !targets.contains(&(&topic.name, *index))) {
-            return Some(format!("has {}-{index} in no member's target", topic.name));
+        for index in 0..topic.partition_count() {
+            if targets.contains(&(&topic.name, index)) {
+                assigned.insert((topic.id, index));
+                continue;
+            }
+            // A pattern is evaluated in the background.
+            let is_named = group.members.iter().any(|member| member.subscribed_topic_names.contains(&topic.name));
+            let text = format!("has {}-{index} in no member's target", topic.name);
+            return if is_named && assigned.contains(&(topic.id, index)) {
+                Some(Problem::Wrong(text))
+            } else {
+                unassigned(text)
+            };
         }
     }
     let behind = group.members.iter().find(|member| {
@@ -103,7 +118,7 @@ fn undone(group: &DescribedConsumerGroup, image: &Image) -> Option<String> {
     })?;
     let held: Vec<_> =
         group.members.iter().map(|member| (member.member_epoch, described(&member.assignment).len())).collect();
-    Some(format!("leaves member {} without its target (epochs and partition counts: {held:?})", behind.member_id))
+    unassigned(format!("leaves member {} without its target (epochs and partition counts: {held:?})", behind.member_id))
 }
 
 impl AssignmentsOracle {
@@ -160,13 +175,25 @@ impl AssignmentsOracle {
                 member.last_request / 1_000
             ))
         });
-        let unassigned =
-            undone(described, image).map(|it| Problem::Unassigned(format!("{it}, in epoch {}", described.group_epoch)));
-        for problem in silent.chain(unassigned) {
+        let found = find_problem(described, image, &mut group.assigned);
+        for problem in silent.chain(found) {
             // A coordinator waits for the metadata that an earlier one has seen.
             let first = (image.applied() == self.metadata).then_some(cx.now);
             let Some(since) = before.get(&problem).copied().or(first) else { continue };
             let (text, is_due) = match &problem {
+                Problem::Wrong(text) => {
+                    let details =
+                        Details::new("each subscribed partition is in one target", format!("the group {text}"))
+                            .about([Subject::ConsumerGroup(name.clone())])
+                            .fact(cx.fact(format!("describes group {name}, which {text}")));
+                    cx.findings.invariant(
+                        "stale-assignment",
+                        cx.node,
+                        format!("Consumer group {name} {text}."),
+                        details,
+                    );
+                    continue;
+                }
                 Problem::Unassigned(text) => (text, in_step > since + self.spec.assignment_interval * 9 / 8),
                 Problem::Silent(text) => (text, cx.now > since + self.spec.session * 9 / 8 + SECOND / 2),
             };

@@ -19,6 +19,8 @@ pub struct DiskFaultSpec {
     pub isolations: u64,
     /// The share of the kinds of reads, per thousand, of which one finds its range damaged.
     pub damaged_reads: u64,
+    /// Whether that damage can be an unreadable sector at the end of the journal.
+    pub(crate) bad_sectors: bool,
 }
 
 /// Short faults at the moments of the brokers' decisions. See `world/faults/perturbations.rs`.
@@ -115,6 +117,7 @@ impl Scenario {
         }
         if self.survives_a_lost_disk() && rng.per_mille(500) {
             spec.damaged_reads = rng.between(150, 500);
+            spec.bad_sectors = spec.damaged_reads.is_multiple_of(2);
         }
         self.variations.disk_faults = (spec != DiskFaultSpec::default()).then_some(spec);
 

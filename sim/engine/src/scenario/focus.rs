@@ -1,4 +1,4 @@
-//! Focused runs: short runs about one feature or a pair, with little other load.
+//! Focused runs: short runs about one to three features, with little other load.
 //!
 //! A focused run is drawn like a long one that has only the features in focus. Their [profiles](Profile) then replace
 //! its length, its plain load and its fault rates, and shorten the timeouts of the features so that they fire within

@@ -1,41 +1,42 @@
 //! Chooses the focus of a seed from its number, so that every range of seeds is balanced.
 //!
-//! Of twenty consecutive seeds, eight focus on one feature, eight on any pair, and three on a related pair. Each kind
+//! Of twenty consecutive seeds, eight focus on one feature, four on any pair, and seven on related features. Each kind
 //! follows a cycle of its own. The multiple of twenty is a long run, which costs as much as about ten focused ones.
 
 use super::features::{Feature, FeatureSet};
 
-/// The pairs of features for which the product has code that neither reaches alone.
-const RELATED: [[Feature; 2]; 12] = {
+/// The features for which the product has code that none of them reaches alone.
+const RELATED: &[&[Feature]] = {
     use Feature::{
         Compaction, ConsumerProtocol, Corruption, Membership, Moves, ShareGroups, TopicChanges, Transactions,
     };
-    [
-        [ShareGroups, Transactions],
-        [ConsumerProtocol, TopicChanges],
-        [Moves, Membership],
-        [Transactions, Compaction],
-        [ShareGroups, TopicChanges],
-        [ConsumerProtocol, Transactions],
-        [Moves, Corruption],
-        [ShareGroups, Compaction],
-        [ConsumerProtocol, TopicChanges],
-        [Moves, Transactions],
-        [Membership, Corruption],
-        [Moves, ShareGroups],
+    &[
+        &[ShareGroups, Transactions],
+        &[ConsumerProtocol, TopicChanges],
+        &[Moves, Membership],
+        &[ShareGroups, Transactions, Compaction],
+        &[Moves, Corruption],
+        &[ConsumerProtocol, Transactions, TopicChanges],
+        &[Moves, Transactions, ShareGroups],
+        &[Membership, Corruption],
+        &[ShareGroups, TopicChanges, Compaction],
+        &[Moves, Membership, ConsumerProtocol],
     ]
 };
 
 /// Returns the focus of a seed, which is empty for a long run.
 pub(super) fn of_seed(seed: u64) -> FeatureSet {
-    let (cycle, second) = match seed % 5 {
-        0 if seed.is_multiple_of(20) => return FeatureSet::default(),
-        0 => return FeatureSet::from_iter(RELATED[((seed / 5 - seed / 20 - 1) % RELATED.len() as u64) as usize]),
-        nth @ (1 | 3) => (singles(), nth == 3),
-        nth => (pairs(), nth == 4),
-    };
-    let turn = seed / 5 * 2 + u64::from(second);
-    cycle[(turn % cycle.len() as u64) as usize]
+    let round = seed / 5;
+    let turn_of = |cycle: &[FeatureSet], turn: u64| cycle[(turn % cycle.len() as u64) as usize];
+    match seed % 5 {
+        0 if seed.is_multiple_of(20) => FeatureSet::default(),
+        1 | 3 => turn_of(&singles(), 2 * round + seed % 5 / 3),
+        2 => turn_of(&pairs(), round),
+        _ => {
+            let related: Vec<FeatureSet> = RELATED.iter().map(|it| it.iter().copied().collect()).collect();
+            turn_of(&related, 2 * round + seed % 5 / 4 - seed / 20)
+        }
+    }
 }
 
 /// Lists each feature as often as its weight, at even distances.

@@ -133,6 +133,8 @@ impl Scenario {
     /// Gives the first topic two replicas. Each of them has every acknowledged record, so a forced recovery loses none.
     fn draw_recoveries(&mut self, spec: &mut ScalingSpec) {
         (spec.recoveries, spec.few_replicas, spec.balancer) = (true, false, false);
+        // Each loss leaves partitions to recover, and none is too short for the operator to notice.
+        spec.losses = self.paced(4 * SECOND);
         for (nth, topic) in self.topics.iter_mut().enumerate() {
             topic.replication = if nth == 0 { 2 } else { 3 };
             topic.min_insync = topic.min_insync.min(topic.replication - 1);

@@ -28,6 +28,8 @@ pub struct TransactionSpec {
     pub raw: bool,
     /// Whether a client commits offsets both in transactions and outside them.
     pub(crate) mixed_commits: bool,
+    /// Whether the raw producer repeats requests after it has been fenced.
+    pub(crate) zombies: bool,
     /// Whether an operator aborts open transactions and deletes records.
     pub operator: bool,
     /// The number of instances that compete for each transactional id of the transfer and copy workloads.
@@ -75,6 +77,7 @@ impl Default for TransactionSpec {
             copies: false,
             raw: false,
             mixed_commits: false,
+            zombies: false,
             operator: false,
             instances: 1,
             old_protocol: 500,
@@ -142,6 +145,7 @@ impl Scenario {
         }
         spec.copies |= shape.features.contains(Feature::ConsumerProtocol);
         spec.clock_shift &= self.expires_producers();
+        spec.zombies = true;
         spec.mixed_commits = !self.older && rng.per_mille(600);
         // The transactions take the place of half of the other records, so that the run costs about the same.
         self.producers.iter_mut().for_each(|producer| producer.pause *= 2);

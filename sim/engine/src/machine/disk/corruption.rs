@@ -109,6 +109,18 @@ impl Disk {
         Some(at as u64)
     }
 
+    /// Makes a sector of the last journal block unreadable, if that block lies within `range`. Unlike a flipped bit, this
+    /// cannot be taken for a torn write. Returns the position.
+    pub(crate) fn spoil_last_block(&mut self, range: FileRange, rng: &mut Rng) -> Option<u64> {
+        let block = *self.journal.iter().rfind(|extent| !self.is_blank(**extent))?;
+        if block.file != range.file || block.from < range.at || range.at.saturating_add(range.len) < block.to {
+            return None;
+        }
+        let at = rng.between(block.from, block.to - 1);
+        self.bad_sector = Some((block.file, at));
+        Some(at)
+    }
+
     /// Removes or truncates a random file of the given kind, as an operator's mistake would. Returns the file and its
     /// new length, which is 0 if it was removed.
     pub fn truncate_or_remove(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {

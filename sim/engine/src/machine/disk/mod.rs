@@ -113,6 +113,8 @@ pub struct Disk {
     writes: u64,
     /// Completed durable writes to journal files, oldest first.
     journal: VecDeque<Extent>,
+    /// A position whose sector cannot be read until it is written again.
+    bad_sector: Option<(FileId, u64)>,
 }
 
 /// The byte range of a write.
@@ -317,6 +319,16 @@ impl Disk {
     /// Completes an operation in flight and returns its result, or `None` if a crash discarded the operation.
     pub fn finish(&mut self, op: OpId) -> Option<DiskResult> {
         let PendingOp { command, issued } = self.pending.remove(&op)?;
+        let is_bad = |file, at, len: u64| {
+            self.bad_sector.is_some_and(|(bad, position)| bad == file && (at..at + len).contains(&position))
+        };
+        match &command {
+            DiskCommand::Read { file, at, len } if is_bad(*file, *at, *len) && self.files.contains_key(file) => {
+                return Some(Err(DiskError::Io("simulated bad sector".to_owned())));
+            }
+            DiskCommand::Write { file, at, bytes, .. } if is_bad(*file, *at, length(bytes)) => self.bad_sector = None,
+            _ => {}
+        }
         Some(self.execute(command, issued))
     }
 

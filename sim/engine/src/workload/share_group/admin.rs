@@ -14,6 +14,7 @@ use crate::workload::log_reader::LogReader;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 use crate::workload::shared_state::CommittedOffsets;
 use crate::workload::shared_topics::workload_topics;
+use crate::workload::topic_names::is_compacted;
 
 /// How long the members wait after the configs are set, so that all brokers have them, in microseconds.
 const CONFIG_DELAY: u64 = SECOND / 4;
@@ -46,6 +47,8 @@ pub(super) struct Admin {
     rng: Rng,
     pending: PendingCalls<()>,
     stage: Stage,
+    /// The logs whose ends the group has passed, while the compacted ones are read again.
+    passed: Option<BTreeMap<Partition, CommittedOffsets>>,
     draining: bool,
     /// The reason why the stage is not over.
     obstacle: String,
@@ -62,6 +65,7 @@ impl Admin {
             rng,
             pending: PendingCalls::default(),
             stage: Stage::Configure,
+            passed: None,
             draining: false,
             obstacle: String::new(),
         }
@@ -81,7 +85,9 @@ impl Admin {
     }
 
     fn read(&self) -> Stage {
-        Stage::Read(LogReader::new([&self.plain_topics[..], &self.other_topics].concat()))
+        let mut topics = [&self.plain_topics[..], &self.other_topics].concat();
+        topics.retain(|topic| self.passed.is_none() || is_compacted(topic));
+        Stage::Read(LogReader::new(topics))
     }
 
     fn draw_reset(&mut self, mut offsets: Vec<ShareOffset>) -> Option<GroupOperation> {
@@ -107,7 +113,15 @@ impl Admin {
                     let offsets = log.records.iter().map(|record| record.offset.0).collect();
                     (partition, CommittedOffsets { range: log.start..log.end, offsets })
                 });
-                self.stage = Stage::Await(logs.collect());
+                let Some(mut passed) = self.passed.take() else { return self.stage = Stage::Await(logs.collect()) };
+                // Compaction may have removed a record before the group reached it.
+                for (partition, later) in logs {
+                    if let Some(log) = passed.get_mut(&partition) {
+                        log.offsets.retain(|offset| later.offsets.binary_search(offset).is_ok());
+                    }
+                }
+                cx.shared.share_group.passed = Some(passed);
+                self.stage = Stage::Done;
             }
             _ => {}
         }
@@ -187,8 +201,8 @@ impl Program for Admin {
             (Stage::Await(logs), Ok(Outcome::ShareOffsets { offsets })) => match lagging(logs, &offsets) {
                 Some(obstacle) => self.obstacle = obstacle,
                 None => {
-                    shared.passed = Some(std::mem::take(logs));
-                    self.stage = Stage::Done;
+                    self.passed = Some(std::mem::take(logs));
+                    self.stage = self.read();
                 }
             },
             (stage, Ok(outcome)) => panic!("unexpected outcome in stage {stage:?}: {outcome:?}"),

@@ -3,6 +3,7 @@
 //!
 //! - It sends a batch after its transaction has ended, which must not open another.
 //! - It reuses the sequence number of an aborted batch, which must not count as a duplicate.
+//! - It repeats the requests of an epoch that its successor has fenced, which must fail.
 //! - It has a topic recreated before that topic's marker is written.
 //! - It adds idempotent producers to a partition, which must not evict its own open transaction.
 //!
@@ -20,6 +21,7 @@ use tidelog_core::kafka::messages::{
 use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_core::rng::Rng;
 use tidelog_properties::transactions::{Content, Session, Transaction};
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::{LEDGER, RAW_ID, RETRY_BACKOFF, SCRATCH};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
@@ -36,12 +38,19 @@ const LATE_BATCHES: u64 = 60;
 const REUSED_SEQUENCES: u64 = 400;
 const RECREATIONS: u64 = 25;
 const EVICTIONS: u64 = 100;
+const ZOMBIES: u64 = 150;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
     FindCoordinator,
     Metadata,
     Init,
+    /// Raises its own epoch (KIP-360), and remembers both epochs.
+    Bump,
+    /// Sends InitProducerId, or else EndTxn, with a remembered epoch.
+    Zombie {
+        initializes: bool,
+    },
     Add(&'static str),
     /// Writes a checked record to the ledger. If `reuses` is set, it has the sequence number of the previous one.
     Write {
@@ -73,6 +82,8 @@ pub(super) struct RawTransactions {
     leaders: BTreeMap<String, i32>,
     session: Option<Session>,
     producer: (i64, i16),
+    /// The producer before and after its last [`Step::Bump`].
+    fenced: [(i64, i16); 2],
     idempotent_id: i64,
     /// The next sequence number in each topic.
     sequences: BTreeMap<&'static str, i32>,
@@ -88,6 +99,19 @@ pub(super) struct RawTransactions {
 
 const START: [Step; 3] = [Step::FindCoordinator, Step::Metadata, Step::Init];
 
+/// Reports a request of a fenced producer that has succeeded, and then returns `None`.
+fn check_fenced(api: &str, error_code: i16, cx: &mut WorkloadContext<'_>) -> Option<()> {
+    if error_code != 0 {
+        return Some(());
+    }
+    let text = format!("{api} of a producer of {RAW_ID} succeeds after its successor has initialized");
+    let details = Details::new("PRODUCER_FENCED", "the request succeeds")
+        .about([Subject::TransactionalId(RAW_ID.to_owned())])
+        .fact(Fact::new(cx.now, &text));
+    cx.recorder.report(DetailedViolation::new("zombie-write", format!("{text}."), details));
+    None
+}
+
 impl RawTransactions {
     pub(super) fn new(scenario: &Scenario, spec: TransactionSpec, (config, rng): (Config, Rng)) -> Self {
         Self {
@@ -102,6 +126,7 @@ impl RawTransactions {
             leaders: BTreeMap::new(),
             session: None,
             producer: (-1, -1),
+            fenced: [(-1, -1); 2],
             idempotent_id: -1,
             sequences: BTreeMap::new(),
             transaction: None,
@@ -130,6 +155,10 @@ impl RawTransactions {
             // The pause gives the monitor time to find a transaction that this batch has opened.
             steps.extend([Step::Sleep(rng.between(1, 30_000)), Step::WriteUnchecked(LEDGER), Step::Sleep(2 * SECOND)]);
             steps.extend(START);
+        } else if self.spec.zombies && rng.per_mille(ZOMBIES) {
+            // Any producer can create an expired id again.
+            let initializes = self.spec.id_expiration == 0 && rng.per_mille(600);
+            steps.extend([Step::Bump, Step::Init, Step::Zombie { initializes }]);
         }
     }
 
@@ -156,6 +185,22 @@ impl RawTransactions {
                 let init = InitProducerIdRequest { transactional_id: Some(transactional_id), ..init };
                 (self.coordinator, self.rng.below(6), init.into())
             }
+            Step::Bump | Step::Zombie { initializes: true } => {
+                let (producer_id, producer_epoch) = self.producer_for(step);
+                let transactional_id = Some(transactional_id);
+                (
+                    self.coordinator,
+                    4,
+                    InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..init }.into(),
+                )
+            }
+            Step::Zombie { .. } => {
+                let mut end = EndTxnRequest::default();
+                end.transactional_id = transactional_id;
+                end.committed = self.rng.per_mille(500);
+                (end.producer_id, end.producer_epoch) = self.producer_for(step);
+                (self.coordinator, self.rng.below(6), end.into())
+            }
             Step::InitIdempotent => {
                 (self.coordinator, 4, InitProducerIdRequest { transactional_id: None, ..init }.into())
             }
@@ -180,6 +225,10 @@ impl RawTransactions {
             Step::Write { .. } | Step::WriteUnchecked(_) | Step::WriteIdempotent => self.produce(step, any_broker, cx),
             Step::RequestRecreation | Step::Sleep(_) => unreachable!("{step:?} sends no request"),
         }
+    }
+
+    fn producer_for(&mut self, step: Step) -> (i64, i16) {
+        if step == Step::Bump { self.producer } else { self.fenced[self.rng.below(2) as usize] }
     }
 
     fn produce(&mut self, step: Step, any_broker: i32, cx: &mut WorkloadContext<'_>) -> (i32, u64, RequestBody) {
@@ -210,6 +259,12 @@ impl RawTransactions {
     /// Handles a response. Returns `None` if the producer must start again.
     fn responded(&mut self, step: Step, response: ResponseBody, cx: &mut WorkloadContext<'_>) -> Option<()> {
         match response {
+            ResponseBody::InitProducerId(it) if matches!(step, Step::Zombie { .. }) => {
+                check_fenced("InitProducerId", it.error_code, cx)?
+            }
+            ResponseBody::EndTxn(it) if matches!(step, Step::Zombie { .. }) => {
+                check_fenced("EndTxn", it.error_code, cx)?
+            }
             ResponseBody::FindCoordinator(response) => self.coordinator = coordinator(&response)?,
             ResponseBody::Metadata(response) => {
                 let leaders =
@@ -221,6 +276,9 @@ impl RawTransactions {
                 cx.transactions().initialized(self.session?);
                 (self.producer, self.aborted) = ((response.producer_id, response.producer_epoch), false);
                 self.sequences.clear();
+            }
+            ResponseBody::InitProducerId(response) if step == Step::Bump => {
+                self.fenced = [self.producer, (response.producer_id, response.producer_epoch)];
             }
             ResponseBody::InitProducerId(response) => self.idempotent_id = response.producer_id,
             ResponseBody::AddPartitionsToTxn(response) => {

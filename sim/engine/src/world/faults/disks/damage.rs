@@ -82,6 +82,11 @@ impl DiskFaults {
         let may_fail = work.group.is_some() && work.purpose != "recovery";
         let (error, text) = if is_discard || (may_fail && rng.per_mille(IO_ERRORS)) {
             (host.disk.fail(op, rng), format!("{kind} fails with an I/O error"))
+        } else if self.spec.bad_sectors
+            && let Some(&DiskCommand::Read { file, at, len }) = host.disk.in_flight(op)
+            && let Some(at) = host.disk.spoil_last_block(FileRange::new(file, at, len), rng)
+        {
+            (None, format!("byte {at} of {file}, in the last block of the journal, becomes unreadable"))
         } else {
             let (file, at) = flip_bit(host, op, rng)?;
             (None, format!("a bit flips in byte {at} of {file} just before {kind}"))
