@@ -57,6 +57,18 @@ fn windows_and_joins_move_between_servers_with_a_small_cache() {
 
 #[test]
 #[ignore = "slow"]
+fn queries_of_every_kind_share_their_inputs_and_restart() {
+    let sql = json!({
+        "queries": KINDS.len(), "records": 400, "shared_inputs": true, "restarts": SECOND, "cache_bytes": 64 << 10,
+    });
+    assert_passes(
+        &json!({"focus": ["sql"], "sql": sql}),
+        &["query_failure", "sql_query_restarted", "sql_result_checked"],
+    );
+}
+
+#[test]
+#[ignore = "slow"]
 fn pull_queries_need_the_right_to_read() {
     assert_passes(&logins(), &["sql_pull_answered", "sql_request_denied"]);
 }

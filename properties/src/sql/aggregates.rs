@@ -174,6 +174,17 @@ fn results(aggregation: &Aggregation, members: &[&Row]) -> Columns {
             "MAX" => vec![sorted.last().copied().into()],
             "COUNT_DISTINCT" => vec![BTreeSet::from_iter(&sorted).len().into()],
             "TOPK" => vec![sorted.iter().rev().take(2).copied().collect()],
+            "TOPKDISTINCT" => vec![BTreeSet::from_iter(sorted).into_iter().rev().take(2).collect()],
+            "AVG" => {
+                let mean = sorted.iter().sum::<i64>() as f64 / sorted.len().max(1) as f64;
+                // The parser that reads the output may round the last digit differently.
+                vec![format!("{mean:?}").parse().expect("a finite number is JSON")]
+            }
+            "HISTOGRAM" => {
+                let all: Vec<Value> = members.iter().map(|row| argument.evaluate([Some(row), None])).collect();
+                let count = |value: &Value| all.iter().filter(|other| *other == value).count();
+                vec![all.iter().filter_map(|value| Some((value.as_str()?, count(value)))).collect()]
+            }
             "EARLIEST_BY_OFFSET" => per_partition(values.iter().rev().collect()),
             "LATEST_BY_OFFSET" => per_partition(values.iter().collect()),
             _ => unreachable!("no query has the aggregate {function}"),

@@ -32,6 +32,7 @@ pub struct Case {
     name: String,
     query: Query,
     records: Vec<Record>,
+    shares_inputs: bool,
 }
 
 impl Case {
@@ -48,7 +49,28 @@ impl Case {
         let mut drawer = Drawer::new(seed);
         let query = drawer.query(kind, name);
         let records = drawer.records(&query.inputs, start, count);
-        Self { kind, name: name.to_owned(), query, records }
+        Self { kind, name: name.to_owned(), query, records, shares_inputs: false }
+    }
+
+    /// Draws a case of each of `kinds`. They share two streams and two tables, and each has the records of all four.
+    ///
+    /// The topics must exist before the statements run. The first half of the records leaves out the last partition of
+    /// `NAME_in1`, so that it can be added later. The last tenth has no new times, and can follow an idle period.
+    pub fn draw_with_shared_inputs(
+        kinds: &[&'static str],
+        seed: u64,
+        name: &str,
+        start: i64,
+        count: usize,
+    ) -> Vec<Self> {
+        let mut drawer = Drawer::new(seed);
+        let inputs = drawer.share_inputs(name);
+        let records = drawer.records(&inputs, start, count);
+        let case = |(index, &kind)| {
+            let name = format!("{name}{index}");
+            Self { kind, query: drawer.query(kind, &name), name, records: records.clone(), shares_inputs: true }
+        };
+        kinds.iter().enumerate().map(case).collect()
     }
 
     /// Returns one of the [`KINDS`].
@@ -65,10 +87,11 @@ impl Case {
     pub fn statements(&self) -> Vec<String> {
         let declare = |Topic { name, partitions, is_table }: &Topic| {
             let (kind, key) = if *is_table { ("TABLE", "PRIMARY KEY") } else { ("STREAM", "KEY") };
+            let partitions = if self.shares_inputs { String::new() } else { format!("PARTITIONS={partitions}, ") };
             // Compaction would remove records that the query has read before the checker can.
             format!(
                 "CREATE {kind} {name} (k STRING {key}, g STRING, v BIGINT, w BIGINT) WITH (KAFKA_TOPIC='{name}', \
-                 VALUE_FORMAT='JSON', PARTITIONS={partitions}, CLEANUP_POLICY='delete');"
+                 VALUE_FORMAT='JSON', {partitions}CLEANUP_POLICY='delete');"
             )
         };
         let kind = if self.query.is_table() { "TABLE" } else { "STREAM" };
@@ -97,8 +120,23 @@ impl Case {
     ///
     /// The query must have processed all input, and all its partitions must have become idle.
     pub fn check(&self, inputs: &[Record], output: &[Record], errors: &[Vec<u8>]) -> Vec<DetailedViolation> {
+        self.check_transactional(inputs, &[], output, errors)
+    }
+
+    /// Like [`Self::check`], for inputs that were committed in consecutive transactions. `transactions` has the number
+    /// of each record's transaction, which leaves a stream's row fewer versions of a table's row to meet.
+    pub fn check_transactional(
+        &self,
+        inputs: &[Record],
+        transactions: &[u64],
+        output: &[Record],
+        errors: &[Vec<u8>],
+    ) -> Vec<DetailedViolation> {
         let observed = Observed::new(&self.query, output, errors);
-        check::compare(&self.query, &evaluate(&self.query, inputs, &observed.witness()), &observed)
+        let origins = inputs.iter().map(|record| (record.topic.clone(), record.partition, record.offset));
+        let witness =
+            Witness { transactions: origins.zip(transactions.iter().copied()).collect(), ..observed.witness() };
+        check::compare(&self.query, &evaluate(&self.query, inputs, &witness), &observed)
     }
 
     /// Returns the structure of the query and the evaluation of `inputs`, for a comparison with another database.

@@ -62,6 +62,7 @@ impl Observed {
             has_output: true,
             late: late.map(|(origin, _)| origin.clone()).collect(),
             rows: self.rows.iter().map(|(identity, rows)| (identity.clone(), ids(&rows[0]))).collect(),
+            ..Witness::default()
         }
     }
 }

@@ -3,6 +3,8 @@
 //! Every input has the key `k` and the columns `g`, `v` and `w`. Keys and the values of `g` come from the same few
 //! strings, so that groups have several rows and joins have matches.
 
+use std::ops::Range;
+
 use serde_json::{Value, json};
 use tidelog_core::rng::Rng;
 
@@ -16,16 +18,29 @@ const STREAM_FUNCTIONS: [&str; 8] =
     ["COUNT", "SUM", "MIN", "MAX", "COUNT_DISTINCT", "TOPK", "EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET"];
 /// Those that can subtract a row.
 const TABLE_FUNCTIONS: [&str; 2] = ["COUNT", "SUM"];
+/// The further functions of queries with shared inputs. The first two can subtract a row.
+const MORE_FUNCTIONS: [&str; 3] = ["AVG", "HISTOGRAM", "TOPKDISTINCT"];
 
 pub(super) struct Drawer {
     rng: Rng,
     /// The number of inputs that expressions may use.
     inputs: u64,
+    /// The two streams and two tables that all queries read. Without them, each query has its own inputs.
+    shared: Vec<Topic>,
 }
 
 impl Drawer {
     pub(super) fn new(seed: u64) -> Self {
-        Self { rng: Rng::stream(seed, &[1]), inputs: 1 }
+        Self { rng: Rng::stream(seed, &[1]), inputs: 1, shared: Vec::new() }
+    }
+
+    /// Makes the following queries share their inputs, and returns those.
+    pub(super) fn share_inputs(&mut self, name: &str) -> Vec<Topic> {
+        for (index, choices) in [[1, 2, 3], [2, 2, 3], [1, 2, 2], [1, 1, 2]].iter().enumerate() {
+            let partitions = self.pick(choices);
+            self.shared.push(Topic { name: format!("{name}_in{index}"), partitions, is_table: index >= 2 });
+        }
+        self.shared.clone()
     }
 
     fn pick<T: Copy>(&mut self, items: &[T]) -> T {
@@ -102,9 +117,11 @@ impl Drawer {
         };
         self.inputs = tables.len() as u64;
         let mut inputs = Vec::new();
+        let first = if self.shared.is_empty() { 0 } else { self.pick(&[0, 1]) };
         for (index, is_table) in tables.iter().enumerate() {
             let partitions = self.pick(&[1, 2, 2, 3, 3, 4]);
-            inputs.push(Topic { name: format!("{name}_in{index}"), partitions, is_table: *is_table });
+            let own = Topic { name: format!("{name}_in{index}"), partitions, is_table: *is_table };
+            inputs.push(self.shared.get(2 * usize::from(*is_table) + (first + index) % 2).cloned().unwrap_or(own));
         }
         let filter = self.percent(40).then(|| self.condition(2));
         let body = match kind {
@@ -119,8 +136,14 @@ impl Drawer {
     fn aggregation(&mut self, kind: &str) -> Aggregation {
         let functions: &[&str] = if kind == "table-aggregate" { &TABLE_FUNCTIONS } else { &STREAM_FUNCTIONS };
         let mut calls = vec![("SUM", Expr::Column(0, "v"))];
-        for _ in 0..self.rng.below(4) {
-            calls.push((self.pick(functions), self.number(1)));
+        if self.shared.is_empty() {
+            for _ in 0..self.rng.below(4) {
+                calls.push((self.pick(functions), self.number(1)));
+            }
+        } else {
+            for function in functions.iter().chain(MORE_FUNCTIONS.iter().take(functions.len())) {
+                calls.push((function, if *function == "HISTOGRAM" { self.column(&["g"]) } else { self.number(1) }));
+            }
         }
         let advance = self.pick(&[20, 35, 50]);
         let window = match kind {
@@ -129,7 +152,8 @@ impl Drawer {
             "session" => Some(Window::Session { gap: self.pick(&[10, 25, 50]) }),
             _ => None,
         };
-        let limit = if kind == "aggregate" { self.pick(&[5, 15, 25]) } else { self.pick(&[2, 3]) };
+        let has_large_groups = kind == "aggregate" && self.shared.is_empty();
+        let limit = if has_large_groups { self.pick(&[5, 15, 25]) } else { self.pick(&[2, 3]) };
         Aggregation {
             key: self.text(),
             having: self.percent(30).then(|| (self.pick(&["<", ">="]), limit)),
@@ -154,21 +178,34 @@ impl Drawer {
         let keys = self.pick(&[2, 4, 8]);
         let jitter = self.pick(&[0, 10, 30]);
         let mut time = start + DISORDER_MAX;
+        let is_shared = !self.shared.is_empty();
+        // Only the last value of a key is checked, so the keys move on before later records can hide a wrong value.
+        let records_per_key = if is_shared { self.pick(&[6, 12, 24]) } else { usize::MAX };
+        // Multiples of 5 often fall exactly on the bounds of windows.
+        let steps = if is_shared { [0, 0, 0, 0, 1, 4, 5, 10] } else { [0, 1, 4, 5, 5, 10, 15, 40] };
         let mut records: Vec<Record> = Vec::new();
-        for _ in 0..count {
-            // Multiples of 5 often fall exactly on the bounds of windows.
-            time += self.pick(&[0, 1, 4, 5, 5, 10, 15, 40]);
+        for index in 0..count {
+            time += self.pick(&steps);
             let delay = if self.percent(8) { self.between(0, DISORDER_MAX) } else { self.between(0, jitter) };
             let topic = &inputs[self.rng.below(inputs.len() as u64) as usize];
-            let key = self.rng.below(keys);
+            let oldest = (index / records_per_key) as u64;
+            let keys = if is_shared && self.percent(10) { 0..oldest + keys } else { oldest..oldest + keys };
+            let key = keys.start + self.rng.below(keys.end - keys.start);
+            let is_growing = is_shared && index < count / 2 && *topic == inputs[1];
+            let partitions = topic.partitions - u32::from(is_growing);
             // A key of a table must stay in one partition to have a last value.
-            let partition = if topic.is_table { key } else { self.rng.below(12) } as u32 % topic.partitions;
+            let partition = if topic.is_table { key } else { self.rng.below(12) } as u32 % partitions;
             let previous = records.iter().rfind(|record| record.topic == topic.name && record.partition == partition);
+            let mut timestamp = time - delay;
+            if is_shared && index >= count * 9 / 10 {
+                let times = records.iter().filter(|record| record.topic == topic.name).map(|record| record.timestamp);
+                timestamp = times.max().unwrap_or(time) - self.between(0, DISORDER_MAX / 2);
+            }
             records.push(Record {
                 topic: topic.name.clone(),
                 partition,
                 offset: previous.map_or(0, |record| record.offset + 1),
-                timestamp: time - delay,
+                timestamp,
                 key: self.percent(95).then(|| format!("k{key}").into_bytes()),
                 value: self.value(keys, topic.is_table),
                 ..Record::default()
@@ -177,7 +214,7 @@ impl Drawer {
         records
     }
 
-    fn value(&mut self, keys: u64, is_table: bool) -> Option<Vec<u8>> {
+    fn value(&mut self, keys: Range<u64>, is_table: bool) -> Option<Vec<u8>> {
         if self.percent(if is_table { 20 } else { 5 }) {
             return None;
         }
@@ -185,7 +222,7 @@ impl Drawer {
             return Some(self.pick(&[r#"{"v":1,"#, r#"{"v":[1]}"#, "not JSON"]).into());
         }
         let mut value = json!({});
-        let group = Value::from(format!("k{}", self.rng.below(keys)));
+        let group = Value::from(format!("k{}", keys.start + self.rng.below(keys.end - keys.start)));
         for (name, drawn) in [("g", group), ("v", self.between(-5, 20).into()), ("w", self.between(-2, 6).into())] {
             match self.rng.below(20) {
                 0 => {}

@@ -69,6 +69,8 @@ pub(super) struct Witness {
     pub(super) late: BTreeSet<Origin>,
     /// The rows of the output, with the ids of the records in each group.
     pub(super) rows: BTreeMap<Identity, BTreeSet<i64>>,
+    /// The number of the transaction of each input record, if it is known.
+    pub(super) transactions: BTreeMap<Origin, u64>,
 }
 
 /// An evaluation in progress.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::expected::{Columns, Evaluation, Identity, stream_row, table_row};
+use super::expected::{Columns, Evaluation, Identity, Witness, stream_row, table_row};
 use super::expr::Pair;
 use super::query::Join;
 use super::rows::{self, Arrival, Row};
@@ -47,22 +47,28 @@ pub(super) fn stream_and_table(evaluation: &mut Evaluation<'_>, join: &Join, str
             columns.insert("ROWTIME".to_owned(), vec![row.time.into()]);
             is_present.then_some(columns)
         };
-        let results: Vec<Option<Columns>> = versions(row, &key, table).into_iter().map(result).collect();
+        let results: Vec<Option<Columns>> =
+            versions(row, &key, table, evaluation.witness).into_iter().map(result).collect();
         let is_required = results.iter().all(Option::is_some);
         evaluation.expected.allow(Identity::of(alone(0, row)), results.into_iter().flatten().collect(), is_required);
     }
 }
 
 /// Returns the versions of a table's row that a stream's row may meet. Each side waits until the other has passed its
-/// stream time or is at its end, and a partition is not at its end before a record that is older than the query.
-fn versions<'a>(row: &Row, key: &Value, table: &'a [Row]) -> Vec<Option<&'a Row>> {
+/// stream time or is at its end, and a partition is not at its end before a record that is older than the query, or
+/// that was committed before the other side's record.
+fn versions<'a>(row: &Row, key: &Value, table: &'a [Row], witness: &Witness) -> Vec<Option<&'a Row>> {
+    let transaction = |row: &Row| witness.transactions.get(&row.origin);
+    let precedes = |first: &Row, second: &Row| transaction(first).is_some_and(|it| Some(it) < transaction(second));
     let mut versions = vec![None];
     for version in table.iter().filter(|version| version.key == *key) {
         let is_earlier = version.stream_time <= row.stream_time;
-        if is_earlier && version.arrival == Arrival::BeforeQuery {
+        let is_awaited = version.stream_time <= row.time && precedes(version, row);
+        if is_awaited || is_earlier && version.arrival == Arrival::BeforeQuery {
             versions.clear();
         }
-        if is_earlier || row.arrival != Arrival::BeforeQuery {
+        let waits = row.arrival == Arrival::Promptly && version.time > row.stream_time && precedes(row, version);
+        if is_earlier || row.arrival != Arrival::BeforeQuery && !waits {
             versions.push(Some(version));
         }
     }

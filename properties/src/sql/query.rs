@@ -101,7 +101,7 @@ impl Aggregation {
     fn select(&self, from: &str, filter: &str, is_table: bool) -> String {
         let mut items = vec![format!("{} AS KK", self.key), "COUNT(*) AS N".to_owned()];
         for (index, (function, argument)) in self.calls.iter().enumerate() {
-            let limit = if *function == "TOPK" { ", 2" } else { "" };
+            let limit = if function.starts_with("TOPK") { ", 2" } else { "" };
             items.push(format!("{function}({argument}{limit}) AS C{index}"));
         }
         if !is_table {

@@ -12,6 +12,7 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
     server_kill server_pause server_partition lost_response registry_outage step_crash store_damage store_full \
+    query_failure \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation";
 
@@ -142,6 +143,9 @@ impl Without {
         }
         if ["step_crash", "store_damage", "store_full", "worker_stop"].iter().any(|name| self.0.contains(name)) {
             variations.sql.iter_mut().for_each(|spec| spec.task_faults = 0);
+        }
+        if self.0.contains("query_failure") {
+            variations.sql.iter_mut().for_each(|spec| spec.restarts = 0);
         }
         if self.0.contains("registry_outage") {
             variations.registry.iter_mut().for_each(|spec| spec.outages = 0);

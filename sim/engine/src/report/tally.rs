@@ -13,7 +13,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
-    acquisition_fault perturbation \
+    acquisition_fault perturbation query_failure \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.

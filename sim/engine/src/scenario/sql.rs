@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
+use tidelog_properties::sql::KINDS;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -36,6 +37,11 @@ pub struct SqlSpec {
     pub task_faults: u64,
     /// The mean time between two pull queries, or statements that pause or resume the queries.
     pub pause: u64,
+    /// Whether the queries have distinct kinds and share their inputs, which then have `records` records in all. One
+    /// input gains a partition, and the last records follow an idle period and a restart of all queries.
+    pub(crate) shared_inputs: bool,
+    /// The mean time between two moments at which some queries fail, and restart with another cache size. 0 disables that.
+    pub(crate) restarts: u64,
 }
 
 impl Default for SqlSpec {
@@ -50,6 +56,8 @@ impl Default for SqlSpec {
             faults: 0,
             task_faults: 0,
             pause: SECOND,
+            shared_inputs: false,
+            restarts: 0,
         }
     }
 }
@@ -63,14 +71,16 @@ impl Scenario {
         }
         self.variations.sql = Some(SqlSpec {
             servers: rng.between(1, 2) as u32,
-            queries: rng.between(1, 3) as u32,
+            queries: if self.is_focused() { KINDS.len() as u32 } else { rng.between(2, 4) as u32 },
             kinds: 0,
-            records: rng.between(40, 120) as u32,
-            preloaded: [0, 200, 500, 900][rng.below(4) as usize],
-            cache_bytes: [2 << 10, 16 << 10, 1 << 20][rng.below(3) as usize],
+            records: rng.between(400, 700) as u32,
+            preloaded: [0, 100, 300][rng.below(3) as usize],
+            cache_bytes: [64 << 10, 128 << 10, 256 << 10][rng.below(3) as usize],
             faults: self.paced(rng.between(16 * SECOND, 48 * SECOND)),
             task_faults: self.paced(rng.between(8 * SECOND, 32 * SECOND)),
             pause: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
+            shared_inputs: true,
+            restarts: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
         });
         // An id that expires within the ten seconds until a partition is idle restarts a query each time that it closes
         // its last windows, and the wait with it. Kafka's default is a week, and the manual states the limit.

@@ -103,13 +103,19 @@ pub(super) struct SharedMirror {
 pub(super) struct SharedSql {
     /// The ends of the input partitions before the queries are created, once that may begin.
     pub(super) first_ends: Option<BTreeMap<Partition, i64>>,
+    /// For each input partition, the end of the records that were committed before a query could take it for idle, and
+    /// when the last of them was sent.
+    pub(super) prompt_ends: BTreeMap<Partition, (i64, u64)>,
+    /// When input was last written or a query last started, and whether an idle period has followed.
+    pub(super) active_at: u64,
+    pub(super) has_idled: bool,
     /// Whether all input is committed.
     pub(super) is_written: bool,
     /// Whether all queries exist, and none will be paused again.
     pub(super) has_queries: bool,
     /// The error topic of each query, by the topic of its results.
     pub(super) error_topics: BTreeMap<String, String>,
-    /// Once the results are verified, the rows of the tables that no pull query has been compared with, by topic.
+    /// Once the results are verified, the rows that each remaining pull query must return, by its text after FROM.
     pub(super) tables: Option<BTreeMap<String, Vec<serde_json::Value>>>,
     pub(super) is_finished: bool,
 }

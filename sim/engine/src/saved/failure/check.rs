@@ -326,6 +326,7 @@ fn check_sql(scenario: &Scenario) -> Result<(), String> {
     within("cache_bytes", u64::from(spec.cache_bytes), 1_024..=1 << 30)?;
     within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
     within("task_faults (microseconds)", spec.task_faults, 0..=DURATION_MAX)?;
+    within("restarts (microseconds)", spec.restarts, 0..=DURATION_MAX)?;
     within("pause (microseconds)", spec.pause, 1_000..=DURATION_MAX)
 }
 

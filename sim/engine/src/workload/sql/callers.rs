@@ -25,6 +25,10 @@ const RETRY_BACKOFF: u64 = SECOND / 4;
 const RESUME_INTERVAL: u64 = 3 * SECOND;
 /// The longest time from a step to the crash that is aimed at it, in microseconds.
 const CRASH_DELAY_MAX: u64 = 20_000;
+/// The time after which all partitions are idle, and the windows that depend on that have closed, in microseconds.
+const IDLE_TIME: u64 = 12 * SECOND;
+/// The share of the queries, per thousand, that fail at one moment.
+const FAILING_SHARE: u64 = 400;
 const PULLS_MAX: usize = 3;
 const AUTHOR: usize = 0;
 const GUEST: usize = 1;
@@ -59,6 +63,7 @@ pub(super) struct Callers {
     retry_at: u64,
     next_request_at: u64,
     next_fault_at: u64,
+    next_restart_at: u64,
     resume_at: Option<u64>,
     is_draining: bool,
     is_finished: bool,
@@ -85,6 +90,7 @@ impl Callers {
             retry_at: 0,
             next_request_at: 0,
             next_fault_at,
+            next_restart_at: if spec.restarts > 0 { 3 * SECOND } else { u64::MAX },
             resume_at: None,
             is_draining: false,
             is_finished: false,
@@ -132,6 +138,13 @@ impl Callers {
         }
     }
 
+    fn fail_queries(&mut self, share: u64, cx: &mut WorkloadContext<'_>) {
+        for server in 0..self.setup.spec.servers as usize {
+            self.servers.send(server, Message::FailQueries(share));
+        }
+        cx.shared.servers.lines.push((Some("query_failure"), format!("{} % of the SQL queries fail", share / 10)));
+    }
+
     /// Pauses the queries for a moment, or reads a table.
     fn draw_request(&mut self, now: u64) {
         self.next_request_at = now + self.rng.between(1, 2 * self.setup.spec.pause);
@@ -150,6 +163,20 @@ impl Callers {
         let now = cx.now;
         if (self.next_fault_at..self.setup.faults_end).contains(&now) {
             self.inject_fault(cx);
+        }
+        if (self.next_restart_at..self.setup.faults_end).contains(&now) {
+            self.next_restart_at = now + self.rng.between(1, 2 * self.setup.spec.restarts);
+            self.fail_queries(FAILING_SHARE, cx);
+        }
+        let shared = &mut cx.shared.servers.sql;
+        if !shared.has_queries {
+            shared.active_at = now;
+        } else if now >= shared.active_at + IDLE_TIME
+            && !std::mem::replace(&mut shared.has_idled, true)
+            && self.setup.spec.shared_inputs
+        {
+            // Only the committed watermarks can now tell that the windows have closed.
+            self.fail_queries(1_000, cx);
         }
         if self.script.is_empty() && self.next_request_at <= now && !self.is_draining {
             self.draw_request(now);
@@ -224,7 +251,11 @@ impl Callers {
             Report::Output(Output::Query(topic, errors)) => {
                 _ = cx.shared.servers.sql.error_topics.insert(topic, errors)
             }
-            Report::Output(Output::Restored) => cx.shared.count_work("sql_query_restarted", 1),
+            Report::Output(Output::Restored) => {
+                cx.shared.count_work("sql_query_restarted", 1);
+                let active_at = &mut cx.shared.servers.sql.active_at;
+                *active_at = cx.now.min(self.setup.faults_end + IDLE_TIME).max(*active_at);
+            }
             // As in Kafka Connect, an operator restarts what has failed for lack of a right.
             Report::Output(Output::Failed(problem)) if cx.excuses_denial(Rule::SqlFailed, &problem) => {
                 self.resume_at.get_or_insert(cx.now + RESUME_INTERVAL);

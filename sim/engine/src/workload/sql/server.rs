@@ -10,7 +10,7 @@ use tidelog_core::connect::{
 };
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Instant, Now};
-use tidelog_spi::FromConnector;
+use tidelog_spi::{Class, FromConnector};
 use tidelog_sql::engine;
 use tidelog_sql_connect::{Input as QueryInput, QueryConnector, QueryTask};
 use tidelog_sql_service::{Effect, Input as ServiceInput};
@@ -23,6 +23,7 @@ use crate::workload::servers::{Action, Event, Service};
 
 /// A smaller key of [`Owner::Task`] is a login of the service.
 const FIRST_KEY: u64 = 8;
+const CACHE_BYTES_MIN: usize = 1_024;
 const SERVICE: Owner = Owner::Task(0);
 
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub(super) enum Message {
     /// The process ends after a query has next passed a step to its task, with this delay.
     CrashAfterStep(Duration),
     Crash,
+    /// This share of the queries, per thousand, fails between two steps.
+    FailQueries(u64),
     DamageStores,
     /// Whether the disk is almost full.
     FullDisk(bool),
@@ -196,6 +199,7 @@ impl Server {
             Message::Query(key, input) => self.step_query(key, input),
             Message::CrashAfterStep(delay) => self.crash_delay = Some(delay),
             Message::Crash => self.actions.extend([Action::Log("crashes after a step".to_owned()), Action::Exit]),
+            Message::FailQueries(share) => self.fail_queries(share),
             Message::DamageStores => self.stores.values_mut().for_each(|store| store.is_damaged = true),
             Message::FullDisk(is_full) => {
                 self.stores.values_mut().for_each(|store| store.is_full = is_full);
@@ -306,6 +310,9 @@ impl Server {
         let connector: &QueryConnector = task.spec.builtin.downcast_ref().expect("the worker runs only queries");
         let mut settings = engine::Settings::default();
         settings.cache_bytes = self.setup.spec.cache_bytes as usize;
+        if self.setup.spec.restarts > 0 {
+            settings.cache_bytes = (settings.cache_bytes >> self.rng.below(4)).max(CACHE_BYTES_MIN);
+        }
         settings.seed = self.rng.next_u64();
         let machine = QueryTask::new(connector, &task.spec.client, false, settings).expect("the worker has read it");
         let name = connector.name().to_owned();
@@ -315,6 +322,17 @@ impl Server {
         self.counter += 1;
         task.attempt = Some((attempt, self.counter));
         self.queries.insert(self.counter, HostedQuery { task: key, attempt, name, machine });
+    }
+
+    /// Ends attempts as a host does whose thread has failed. The worker keeps the tasks, so they restart at once.
+    fn fail_queries(&mut self, share: u64) {
+        let failed: Vec<_> = self.queries.extract_if(.., |_, _| self.rng.per_mille(share)).collect();
+        for (_, HostedQuery { task, attempt, name, .. }) in failed {
+            self.end_query(task);
+            self.stores.entry(name).or_default().crash(&mut self.rng);
+            let said = vec![FromConnector::Failed { class: Class::Retriable, why: "its thread has failed".to_owned() }];
+            self.pass(Message::Task(task, TaskInput::Connector { attempt, said }));
+        }
     }
 
     /// Ends the query of a task, if it has one.

@@ -33,14 +33,23 @@ impl Setup {
     pub(super) fn new(scenario: &Scenario, spec: SqlSpec, client: Config, mut rng: Rng) -> Self {
         let is_drawn = |index: &usize| spec.kinds == 0 || spec.kinds & (1 << index) != 0;
         let kinds: Vec<usize> = (0..KINDS.len()).filter(is_drawn).collect();
-        let case = |number| {
+        let case = |number, rng: &mut Rng| {
             let kind = KINDS[*rng.pick(&kinds).expect("the scenario names a kind")];
             let name = format!("{}q{number}", SQL_PREFIXES[0]);
             Case::draw_kind(kind, rng.next_u64(), &name, START_MS, spec.records as usize)
         };
+        let cases = if spec.shared_inputs {
+            let first = rng.below(kinds.len() as u64) as usize;
+            let kinds = kinds.iter().cycle().skip(first).take(spec.queries as usize);
+            let kinds: Vec<&str> = kinds.map(|index| KINDS[*index]).collect();
+            let name = format!("{}q", SQL_PREFIXES[0]);
+            Case::draw_with_shared_inputs(&kinds, rng.next_u64(), &name, START_MS, spec.records as usize)
+        } else {
+            (0..spec.queries).map(|number| case(number, &mut rng)).collect()
+        };
         Self {
             spec,
-            cases: (0..spec.queries).map(case).collect(),
+            cases,
             client,
             replicas: scenario.brokers.min(3) as i16,
             faults_end: scenario.chaos,
@@ -63,7 +72,7 @@ impl Setup {
         for (key, value) in [
             ("session.timeout.ms", "2000"),
             ("task.shutdown.graceful.timeout.ms", "1000"),
-            ("tidelog.restart.pause.max.ms", "1000"),
+            ("tidelog.restart.pause.max.ms", if self.spec.restarts > 0 { "200" } else { "1000" }),
             ("offset.storage.partitions", "1"),
         ] {
             settings.set(key, value);

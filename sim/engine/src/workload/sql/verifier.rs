@@ -23,6 +23,8 @@ use crate::workload::shared_state::SharedSql;
 const PROGRESS_TIMEOUT: u64 = 30 * SECOND;
 /// The least pause between two rounds, in microseconds.
 const PAUSE: u64 = SECOND;
+/// The keys that pull queries look up. Some are prefixes of other keys.
+const LOOKUP_KEYS: [&str; 6] = ["k1", "k12", "k2", "K1", "k1k1", "k7"];
 
 type Logs = BTreeMap<Partition, Log>;
 
@@ -44,8 +46,15 @@ fn records_of<'a>(logs: &'a Logs, topic: &'a str) -> impl Iterator<Item = &'a Co
 
 fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation> {
     let convert = |record: &Consumed| {
-        let first_end = shared.first_ends.as_ref().and_then(|ends| ends.get(&(record.topic.clone(), record.partition)));
-        let is_early = first_end.is_some_and(|end| record.offset.0 < *end);
+        let partition = (record.topic.clone(), record.partition);
+        let first_end = shared.first_ends.as_ref().and_then(|ends| ends.get(&partition));
+        let arrival = if first_end.is_some_and(|end| record.offset.0 < *end) {
+            Arrival::BeforeQuery
+        } else if shared.prompt_ends.get(&partition).is_some_and(|(end, _)| record.offset.0 < *end) {
+            Arrival::Promptly
+        } else {
+            Arrival::AfterPause
+        };
         Record {
             topic: record.topic.clone(),
             partition: record.partition as u32,
@@ -53,20 +62,28 @@ fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation>
             timestamp: record.timestamp.0,
             key: record.key.as_deref().map(<[u8]>::to_vec),
             value: record.value.as_deref().map(<[u8]>::to_vec),
-            arrival: if is_early { Arrival::BeforeQuery } else { Arrival::AfterPause },
+            arrival,
         }
     };
     let topic = case.output_topic();
-    let inputs: Vec<Record> = case.inputs().iter().flat_map(|it| records_of(logs, &it.name)).map(convert).collect();
+    let consumed = || case.inputs().iter().flat_map(|it| records_of(logs, &it.name));
+    let inputs: Vec<Record> = consumed().map(convert).collect();
+    let transaction = |record: &Consumed| str::from_utf8(record.headers.first()?.1.as_ref()?).ok()?.parse().ok();
+    let transactions: Vec<u64> = consumed().map_while(transaction).collect();
     let output: Vec<Record> = records_of(logs, &topic).map(convert).collect();
     let errors = shared.error_topics.get(&topic).into_iter().flat_map(|errors| records_of(logs, errors));
     let errors: Vec<Vec<u8>> = errors.map(|record| record.value.as_deref().unwrap_or_default().to_vec()).collect();
-    case.check(&inputs, &output, &errors)
+    case.check_transactional(&inputs, &transactions, &output, &errors)
 }
 
-/// Returns the last value of each key that is not deleted.
-fn rows(logs: &Logs, topic: &str) -> Vec<Json> {
-    let last: BTreeMap<_, _> = records_of(logs, topic).map(|record| (&record.key, &record.value)).collect();
+/// Returns the last value of each key that is not deleted, or with `is_lookup` only of the [`LOOKUP_KEYS`].
+fn rows(logs: &Logs, topic: &str, is_lookup: bool) -> Vec<Json> {
+    let mut last: BTreeMap<_, _> = records_of(logs, topic).map(|record| (&record.key, &record.value)).collect();
+    last.retain(|key, _| {
+        // The bounds of a window follow the text, and start with a zero byte.
+        let text = key.as_deref().unwrap_or_default().split(|byte| *byte == 0).next();
+        !is_lookup || LOOKUP_KEYS.iter().any(|wanted| text == Some(wanted.as_bytes()))
+    });
     last.into_values().flatten().map(|value| serde_json::from_slice(value).unwrap_or_default()).collect()
 }
 
@@ -103,7 +120,13 @@ impl Verifier {
             return;
         }
         let tables = self.setup.cases.iter().filter(|case| is_table(case)).map(Case::output_topic);
-        shared.tables = Some(tables.map(|topic| (topic.clone(), rows(logs, &topic))).collect());
+        let pulls = shared.tables.insert(BTreeMap::new());
+        for topic in tables {
+            if self.setup.spec.shared_inputs {
+                pulls.insert(format!("{topic} WHERE KK IN ('{}')", LOOKUP_KEYS.join("', '")), rows(logs, &topic, true));
+            }
+            pulls.insert(topic.clone(), rows(logs, &topic, false));
+        }
         shared.is_finished |= !violations.is_empty();
         let results = shared.error_topics.keys().map(|topic| records_of(logs, topic).count() as u64).sum();
         cx.shared.count_work("sql_result_checked", results);

@@ -10,17 +10,24 @@ use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record, 
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Timestamp};
+use tidelog_properties::sql::Case;
 use tidelog_properties::transactions::Partition;
 
 use super::setup::Setup;
 use crate::scenario::SECOND;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::shared_state::SharedSql;
 
 /// The downtime after a failed call, in microseconds.
 const RETRY_BACKOFF: u64 = SECOND / 5;
 const ABORTS_PER_MILLE: u64 = 200;
 /// The most records of each query in a transaction that is not in a hurry.
 const RECORDS_MAX: u64 = 5;
+/// With shared inputs, about this many transactions commit. Each costs every query a step, whatever its size.
+const TRANSACTIONS: u64 = 12;
+/// A partition cannot become idle between two records that are at most this far apart, in microseconds. A query waits
+/// for ten seconds, and trusts its lookup of the partition's end for six.
+const PROMPT_GAP_MAX: u64 = 7 * SECOND / 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -41,7 +48,11 @@ pub(super) struct Writer {
     pending: PendingCalls<String>,
     /// The topics that have yet to be created, with their numbers of partitions.
     missing: BTreeMap<String, u32>,
+    /// The topic that has yet to get another partition, with its final number.
+    growing: Option<(String, u32)>,
     stage: Stage,
+    /// When the current transaction began, which also identifies it, and the ends of its partitions.
+    transaction: (u64, BTreeMap<Partition, i64>),
     written: usize,
     ends: BTreeMap<Partition, i64>,
     has_failed: bool,
@@ -53,14 +64,18 @@ impl Writer {
         config.delivery_timeout = Duration::from_secs(4);
         let inputs = setup.cases.iter().flat_map(|case| case.inputs()).map(|it| (it.name.clone(), it.partitions));
         let outputs = setup.cases.iter().map(|case| (case.output_topic(), rng.between(1, 2) as u32));
-        let missing = inputs.chain(outputs).collect();
+        let mut missing: BTreeMap<String, u32> = inputs.chain(outputs).collect();
+        let growing = missing.iter_mut().find(|(name, _)| setup.spec.shared_inputs && name.ends_with("_in1"));
+        let growing = growing.map(|(name, count)| (name.clone(), std::mem::replace(count, *count - 1)));
         Self {
             setup,
             config,
             rng,
             pending: PendingCalls::default(),
             missing,
+            growing,
             stage: Stage::Uninitialized,
+            transaction: Default::default(),
             written: 0,
             ends: BTreeMap::new(),
             has_failed: false,
@@ -83,21 +98,50 @@ impl Writer {
     }
 
     fn write(&mut self, until: usize, cx: &mut WorkloadContext<'_>) {
+        let spec = self.setup.spec;
+        if let Some((name, partitions)) = &self.growing
+            && until > spec.records as usize / 2
+        {
+            let operation = Operation::CreatePartitions { name: name.clone(), partitions: *partitions as i32 };
+            return self.pending.begin(name.clone(), operation, cx);
+        }
         self.stage = Stage::Open(until);
+        self.transaction = (cx.now, BTreeMap::new());
         self.pending.begin(String::new(), Operation::BeginTransaction, cx);
-        for drawn in self.setup.cases.iter().flat_map(|case| &case.records()[self.written..until]) {
+        let header = spec.shared_inputs.then(|| ("transaction".to_owned(), Some(Bytes::from(cx.now.to_string()))));
+        let cases = if spec.shared_inputs { &self.setup.cases[..1] } else { &self.setup.cases };
+        let is_read = |topic: &str| self.setup.cases.iter().flat_map(Case::inputs).any(|input| input.name == topic);
+        for drawn in cases.iter().flat_map(|case| &case.records()[self.written..until]).filter(|it| is_read(&it.topic))
+        {
             let [key, value] = [&drawn.key, &drawn.value].map(|bytes| bytes.clone().map(Bytes::from));
-            let record = Record { key, value, headers: Vec::new(), timestamp: Some(Timestamp(drawn.timestamp)) };
+            let headers = header.iter().cloned().collect();
+            let record = Record { key, value, headers, timestamp: Some(Timestamp(drawn.timestamp)) };
             let operation =
                 Operation::Produce { topic: drawn.topic.clone(), partition: Some(drawn.partition as i32), record };
             self.pending.begin(drawn.topic.clone(), operation, cx);
         }
     }
 
+    /// Returns the number of records that may be written by now. The last tenth waits until the queries have been idle.
+    fn released(&self, shared: &SharedSql) -> usize {
+        let spec = self.setup.spec;
+        spec.records as usize * if spec.shared_inputs && !shared.has_idled { 9 } else { 10 } / 10
+    }
+
+    /// Notes the partitions that have had no time to become idle before the transaction that has just committed.
+    fn on_committed(&self, shared: &mut SharedSql, now: u64) {
+        let (began, ends) = &self.transaction;
+        for (partition, prompt) in &mut shared.prompt_ends {
+            if let Some(end) = ends.get(partition).filter(|_| now < prompt.1 + PROMPT_GAP_MAX) {
+                *prompt = (*end, *began);
+            }
+        }
+    }
+
     fn advance(&mut self, cx: &mut WorkloadContext<'_>) -> Option<Operation> {
         let spec = self.setup.spec;
         let shared = &mut cx.shared.servers.sql;
-        let total = spec.records as usize;
+        let total = self.released(shared);
         let preloaded = total * spec.preloaded as usize / 1_000;
         let is_preloaded = shared.first_ends.is_none() && self.written == preloaded;
         match self.stage {
@@ -107,6 +151,9 @@ impl Writer {
                 return Some(if commits { Operation::CommitTransaction } else { Operation::AbortTransaction });
             }
             Stage::Ending(until) => {
+                if until > self.written {
+                    self.on_committed(shared, cx.now);
+                }
                 self.written = until;
                 let is_milestone = until == total || (until == preloaded && shared.first_ends.is_none());
                 self.stage = if is_milestone { Stage::Uninitialized } else { Stage::Initialized };
@@ -117,12 +164,17 @@ impl Writer {
                 config.timeout = Duration::from_secs(3);
                 return Some(Operation::InitTransactions { config });
             }
-            Stage::Initialized if is_preloaded => shared.first_ends = Some(self.ends.clone()),
+            Stage::Initialized if is_preloaded => {
+                shared.first_ends = Some(self.ends.clone());
+                shared.prompt_ends.values_mut().for_each(|prompt| prompt.1 = cx.now);
+            }
             Stage::Initialized if self.written == total => shared.is_written = true,
             Stage::Initialized if shared.first_ends.is_none() => self.write(preloaded, cx),
             Stage::Initialized if self.is_draining => self.write(total, cx),
             Stage::Initialized => {
-                let count = self.rng.between(1, RECORDS_MAX) as usize;
+                let most =
+                    if spec.shared_inputs { 1 + 2 * u64::from(spec.records) / TRANSACTIONS } else { RECORDS_MAX };
+                let count = self.rng.between(1, most) as usize;
                 self.write(total.min(self.written + count), cx);
             }
         }
@@ -132,6 +184,9 @@ impl Writer {
     /// Returns a pause that spreads the records over the time of the faults.
     fn draw_pause(&mut self) -> u64 {
         let spec = self.setup.spec;
+        if spec.shared_inputs {
+            return self.rng.between(1, (self.setup.faults_end / TRANSACTIONS).clamp(1, 2 * SECOND));
+        }
         let later_records = u64::from(spec.records) * (1_000 - spec.preloaded) / 1_000;
         self.rng.between(1, (self.setup.faults_end * 2 / later_records.max(1)).min(SECOND) + 1)
     }
@@ -164,6 +219,11 @@ impl Program for Writer {
                 return;
             } else if !self.missing.is_empty() {
                 self.create_topics(cx);
+            } else if shared.first_ends.is_some()
+                && (self.released(shared)..self.setup.spec.records as usize).contains(&self.written)
+            {
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
+                return;
             } else if let Some(operation) = self.advance(cx) {
                 self.pending.begin(String::new(), operation, cx);
             }
@@ -172,17 +232,24 @@ impl Program for Writer {
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let topic = self.pending.end(call);
+        let shared = &mut cx.shared.servers.sql;
+        shared.active_at = cx.now;
         match result {
             Ok(Outcome::Created { .. }) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
-                self.missing.remove(&topic);
+                let partitions = self.missing.remove(&topic).filter(|_| self.setup.spec.shared_inputs).unwrap_or(0);
+                shared.prompt_ends.extend((0..partitions as i32).map(|index| ((topic.clone(), index), (0, 0))));
+            }
+            Ok(Outcome::Altered) | Err(Failure::Definite { error: ErrorCode::InvalidPartitions, .. }) => {
+                self.growing = None;
             }
             Ok(Outcome::Produced { partition, offset: Some(offset), .. }) => {
+                self.transaction.1.insert((topic.clone(), partition), offset.0 + 1);
                 self.ends.insert((topic, partition), offset.0 + 1);
             }
             Ok(_) => {}
             Err(_) => self.has_failed = true,
         }
-        let hurries = self.is_draining || cx.shared.servers.sql.first_ends.is_none();
+        let hurries = self.is_draining || shared.first_ends.is_none();
         cx.wake = Some(cx.now + if hurries { 1 } else { self.draw_pause() });
     }
 
