@@ -59,6 +59,7 @@ rules! {
     Stuck "stuck",
     WorkerFailed "worker-failed",
     WrongField "wrong-field",
+    WrongStatus "wrong-status",
 }
 
 /// The ledger of a run. An entry starts when it is added, and every case ends at the current time, so only the latest

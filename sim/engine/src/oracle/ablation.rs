@@ -109,6 +109,7 @@ impl Without {
             let faults = [
                 ("delayed_request", &mut spec.delayed_requests),
                 ("worker_kill", &mut spec.kills),
+                ("worker_kill", &mut spec.late_statuses),
                 ("worker_stop", &mut spec.stops),
                 ("worker_pause", &mut spec.pauses),
                 ("worker_partition", &mut spec.partitions),

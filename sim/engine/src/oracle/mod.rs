@@ -77,7 +77,8 @@ dispatch::register! {
 
 /// The rules for Connect workers.
 const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told \
-    config-linearizable fenced-offsets live-member-lost recovery row-repeated single-owner undisturbed worker-failed";
+    config-linearizable fenced-offsets live-member-lost recovery row-repeated single-owner undisturbed worker-failed \
+    wrong-status";
 
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the
 /// run for them, by the history checkers after the run, or as a by-product of the `consensus` oracle.

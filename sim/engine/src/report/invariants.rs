@@ -167,6 +167,11 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "Clients could not parse that schema.",
     ),
     (
+        "wrong-status",
+        Some("A Connect worker kept reporting a wrong status for a task."),
+        "An operator would restart a healthy task, or overlook one that does not run.",
+    ),
+    (
         "registry-failed",
         Some("A schema registry stopped working, or sent an impossible response."),
         "Serializers would fail until an operator intervenes.",

@@ -71,6 +71,10 @@ pub struct ConnectClusterSpec {
     /// The fault that stays after the cluster has recovered, if there is one. It takes the place of `failover`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingWorkerFault>,
+    /// The time between two checks of each worker's task statuses.
+    pub(crate) status_polls: u64,
+    /// The mean time between two kills of a worker as it writes a status, after which that request arrives late.
+    pub(crate) late_statuses: u64,
 }
 
 /// When an exactly-once source commits.
@@ -114,6 +118,8 @@ impl Default for ConnectClusterSpec {
             delayed_requests: 0,
             failover: false,
             bad_records: false,
+            status_polls: 0,
+            late_statuses: 0,
             lasting_fault: None,
         }
     }
@@ -155,6 +161,8 @@ impl ConnectClusterSpec {
             delayed_requests: some(400, 5, 30),
             failover: some(500, 1, 1) > 0,
             bad_records: some(400, 1, 1) > 0,
+            status_polls: SECOND * 7 / 10,
+            late_statuses: some(750, 12 * SECOND, 24 * SECOND),
             lasting_fault: None,
         }
     }
@@ -169,6 +177,7 @@ impl Scenario {
             return;
         }
         let mut spec = ConnectClusterSpec::draw(&mut rng);
+        spec.late_statuses = self.paced(spec.late_statuses);
         if self.rates.leap > 0 || spec.suspensions > 0 {
             spec.tombstone_retention = 0;
         }

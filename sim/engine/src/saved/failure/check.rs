@@ -357,6 +357,8 @@ fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Resu
         ("partitions", spec.partitions),
         ("suspensions", spec.suspensions),
         ("clock_jumps", spec.clock_jumps),
+        ("status_polls", spec.status_polls),
+        ("late_statuses", spec.late_statuses),
     ];
     let mut enabled = optional.into_iter().filter(|(_, value)| *value > 0);
     enabled.try_for_each(|(label, value)| {

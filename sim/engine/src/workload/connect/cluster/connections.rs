@@ -141,6 +141,19 @@ impl Connections {
         out.extend(std::mem::take(&mut self.all).into_keys().map(|conn| Effect::Disconnect { conn }));
     }
 
+    /// Gives up the connections that are about to send a request that contains `text`. Returns their last effects.
+    pub(super) fn detach(&mut self, text: &str) -> Vec<Effect> {
+        let has_text = |frame: Vec<u8>| String::from_utf8_lossy(&frame).contains(text);
+        let detached = self.all.extract_if(
+            ..,
+            |_, it| matches!(&it.outgoing[..], [Effect::Transmit { bytes, .. }] if has_text(bytes.concat())),
+        );
+        let effects =
+            detached.flat_map(|(conn, it)| it.outgoing.into_iter().chain([Effect::Disconnect { conn }])).collect();
+        self.backlogged.retain(|id| self.all.contains_key(id));
+        effects
+    }
+
     /// Blocks all traffic with a broker, also on new connections.
     pub(super) fn cut(&mut self, broker: String, until: u64) {
         for connection in self.all.values_mut().filter(|connection| connection.broker == broker) {

@@ -1,11 +1,12 @@
 //! Injects the faults of single workers. Some wait until a worker is about to send a critical request.
 
+use tidelog_core::client::Effect;
 use tidelog_core::rng::Rng;
 
 use super::settings::Setup;
 use super::traffic::Sent;
 use super::workers::Workers;
-use super::{around, worker_name};
+use super::{STATUS_TOPIC, around, worker_name};
 use crate::scenario::SECOND;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
@@ -23,6 +24,7 @@ enum Kind {
     Partition,
     Suspension,
     ClockJump,
+    LateStatus,
 }
 
 /// The request that an aimed fault waits for.
@@ -32,6 +34,7 @@ enum Aim {
     /// A request of the workers' leader.
     Leader(Sent),
     Rows,
+    Status,
 }
 
 const AIMS: [Aim; 9] = [
@@ -61,6 +64,8 @@ pub(super) struct Faults {
     setup: Setup,
     rng: Rng,
     scheduled: Vec<Scheduled>,
+    /// The traffic of killed workers that is still in the network, with its time of arrival.
+    pub(super) late: Vec<(u64, Effect)>,
 }
 
 impl Faults {
@@ -73,21 +78,27 @@ impl Faults {
             (Kind::Partition, spec.partitions),
             (Kind::Suspension, spec.suspensions),
             (Kind::ClockJump, spec.clock_jumps),
+            (Kind::LateStatus, spec.late_statuses),
         ];
         let first = |(kind, interval)| Scheduled { kind, interval, at: around(interval, &mut rng), aim: None };
         let scheduled = kinds.into_iter().filter(|(_, interval)| *interval > 0).map(first).collect();
-        Self { setup: setup.clone(), rng, scheduled }
+        Self { setup: setup.clone(), rng, scheduled, late: Vec::new() }
     }
 
     pub(super) fn next_fault(&self) -> Option<u64> {
-        self.scheduled.iter().map(|fault| fault.at).min()
+        self.scheduled.iter().map(|fault| fault.at).chain(self.late.iter().map(|(at, _)| *at)).min()
     }
 
     /// Injects or aims the faults that are due.
     pub(super) fn inject_due(&mut self, workers: &mut Workers, cx: &mut WorkloadContext<'_>) {
+        cx.net_effects.extend(self.late.extract_if(.., |(at, _)| *at <= cx.now).map(|(_, effect)| effect));
         self.scheduled.retain(|_| cx.now < self.setup.faults_end);
         while let Some(nth) = self.scheduled.iter().position(|fault| fault.at <= cx.now) {
             let fault = &mut self.scheduled[nth];
+            if fault.aim.is_none() && fault.kind == Kind::LateStatus {
+                (fault.at, fault.aim) = (self.setup.faults_end, Some(Aim::Status));
+                continue;
+            }
             if fault.aim.is_none() && self.rng.per_mille(self.setup.spec.aimed) {
                 (fault.at, fault.aim) = (cx.now + AIM_TIMEOUT, self.rng.pick(&AIMS).copied());
                 continue;
@@ -110,6 +121,7 @@ impl Faults {
             Some(Aim::Any(wanted)) => sent == wanted,
             Some(Aim::Leader(wanted)) => sent == wanted && worker == workers.leader,
             Some(Aim::Rows) => matches!(sent, Sent::Rows { .. }),
+            Some(Aim::Status) => matches!(sent, Sent::Status { .. }),
             None => false,
         };
         if let Some(nth) = self.scheduled.iter().position(hits).filter(|_| cx.now < self.setup.faults_end) {
@@ -154,6 +166,12 @@ impl Faults {
             Kind::Kill => {
                 workers.kill(worker, Some(lasts), cx);
                 ("worker_kill", format!("is killed and stays down for {millis} ms"))
+            }
+            Kind::LateStatus => {
+                let at = self.rng.between(cx.now + session, end + session);
+                self.late.extend(process.connections.detach(STATUS_TOPIC).into_iter().map(|effect| (at, effect)));
+                workers.kill(worker, Some(lasts / 4), cx);
+                ("worker_kill", format!("is killed, and its request is delayed by {} ms", (at - cx.now) / 1_000))
             }
             Kind::Stop => {
                 workers.stop(worker, Some(lasts / 2), cx.now);

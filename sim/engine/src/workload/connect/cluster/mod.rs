@@ -16,11 +16,13 @@ mod phases;
 mod process;
 mod rest;
 mod settings;
+mod statuses;
 mod task;
 mod traffic;
 mod workers;
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_core::connect::RestResponse;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Subject};
@@ -38,6 +40,7 @@ use phases::Phases;
 use process::Report;
 use rest::RestClient;
 use settings::Setup;
+use statuses::StatusCheck;
 use workers::Workers;
 
 /// Identifies the workers' client in the simulator. The workers choose the ids that they send.
@@ -72,6 +75,8 @@ pub(in crate::workload) fn programs(
         faults: Faults::new(&setup, stream(3)),
         rest: RestClient::new(&setup, stream(4)),
         phases: Phases::new(&setup, stream(5)),
+        statuses: StatusCheck::new(&setup),
+        status_responses: Vec::new(),
     };
     [Box::new(cluster), Box::new(Observer::new(config, spec.exactly_once.is_some()))]
 }
@@ -93,6 +98,8 @@ struct Cluster {
     faults: Faults,
     rest: RestClient,
     phases: Phases,
+    statuses: StatusCheck,
+    status_responses: Vec<RestResponse>,
 }
 
 impl Cluster {
@@ -108,8 +115,13 @@ impl Cluster {
             (cx.shared.workers.violation, cx.shared.workers.finished) = (Some(*violation), true);
             return self.workers.running().into_iter().for_each(|worker| self.workers.kill(worker, None, cx));
         }
-        let times =
-            [self.workers.next_step(), self.faults.next_fault(), self.rest.next_request(), self.phases.next_poll()];
+        let times = [
+            self.workers.next_step(),
+            self.faults.next_fault(),
+            self.rest.next_request(),
+            self.phases.next_poll(),
+            self.statuses.next_at,
+        ];
         cx.wake = times.into_iter().flatten().min();
     }
 
@@ -124,9 +136,13 @@ impl Cluster {
                     .fact(cx.recorder.stamp().fact(&sentence));
                 DetailedViolation::new("worker-failed", sentence, details)
             })?;
+            for response in std::mem::take(&mut self.status_responses) {
+                self.statuses.check(worker, &response, &mut self.workers, cx).map_or(Ok(()), Err)?;
+            }
         }
         self.workers.take_exits().into_iter().for_each(|worker| self.rest.on_exit(worker, cx));
         self.workers.start_due(cx);
+        self.statuses.poll(&mut self.workers, cx);
         self.rest.send_due(&mut self.workers, cx);
         Ok(())
     }
@@ -139,6 +155,7 @@ impl Cluster {
             }
             for report in std::mem::take(&mut process.reports) {
                 match report {
+                    Report::Response { id: statuses::FIRST_ID.., response, .. } => self.status_responses.push(response),
                     Report::Response { id, response, is_stale } => {
                         self.rest.on_response(id, &response, is_stale, cx)?
                     }
@@ -200,6 +217,7 @@ impl Program for Cluster {
     /// Killing this client kills all workers at once.
     fn restarted(&mut self, _: u64) -> Config {
         self.workers.discard_all();
+        self.faults.late.clear();
         self.config()
     }
 

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use tidelog_core::client::{Effect, Input};
 use tidelog_core::connect::{
-    FromTask, ProviderValues, RestRequest, RestResponse, State, TaskEffect, TaskInput, Worker, WorkerEffect,
-    WorkerInput,
+    FromTask, ProviderValues, RestRequest, RestResponse, State, TaskEffect, TaskId, TaskInput, ToTask, Worker,
+    WorkerEffect, WorkerInput,
 };
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Instant;
 
 use super::connections::{Connections, Owner};
 use super::settings::Setup;
+use super::statuses::Trouble;
 use super::task::HostedTask;
 use super::traffic::{self, Sent};
 use super::worker_name;
@@ -69,6 +70,7 @@ pub(super) struct Process {
     last_message_at: u64,
     /// The last second in which the process ran, and the number of steps in it.
     busy: (u64, u64),
+    pub(super) trouble: Trouble,
     pub(super) reports: Vec<Report>,
 }
 
@@ -93,6 +95,7 @@ impl Process {
             counter: 0,
             last_message_at: 0,
             busy: (0, 0),
+            trouble: Trouble::default(),
             reports: Vec::new(),
         }
     }
@@ -120,6 +123,12 @@ impl Process {
     /// Describes the tasks whose connectors are running.
     pub(super) fn running_tasks(&self) -> impl Iterator<Item = String> {
         self.tasks.values().filter_map(HostedTask::running)
+    }
+
+    /// Returns the running and paused tasks that have a lease, each with its state and the time of that.
+    pub(super) fn task_states(&self, now: u64) -> impl Iterator<Item = (&TaskId, &'static str, u64)> {
+        let leased = self.tasks.values().filter(move |task| task.lease > Some(self.clock.read(now).mono));
+        leased.filter_map(|task| task.state.map(|(state, at)| (&task.id, state, at)))
     }
 
     /// Returns the time of the next step.
@@ -165,7 +174,10 @@ impl Process {
 
     fn receive(&mut self, now: u64, owner: Owner, input: Input) {
         let message = match owner {
-            Owner::Worker => Message::Worker(WorkerInput::Net(input)),
+            Owner::Worker => {
+                self.trouble.on_input(&input, now);
+                Message::Worker(WorkerInput::Net(input))
+            }
             Owner::Task(key) => Message::Task(key, TaskInput::Net(input)),
         };
         self.enqueue(now, message);
@@ -204,7 +216,12 @@ impl Process {
                     self.tasks.insert(self.counter, task);
                 }
                 WorkerEffect::Task(id, message) => {
-                    if let Some((&key, _)) = self.tasks.iter().find(|(_, task)| task.id == id) {
+                    if let Some((&key, task)) = self.tasks.iter_mut().find(|(_, task)| task.id == id) {
+                        match message {
+                            ToTask::Lease { until, .. } => task.lease = task.lease.and(Some(until)),
+                            ToTask::Stop { .. } => task.lease = None,
+                            _ => {}
+                        }
                         self.pass(cx.now, Message::Task(key, TaskInput::Worker(message)));
                     }
                 }
@@ -247,6 +264,10 @@ impl Process {
 
     fn send_to_worker(&mut self, key: u64, message: FromTask, cx: &mut WorkloadContext<'_>) {
         let id = self.tasks[&key].id.clone();
+        if let (FromTask::Is(state), Some(task)) = (&message, self.tasks.get_mut(&key)) {
+            let names = [(State::Running, "RUNNING"), (State::Paused, "PAUSED")];
+            task.state = names.into_iter().find(|(known, _)| known == state).map(|(_, name)| (name, cx.now));
+        }
         match &message {
             FromTask::Stopped => {
                 assert!(!self.connections.has_open(Owner::Task(key)), "task {id} has stopped with open connections");
@@ -264,9 +285,15 @@ impl Process {
 
     fn transmit(&mut self, owner: Owner, effect: Effect, cx: &mut WorkloadContext<'_>) {
         let task = if let Owner::Task(key) = owner { self.tasks.get(&key) } else { None };
-        if let Effect::Transmit { bytes, .. } = &effect
-            && let Some(sent) = traffic::observe(self.index, task, bytes, cx)
-        {
+        let sent = if let Effect::Transmit { bytes, .. } = &effect {
+            traffic::observe(self.index, task, bytes, cx)
+        } else {
+            None
+        };
+        if owner == Owner::Worker {
+            self.trouble.on_effect(&effect, sent, cx.now);
+        }
+        if let Some(sent) = sent {
             if let (Sent::Rows { read_at }, Owner::Task(key)) = (sent, owner) {
                 self.tasks[&key].acted(read_at, "read a row that it then produced", cx);
             }

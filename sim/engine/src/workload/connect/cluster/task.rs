@@ -38,6 +38,10 @@ pub(super) struct HostedTask {
     pub(super) id: TaskId,
     pub(super) machine: Task,
     pub(super) alarm: Option<Instant>,
+    /// The state that the task has last reported in Kafka's words, unless it is waiting, and when it did so.
+    pub(super) state: Option<(&'static str, u64)>,
+    /// The end of its lease. A task that must stop has none.
+    pub(super) lease: Option<Instant>,
     worker: usize,
     name: TaskInstance,
     builtin: Builtin,
@@ -61,7 +65,19 @@ impl HostedTask {
         let (id, builtin) = (spec.id.clone(), spec.builtin.clone());
         let model = builtin.downcast_ref::<Model>().expect("the workload uses only its own connectors").clone();
         let name = TaskInstance::new(&id.connector, id.nth, &worker_name(worker));
-        Self { id, worker, name, machine: Task::new(spec), alarm: None, builtin, model, instance: None, latest: None }
+        Self {
+            id,
+            worker,
+            name,
+            machine: Task::new(spec),
+            alarm: None,
+            state: None,
+            lease: Some(Instant(0)),
+            builtin,
+            model,
+            instance: None,
+            latest: None,
+        }
     }
 
     /// Describes the task if its connector is running.

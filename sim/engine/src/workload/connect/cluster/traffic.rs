@@ -4,12 +4,13 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_core::kafka::batch::{Check, Record, views};
 use tidelog_core::kafka::{ApiKey, RequestBody, decode_request};
+use tidelog_core::rng::mix;
 use tidelog_properties::Subject;
 
 use super::connectors::parse_offset_record;
 use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
 use super::task::HostedTask;
-use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, worker_name};
+use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, worker_name};
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
@@ -35,6 +36,11 @@ pub(super) enum Sent {
     },
     Offsets,
     EndTxn,
+    Metadata,
+    /// A write to the status topic, with a hash of its first value.
+    Status {
+        hash: u64,
+    },
 }
 
 /// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit), and reports what it says about
@@ -49,6 +55,7 @@ pub(super) fn observe(
     let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
     match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, task) {
         (ApiKey::LeaveGroup, None) => return Some(Sent::LeaveGroup),
+        (ApiKey::Metadata, None) => return Some(Sent::Metadata),
         (ApiKey::Heartbeat, None) => return Some(Sent::Heartbeat),
         (ApiKey::JoinGroup | ApiKey::SyncGroup, None)
         | (ApiKey::InitProducerId | ApiKey::Produce | ApiKey::EndTxn, _) => {}
@@ -114,6 +121,10 @@ pub(super) fn observe(
         RequestBody::Produce(produce) if produce.topic_data.first()?.name == CONFIG_TOPIC => {
             records().for_each(|record| observe_config_record(worker, &record, cx));
             Some(Sent::ConfigRecords)
+        }
+        RequestBody::Produce(produce) if produce.topic_data.first()?.name == STATUS_TOPIC => {
+            let value = records().next()?.value.unwrap_or_default();
+            Some(Sent::Status { hash: value.iter().fold(0, |hash, byte| mix(hash ^ u64::from(*byte))) })
         }
         RequestBody::Produce(produce) => (produce.topic_data.first()?.name == OFFSETS_TOPIC).then_some(Sent::Offsets),
         _ => None,
