@@ -138,7 +138,7 @@ impl Without {
     fn remove_server_faults(&self, variations: &mut Variations) {
         // These faults have one rate, so each name disables them all.
         if ["server_kill", "server_pause", "server_partition"].iter().any(|name| self.0.contains(name)) {
-            variations.registry.iter_mut().for_each(|spec| spec.faults = 0);
+            variations.registry.iter_mut().for_each(|spec| (spec.faults, spec.absence) = (0, 0));
             variations.proxy.iter_mut().for_each(|spec| spec.faults = 0);
             variations.sql.iter_mut().for_each(|spec| spec.faults = 0);
         }

@@ -45,6 +45,9 @@ pub struct RegistrySpec {
     pub outages: u64,
     /// The value converter of the standalone Connect worker and of the cluster of workers, if it uses the registries.
     pub converter: Option<SchemaFormat>,
+    /// How long one registry is paused at the end of the faults, so that it falls behind compaction. 0 disables that.
+    /// Otherwise the clients also delete most subjects that they no longer use.
+    pub(crate) absence: u64,
 }
 
 impl Default for RegistrySpec {
@@ -57,6 +60,7 @@ impl Default for RegistrySpec {
             tombstone_retention: 0,
             outages: 0,
             converter: None,
+            absence: 0,
         }
     }
 }
@@ -71,14 +75,18 @@ impl Scenario {
         // A leap of a broker's clock removes tombstones sooner than any reader can notice.
         let removes_tombstones = rng.per_mille(700) && self.rates.leap == 0;
         self.variations.registry = Some(RegistrySpec {
-            pause: self.paced(rng.between(SECOND / 4, SECOND * 3 / 4)),
+            pause: self.paced(rng.between(SECOND / 6, SECOND / 2)),
             faults: self.paced(rng.between(3 * SECOND, 8 * SECOND)),
             timeout: rng.between(SECOND, 4 * SECOND),
             compact_after: rng.between(SECOND / 2, 2 * SECOND),
             tombstone_retention: if removes_tombstones { rng.between(4 * SECOND, 8 * SECOND) } else { 0 },
             outages: rng.between(50, 300),
             converter: FORMATS.get(rng.below(FORMATS.len() as u64 + 1) as usize).copied(),
+            absence: 0,
         });
+        if let Some(spec) = self.variations.registry.as_mut().filter(|_| removes_tombstones && rng.per_mille(850)) {
+            (spec.compact_after, spec.tombstone_retention, spec.absence) = (SECOND / 2, 2 * SECOND, 8 * SECOND);
+        }
         // The cluster's bad records have no schema. A converter registers one for them that allows any value, and the
         // registry then rightly refuses the next schema of the rows.
         if self.variations.registry.is_some_and(|spec| spec.converter.is_some()) {

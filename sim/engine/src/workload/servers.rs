@@ -65,6 +65,8 @@ struct Process<S: Service> {
     inbox: VecDeque<Event<S::Message>>,
     alarm: Option<u64>,
     paused_until: u64,
+    /// Whether the pause lasts until the faults end, and a load balancer sends no requests meanwhile.
+    is_suspended: bool,
     has_exited: bool,
 }
 
@@ -115,9 +117,25 @@ impl<S: Service> Servers<S> {
         self.slots.push(Slot::Down { until: at, previous: None });
     }
 
-    /// Queues a message for the next [`Servers::run`]. Returns false if the process is down.
+    pub(super) fn is_available(&self, index: usize) -> bool {
+        matches!(self.slots.get(index), Some(Slot::Up(process)) if !process.is_suspended)
+    }
+
+    /// Suspends a process until the faults end, and spares it the other faults. Returns false if it is down.
+    pub(super) fn suspend(&mut self, index: usize, cx: &mut WorkloadContext<'_>) -> bool {
+        let Slot::Up(process) = &mut self.slots[index] else { return false };
+        (process.is_suspended, process.paused_until) = (true, self.faults_end);
+        cx.shared
+            .servers
+            .lines
+            .push((Some("server_pause"), format!("{} is paused until the faults end", Self::name(index))));
+        true
+    }
+
+    /// Queues a message for the next [`Servers::run`]. Returns false if the process is not available.
     pub(super) fn send(&mut self, index: usize, message: S::Message) -> bool {
-        let Some(Slot::Up(process)) = self.slots.get_mut(index) else { return false };
+        let is_available = self.is_available(index);
+        let (Some(Slot::Up(process)), true) = (self.slots.get_mut(index), is_available) else { return false };
         process.inbox.push_back(Event::Message(message));
         true
     }
@@ -157,7 +175,7 @@ impl<S: Service> Servers<S> {
     fn inject_fault(&mut self, cx: &mut WorkloadContext<'_>) {
         self.next_fault_at = cx.now + self.rng.between(self.fault_interval / 4, self.fault_interval * 7 / 4);
         let index = self.rng.below(self.slots.len() as u64) as usize;
-        let Slot::Up(process) = &mut self.slots[index] else { return };
+        let (true, Slot::Up(process)) = (self.is_available(index), &mut self.slots[index]) else { return };
         let longest = if self.rng.per_mille(500) { PAUSE_MAX } else { PAUSE_MAX / 10 };
         let until = (cx.now + self.rng.between(1_000, longest)).min(self.faults_end);
         let millis = (until - cx.now) / 1_000;
@@ -198,12 +216,14 @@ impl<S: Service> Servers<S> {
                     inbox: VecDeque::from([Event::Wake]),
                     alarm: None,
                     paused_until: 0,
+                    is_suspended: false,
                     has_exited: false,
                 }));
             }
             if let Slot::Up(process) = slot
                 && process.paused_until <= cx.now
             {
+                process.is_suspended = false;
                 reports.extend(process.run(index, cx).into_iter().map(|output| (index, Report::Output(output))));
             }
         }

@@ -287,13 +287,14 @@ fn check_registry(scenario: &Scenario) -> Result<(), String> {
     }
     within("pause (microseconds)", spec.pause, 1_000..=10 * SECOND)?;
     within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("absence (microseconds)", spec.absence, 0..=DURATION_MAX)?;
     within("outages", spec.outages, PER_MILLE)?;
     within("timeout (microseconds)", spec.timeout, SECOND..=10 * SECOND)?;
     within("compact_after (microseconds)", spec.compact_after, SECOND / 10..=5 * SECOND)?;
     if spec.tombstone_retention == 0 {
         return Ok(());
     }
-    within("tombstone_retention (microseconds)", spec.tombstone_retention, 4 * SECOND..=DURATION_MAX)
+    within("tombstone_retention (microseconds)", spec.tombstone_retention, 2 * SECOND..=DURATION_MAX)
 }
 
 fn check_proxy(scenario: &Scenario) -> Result<(), String> {

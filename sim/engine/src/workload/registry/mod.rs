@@ -63,13 +63,14 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         config,
         servers: Servers::new(settings, REGISTRIES, spec.faults, scenario.chaos, stream(2)),
         gateway: Gateway::new(spec, scenario.chaos, stream(6)),
-        traffic: Traffic::new(stream(3)),
+        traffic: Traffic::new(stream(3), spec.absence > 0),
         rng: stream(4),
         checker: Checker::default(),
         phase: Phase::Traffic { next_at: 0 },
         scheduled: Vec::new(),
         pending: BTreeMap::new(),
         requests: 0,
+        absence_at: (spec.absence > 0).then(|| scenario.chaos.saturating_sub(spec.absence)),
     };
     let creator = client_config(scenario, "registry-setup", &mut stream(5));
     vec![Box::new(host), Box::new(TopicCreator::new(scenario, (DEFAULT_TOPIC, 1), configs, creator))]
@@ -97,6 +98,8 @@ struct Host {
     scheduled: Vec<(u64, usize, Request)>,
     pending: BTreeMap<u64, Sent>,
     requests: u64,
+    /// When a registry is to be suspended for the rest of the faults.
+    absence_at: Option<u64>,
 }
 
 impl Host {
@@ -137,7 +140,13 @@ impl Host {
 
     fn send_due(&mut self, now: u64) {
         let due: Vec<_> = self.scheduled.extract_if(.., |(at, ..)| *at <= now).collect();
-        for (_, server, request) in due {
+        for (_, mut server, request) in due {
+            if self.spec.absence > 0
+                && matches!(self.phase, Phase::Traffic { .. })
+                && !self.servers.is_available(server)
+            {
+                server = (server + 1) % REGISTRIES;
+            }
             self.requests += 1;
             let sent = Sent { number: self.requests, request, server, at: now };
             if self.servers.send(server, (sent.number, request.call())) {
@@ -214,6 +223,12 @@ impl Host {
     }
 
     fn run(&mut self, cx: &mut WorkloadContext<'_>) {
+        if self.absence_at.is_some_and(|at| (at..cx.faults_end).contains(&cx.now))
+            && let Some(idle) = (0..REGISTRIES).find(|it| self.pending.values().all(|sent| sent.server != *it))
+            && self.servers.suspend(idle, cx)
+        {
+            self.absence_at = None;
+        }
         self.send_due(cx.now);
         self.gateway.forward(&mut self.servers, cx);
         for (server, report) in self.servers.run(cx) {

@@ -24,6 +24,8 @@ struct Registered {
 #[derive(Debug)]
 pub(super) struct Traffic {
     rng: Rng,
+    /// Whether subjects are deleted at the end of their generation.
+    cleans_up: bool,
     draws: u64,
     schemas: Vec<Schema>,
     registered: Vec<Registered>,
@@ -34,8 +36,8 @@ fn recent<T: Copy>(items: &[T], rng: &mut Rng) -> Option<T> {
 }
 
 impl Traffic {
-    pub(super) fn new(rng: Rng) -> Self {
-        Self { rng, draws: 0, schemas: Vec::new(), registered: Vec::new() }
+    pub(super) fn new(rng: Rng, cleans_up: bool) -> Self {
+        Self { rng, cleans_up, draws: 0, schemas: Vec::new(), registered: Vec::new() }
     }
 
     /// Returns a subject of the generation after the current one.
@@ -74,6 +76,12 @@ impl Traffic {
     /// Draws requests that are sent at the same time, each to another registry.
     pub(super) fn draw(&mut self) -> Vec<Request> {
         self.draws += 1;
+        if self.cleans_up && self.draws.is_multiple_of(GENERATION_DRAWS) {
+            let generation = self.draws / GENERATION_DRAWS - 1;
+            let delete =
+                |kind| Request::Delete { subject: Subject { generation, kind }, version: None, is_permanent: false };
+            return [Kind::Deleted, Kind::Referring, Kind::InContext].map(delete).into();
+        }
         let kind = Kind::ALL[self.rng.below(Kind::ALL.len() as u64) as usize];
         let subject = Subject { generation: self.draws / GENERATION_DRAWS, kind };
         let setting = if self.rng.per_mille(300) { Setting::Mode } else { Setting::Compatibility };
