@@ -40,7 +40,7 @@ pub struct SqlSpec {
     /// Whether the queries have distinct kinds and share their inputs, which then have `records` records in all. One
     /// input gains a partition, and the last records follow an idle period and a restart of all queries.
     pub(crate) shared_inputs: bool,
-    /// The mean time between two moments at which some queries fail, and restart with another cache size. 0 disables that.
+    /// The mean time between two failures of some queries, which restart with another cache size. 0 disables that.
     pub(crate) restarts: u64,
 }
 
