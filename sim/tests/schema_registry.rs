@@ -54,6 +54,14 @@ fn registries_agree_under_faults_and_compaction() {
 
 #[test]
 #[ignore = "slow"]
+fn responses_follow_the_model() {
+    let mut variations = registries();
+    variations["registry"]["sessions"] = json!(2);
+    assert_passes(&variations, &["registry_response_modelled"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn proxies_skip_no_record_when_responses_are_lost() {
     let mut variations = proxies();
     variations["registry"] = json!({"pause": SECOND, "outages": 300});

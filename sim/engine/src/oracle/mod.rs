@@ -107,7 +107,11 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
          unbalanced-accounts copied-twice not-copied hanging-transaction stuck-lso",
     ),
     ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
-    ("registry", "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed"),
+    (
+        "registry",
+        "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed \
+         registry-wrong-response",
+    ),
     ("proxy", "proxy-skip proxy-wrong-record proxy-wrong-user proxy-failed"),
     (
         "sql",

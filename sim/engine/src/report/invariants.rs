@@ -167,6 +167,11 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "Clients could not parse that schema.",
     ),
     (
+        "registry-wrong-response",
+        Some("A schema registry sent a response that no order of the requests explains."),
+        "Clients would get a wrong id or version, or a change would be wrongly accepted or refused.",
+    ),
+    (
         "wrong-status",
         Some("A Connect worker kept reporting a wrong status for a task."),
         "An operator would restart a healthy task, or overlook one that does not run.",

@@ -45,6 +45,8 @@ pub struct RegistrySpec {
     pub outages: u64,
     /// The value converter of the standalone Connect worker and of the cluster of workers, if it uses the registries.
     pub converter: Option<SchemaFormat>,
+    /// The number of clients whose responses are compared with a model.
+    pub(crate) sessions: u32,
     /// How long one registry is paused at the end of the faults, so that it falls behind compaction. 0 disables that.
     /// Otherwise the clients also delete most subjects that they no longer use.
     pub(crate) absence: u64,
@@ -60,6 +62,7 @@ impl Default for RegistrySpec {
             tombstone_retention: 0,
             outages: 0,
             converter: None,
+            sessions: 0,
             absence: 0,
         }
     }
@@ -82,6 +85,7 @@ impl Scenario {
             tombstone_retention: if removes_tombstones { rng.between(4 * SECOND, 8 * SECOND) } else { 0 },
             outages: rng.between(50, 300),
             converter: FORMATS.get(rng.below(FORMATS.len() as u64 + 1) as usize).copied(),
+            sessions: if self.is_focused() { 2 } else { 1 },
             absence: 0,
         });
         if let Some(spec) = self.variations.registry.as_mut().filter(|_| removes_tombstones && rng.per_mille(850)) {

@@ -287,6 +287,7 @@ fn check_registry(scenario: &Scenario) -> Result<(), String> {
     }
     within("pause (microseconds)", spec.pause, 1_000..=10 * SECOND)?;
     within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("sessions", spec.sessions.into(), 0..=8)?;
     within("absence (microseconds)", spec.absence, 0..=DURATION_MAX)?;
     within("outages", spec.outages, PER_MILLE)?;
     within("timeout (microseconds)", spec.timeout, SECOND..=10 * SECOND)?;

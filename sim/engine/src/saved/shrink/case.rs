@@ -114,6 +114,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.mirror.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.tombstone_retention = 0),
+    |it| it.variations.registry.iter_mut().for_each(|spec| spec.sessions = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.absence = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.outages = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.converter = None),

@@ -16,7 +16,7 @@ use super::request::{Request, Schema, Setting, Subject, context_of};
 /// The value of a property that is either true or absent.
 const PRESENT: Option<&str> = Some("present");
 
-type Checked = Result<(), Box<DetailedViolation>>;
+pub(super) type Checked = Result<(), Box<DetailedViolation>>;
 
 /// A request that a registry has received.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +43,11 @@ pub(super) struct Reply {
 }
 
 impl Reply {
+    /// Returns whether a request that has failed certainly has no effect.
+    pub(super) fn is_refused(&self) -> bool {
+        self.status < 500 || self.body["message"].as_str().is_some_and(|it| it.contains("changed nothing"))
+    }
+
     /// Returns a violation. `observed` completes the sentence "Registry 1 ...".
     pub(super) fn violation(
         &self,
@@ -177,12 +182,10 @@ impl Checker {
             return;
         };
         let position = changes.iter().position(|it| it.sent.number == reply.sent.number).expect("it was sent");
-        let is_refused =
-            reply.status < 500 || reply.body["message"].as_str().is_some_and(|it| it.contains("changed nothing"));
         if reply.status == 200 {
             changes[position].acknowledged_at = Some(reply.at);
             changes[position].id = reply.body["id"].as_i64();
-        } else if is_refused {
+        } else if reply.is_refused() {
             changes.remove(position);
         }
     }

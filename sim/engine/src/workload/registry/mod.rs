@@ -3,13 +3,16 @@
 //! The registries are the production code. They receive [registrations, lookups, deletions and settings](traffic) at
 //! the same time, so that their writes fence each other. The [checker] sees every response, and a
 //! [final check](final_check) compares their state with that of a registry that has replayed the compacted topic.
+//! [Sessions](session) compare each response with a model.
 //! Converters and proxies reach the registries through a [gateway].
 
 mod checker;
 mod final_check;
 mod gateway;
+mod model;
 mod request;
 mod server;
+mod session;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -30,8 +33,10 @@ use crate::scenario::{RegistrySpec, SECOND, Scenario};
 use checker::{Checker, Reply, Sent};
 use final_check::{FinalCheck, Step};
 use gateway::Gateway;
+use model::Operation;
 use request::Request;
 use server::{Output, Server};
+use session::Session;
 use traffic::Traffic;
 
 pub(super) const CLIENT_ID: &str = "registry";
@@ -70,6 +75,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         scheduled: Vec::new(),
         pending: BTreeMap::new(),
         requests: 0,
+        sessions: (0..spec.sessions.into()).map(Session::new).collect(),
         absence_at: (spec.absence > 0).then(|| scenario.chaos.saturating_sub(spec.absence)),
     };
     let creator = client_config(scenario, "registry-setup", &mut stream(5));
@@ -98,6 +104,7 @@ struct Host {
     scheduled: Vec<(u64, usize, Request)>,
     pending: BTreeMap<u64, Sent>,
     requests: u64,
+    sessions: Vec<Session>,
     /// When a registry is to be suspended for the rest of the faults.
     absence_at: Option<u64>,
 }
@@ -106,6 +113,27 @@ impl Host {
     /// Schedules requests for consecutive registries, starting with the one after `previous`.
     fn spread(&mut self, requests: Vec<Request>, previous: usize, at: u64) {
         self.scheduled.extend((previous + 1..).zip(requests).map(|(nth, request)| (at, nth % REGISTRIES, request)));
+    }
+
+    /// Starts a round of each session that is ready. Its requests race on several registries, or share a write on one.
+    fn start_rounds(&mut self, now: u64) {
+        for session in self.sessions.iter_mut().filter(|session| session.awaited == 0) {
+            if session.has_many_doubts() {
+                *session = Session::new(session.context + u64::from(self.spec.sessions));
+            }
+            let first = self.rng.below(REGISTRIES as u64) as usize;
+            let spread = self.rng.below(2) as usize;
+            for (nth, operation) in session.draw_round(&mut self.rng).into_iter().enumerate() {
+                let request = Request::Session(session.context, operation);
+                self.scheduled.push((now + 1, (first + nth * spread) % REGISTRIES, request));
+            }
+        }
+    }
+
+    /// Returns the session of a request and its operation, if it has one.
+    fn session_of(&mut self, sent: Sent) -> Option<(&mut Session, Operation)> {
+        let Request::Session(context, operation) = sent.request else { return None };
+        Some((self.sessions.iter_mut().find(|session| session.context == context)?, operation))
     }
 
     /// Schedules the next requests of the current phase.
@@ -119,6 +147,7 @@ impl Host {
                     let previous = self.rng.below(REGISTRIES as u64) as usize;
                     self.spread(requests, previous, now + 1);
                 }
+                self.start_rounds(now);
             }
             Phase::Draining if is_quiet => {
                 self.phase = Phase::Checking(FinalCheck::new(&mut self.traffic, &self.checker));
@@ -146,6 +175,15 @@ impl Host {
                 && !self.servers.is_available(server)
             {
                 server = (server + 1) % REGISTRIES;
+            }
+            if matches!(request, Request::Session(..)) {
+                // A session's requests wait for a registry that is up, so that each round ends with a response or a loss.
+                let Some(up) = (server..server + REGISTRIES).find(|it| self.servers.is_available(it % REGISTRIES))
+                else {
+                    self.scheduled.push((now + RETRY_BACKOFF, server, request));
+                    continue;
+                };
+                server = up % REGISTRIES;
             }
             self.requests += 1;
             let sent = Sent { number: self.requests, request, server, at: now };
@@ -175,6 +213,10 @@ impl Host {
         let line = format!("registry {}: {}, sent at {}: {status} {body:.300}", sent.server + 1, sent.request, sent.at);
         cx.shared.servers.lines.push((None, line));
         let reply = Reply { sent, at: cx.now, status: *status, body: serde_json::from_str(body).unwrap_or_default() };
+        if let Some((session, operation)) = self.session_of(sent) {
+            cx.shared.count_work("registry_response_modelled", u64::from(reply.status < 500));
+            return session.on_ended(operation, sent, Some(&reply));
+        }
         self.checker.on_reply(&reply)?;
         match (sent.request, reply.status) {
             (Request::Register(..), 200) => cx.shared.count_work("schema_registered", 1),
@@ -216,7 +258,11 @@ impl Host {
                 self.gateway.on_ended(server, cx);
                 let lost: Vec<Sent> = self.pending.values().copied().filter(|it| it.server == server).collect();
                 self.pending.retain(|_, sent| sent.server != server);
-                lost.into_iter().for_each(|sent| self.on_failed(sent, cx.now));
+                for sent in lost {
+                    self.on_failed(sent, cx.now);
+                    self.session_of(sent)
+                        .map_or(Ok(()), |(session, operation)| session.on_ended(operation, sent, None))?;
+                }
             }
         }
         Ok(())

@@ -5,6 +5,8 @@ use std::fmt;
 use serde_json::{Value as Json, json};
 use tidelog_registry::Call;
 
+use super::model::Operation;
+
 /// The start of the name of every subject. It sets them apart from those of converters.
 const PREFIX: &str = "subject-";
 const OTHER_CONTEXT: &str = ":.other:";
@@ -83,7 +85,7 @@ pub(super) enum Setting {
 }
 
 impl Setting {
-    fn path(self) -> &'static str {
+    pub(super) fn path(self) -> &'static str {
         if self == Self::Mode { "mode" } else { "config" }
     }
 
@@ -109,6 +111,8 @@ pub(super) enum Request {
     FindId(Subject, i64),
     /// Lists the versions of a subject, or else of all, including the soft-deleted ones.
     List(Option<Subject>),
+    /// An operation of the [session](super::session) with this context.
+    Session(u64, Operation),
 }
 
 impl Request {
@@ -116,7 +120,7 @@ impl Request {
     pub(super) fn changed_subject(self) -> Option<Subject> {
         match self {
             Self::Register(subject, _) | Self::Delete { subject, .. } | Self::Set(subject, ..) => Some(subject),
-            Self::Get(..) | Self::FindSchema(..) | Self::FindId(..) | Self::List(_) => None,
+            Self::Get(..) | Self::FindSchema(..) | Self::FindId(..) | Self::List(_) | Self::Session(..) => None,
         }
     }
 
@@ -136,6 +140,10 @@ impl Request {
             Self::FindId(subject, id) => ("GET", format!("/schemas/ids/{id}?subject={subject}")),
             Self::List(Some(subject)) => ("GET", format!("/schemas?deleted=true&subjectPrefix={subject}")),
             Self::List(None) => ("GET", format!("/schemas?deleted=true&subjectPrefix=:*:{PREFIX}")),
+            Self::Session(context, operation) => {
+                let (method, target, _) = operation.http(context);
+                (method, target)
+            }
         }
     }
 
@@ -143,6 +151,7 @@ impl Request {
         let body = match self {
             Self::Register(_, schema) | Self::FindSchema(_, schema) => schema.body().to_string(),
             Self::Set(_, setting, Some(value)) => json!({ setting.member(): value }).to_string(),
+            Self::Session(context, operation) => operation.http(context).2.to_string(),
             _ => String::new(),
         };
         let (method, target) = self.method_and_target();
@@ -159,6 +168,7 @@ impl fmt::Display for Request {
         match self {
             Self::Register(_, schema) | Self::FindSchema(_, schema) => write!(f, " with schema #{}", schema.number),
             Self::Set(.., Some(value)) => write!(f, " with {value}"),
+            Self::Session(_, operation) => write!(f, " ({operation:?})"),
             _ => Ok(()),
         }
     }

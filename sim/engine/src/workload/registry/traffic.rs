@@ -127,7 +127,7 @@ impl Traffic {
                 vec![Request::Get(subject, Setting::Mode), Request::Set(subject, Setting::Mode, mode)]
             }
             Request::Set(subject, setting, _) => vec![Request::Get(subject, setting)],
-            Request::Get(..) | Request::FindSchema(..) | Request::FindId(..) | Request::List(_) => Vec::new(),
+            _ => Vec::new(),
         }
     }
 }
