@@ -341,12 +341,11 @@ impl ConsumerGroups {
                 }
                 self.committed(at, &request, targets.into_iter().zip(errors));
             }
-            (RequestBody::TxnOffsetCommit(request), ResponseBody::TxnOffsetCommit(response)) => {
-                if response.topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0) {
-                    let writes =
-                        self.groups.get_mut(&request.group_id).into_iter().flat_map(|it| it.commits.values_mut());
-                    writes.flatten().filter(|write| write.began == at).for_each(|write| write.ended = Some(self.seq));
-                }
+            (RequestBody::TxnOffsetCommit(request), ResponseBody::TxnOffsetCommit(response))
+                if response.topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0) =>
+            {
+                let writes = self.groups.get_mut(&request.group_id).into_iter().flat_map(|it| it.commits.values_mut());
+                writes.flatten().filter(|write| write.began == at).for_each(|write| write.ended = Some(self.seq));
             }
             (RequestBody::OffsetFetch(request), ResponseBody::OffsetFetch(response)) => {
                 self.check_fetched_offsets((at, connection), response, partitions);

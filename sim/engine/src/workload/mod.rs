@@ -145,8 +145,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(proxy::programs(scenario, mutants));
     programs.extend(scaling::programs(scenario));
     programs.extend(share_group::programs(scenario));
-    programs.extend(sql::programs(scenario, mutants));
-    programs.extend(misbehaving_consumers::program(scenario));
+    programs.extend(sql::programs(scenario, mutants).into_iter().chain(misbehaving_consumers::program(scenario)));
     programs
 }
 

@@ -4,10 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
 
-use super::request::Setting;
-
 /// The scope after those of the subjects, which is the context. Schemas may refer to the versions of subject 0.
 pub(super) const CONTEXT: u64 = 3;
+
+/// A setting of a subject.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Setting {
+    Compatibility,
+    Mode,
+}
+
+impl Setting {
+    pub(super) fn path(self) -> &'static str {
+        if self == Self::Mode { "mode" } else { "config" }
+    }
+
+    /// Returns the member that holds the value, in a request and in a response.
+    pub(super) fn member(self) -> &'static str {
+        if self == Self::Mode { "mode" } else { "compatibilityLevel" }
+    }
+}
 
 /// An Avro record with at most one field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use tidelog_registry::Call;
 
 use super::model::Operation;
+pub(super) use super::model::Setting;
 
 /// The start of the name of every subject. It sets them apart from those of converters.
 const PREFIX: &str = "subject-";
@@ -74,24 +75,6 @@ impl Schema {
     pub(super) fn number_in(response: &Json) -> Option<u64> {
         let schema: Json = serde_json::from_str(response["schema"].as_str()?).ok()?;
         schema["doc"].as_str()?.parse().ok()
-    }
-}
-
-/// A setting of a subject.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Setting {
-    Compatibility,
-    Mode,
-}
-
-impl Setting {
-    pub(super) fn path(self) -> &'static str {
-        if self == Self::Mode { "mode" } else { "config" }
-    }
-
-    /// Returns the member that holds the value, in a request and in a response.
-    pub(super) fn member(self) -> &'static str {
-        if self == Self::Mode { "mode" } else { "compatibilityLevel" }
     }
 }
 

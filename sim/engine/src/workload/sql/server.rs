@@ -326,7 +326,8 @@ impl Server {
 
     /// Ends attempts as a host does whose thread has failed. The worker keeps the tasks, so they restart at once.
     fn fail_queries(&mut self, share: u64) {
-        let failed: Vec<_> = self.queries.extract_if(.., |_, _| self.rng.per_mille(share)).collect();
+        let failed: BTreeMap<_, _>;
+        (failed, self.queries) = std::mem::take(&mut self.queries).into_iter().partition(|_| self.rng.per_mille(share));
         for (_, HostedQuery { task, attempt, name, .. }) in failed {
             self.end_query(task);
             self.stores.entry(name).or_default().crash(&mut self.rng);

@@ -144,12 +144,14 @@ impl Connections {
     /// Gives up the connections that are about to send a request that contains `text`. Returns their last effects.
     pub(super) fn detach(&mut self, text: &str) -> Vec<Effect> {
         let has_text = |frame: Vec<u8>| String::from_utf8_lossy(&frame).contains(text);
-        let detached = self.all.extract_if(
-            ..,
-            |_, it| matches!(&it.outgoing[..], [Effect::Transmit { bytes, .. }] if has_text(bytes.concat())),
-        );
-        let effects =
-            detached.flat_map(|(conn, it)| it.outgoing.into_iter().chain([Effect::Disconnect { conn }])).collect();
+        let mut effects = Vec::new();
+        self.all.retain(|&conn, it| {
+            let is_detached = matches!(&it.outgoing[..], [Effect::Transmit { bytes, .. }] if has_text(bytes.concat()));
+            if is_detached {
+                effects.extend(it.outgoing.drain(..).chain([Effect::Disconnect { conn }]));
+            }
+            !is_detached
+        });
         self.backlogged.retain(|id| self.all.contains_key(id));
         effects
     }

@@ -19,6 +19,7 @@ mod settings;
 mod statuses;
 mod task;
 mod traffic;
+mod trouble;
 mod workers;
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};

@@ -12,9 +12,9 @@ use tidelog_core::time::Instant;
 
 use super::connections::{Connections, Owner};
 use super::settings::Setup;
-use super::statuses::Trouble;
 use super::task::HostedTask;
 use super::traffic::{self, Sent};
+use super::trouble::Trouble;
 use super::worker_name;
 use crate::machine::clock::Clock;
 use crate::scenario::SECOND;

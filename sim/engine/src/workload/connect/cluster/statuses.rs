@@ -3,16 +3,14 @@
 //! The time counts only while the ledger has no entry that covers it, and the brokers serve both the task's owner and
 //! the responding worker without trouble.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use tidelog_core::client::{Effect, Input};
 use tidelog_core::connect::{RestRequest, RestResponse};
 use tidelog_core::id::NodeId;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::settings::Setup;
-use super::traffic::Sent;
 use super::worker_name;
 use super::workers::Workers;
 use crate::disturbances::{Disturbance, Rule};
@@ -21,64 +19,8 @@ use crate::workload::program::WorkloadContext;
 
 /// The ids of the requests start here, above those of the [REST client](super::rest).
 pub(super) const FIRST_ID: u64 = 1 << 32;
-/// How long a status may stay wrong, and the longest wait for an untroubled broker's response, in microseconds.
+/// How long a status may stay wrong, in microseconds.
 const WRONG_MAX: u64 = 2 * SECOND;
-const RESPONSE_TIME_MAX: u64 = SECOND;
-
-/// Finds the signs of trouble in a worker's own traffic: new or lost connections, slow responses, and retries.
-#[derive(Debug, Default)]
-pub(super) struct Trouble {
-    last_at: u64,
-    /// For each connection, the pending requests, since when the first has waited, and the start of its response.
-    waits: BTreeMap<u64, (u32, u64, Vec<u8>)>,
-    statuses: BTreeSet<u64>,
-}
-
-impl Trouble {
-    pub(super) fn on_effect(&mut self, effect: &Effect, sent: Option<Sent>, now: u64) {
-        self.last_at = self.last_at(now);
-        match effect {
-            Effect::Transmit { conn, .. } => {
-                let (count, since, _) = self.waits.entry(*conn).or_default();
-                *since = if *count == 0 { now } else { *since };
-                *count += 1;
-            }
-            // A connection that is being opened waits like a request.
-            Effect::Connect { conn, .. } => _ = self.waits.insert(*conn, (1, now, Vec::new())),
-            Effect::Disconnect { conn } => self.on_input(&Input::Disconnected { conn: *conn }, now),
-            _ => {}
-        }
-        if sent == Some(Sent::Metadata) || matches!(sent, Some(Sent::Status { hash }) if !self.statuses.insert(hash)) {
-            self.last_at = now;
-        }
-    }
-
-    pub(super) fn on_input(&mut self, input: &Input, now: u64) {
-        self.last_at = self.last_at(now);
-        match input {
-            Input::Received { conn, bytes } => {
-                let (count, since, buffer) = self.waits.entry(*conn).or_default();
-                buffer.extend_from_slice(bytes);
-                while let Some(size) = buffer.first_chunk().map(|it| 4 + u32::from_be_bytes(*it) as usize)
-                    && size <= buffer.len()
-                {
-                    buffer.drain(..size);
-                    (*count, *since) = (count.saturating_sub(1), now);
-                }
-            }
-            Input::Connected { conn } | Input::Disconnected { conn } => {
-                self.waits.remove(conn);
-                self.last_at = now;
-            }
-            _ => {}
-        }
-    }
-
-    fn last_at(&self, now: u64) -> u64 {
-        let is_waiting = self.waits.values().any(|(count, since, _)| *count > 0 && since + RESPONSE_TIME_MAX < now);
-        if is_waiting { now } else { self.last_at }
-    }
-}
 
 #[derive(Debug)]
 pub(super) struct StatusCheck {
@@ -118,7 +60,8 @@ impl StatusCheck {
         cx: &WorkloadContext<'_>,
     ) -> Option<DetailedViolation> {
         let body = response.body.as_ref().filter(|_| response.code == 200)?;
-        let earlier: BTreeMap<_, _> = self.wrong.extract_if(.., |(responder, ..), _| *responder == worker).collect();
+        let earlier: BTreeMap<_, _>;
+        (earlier, self.wrong) = std::mem::take(&mut self.wrong).into_iter().partition(|((it, ..), _)| *it == worker);
         let responder = workers.process(worker)?;
         let responder_troubled_at = responder.trouble.last_at(cx.now).max(responder.paused_until);
         for owner in workers.running() {
@@ -135,7 +78,7 @@ impl StatusCheck {
                     .into_iter()
                     .flat_map(|it| [Disturbance::Revoked(it), Disturbance::Quota(it), Disturbance::Throttled(it)]);
                 let causes = (1..=self.brokers)
-                    .map(|node| Disturbance::Slow(NodeId(node)))
+                    .flat_map(|node| [Disturbance::Slow(NodeId(node)), Disturbance::FullDisk(NodeId(node))])
                     .chain(rights)
                     .chain([Disturbance::Network]);
                 if is_right || cx.disturbances.excuse(Rule::WrongStatus, causes, since) {
