@@ -9,7 +9,8 @@
 //!
 //! Call it with the records of `__consumer_offsets`, in the order of each partition. All times are the timestamps of
 //! those records. Each comes from the clock of the coordinator that wrote the record, so clock skew and clock jumps need
-//! no tolerance. The times inside the values, on which the coordinator relies, are not used.
+//! no tolerance. The times inside the values, on which the coordinator relies, are not used. A KIP-848 group writes the
+//! removal of a member only after its previous write, so report that moment with [`OffsetExpiry::member_leaves`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +73,8 @@ pub struct OffsetExpiry {
     members: BTreeMap<String, (Members, Stamp)>,
     /// The topic names that each member of a KIP-848 group subscribes to, by group and member id.
     subscriptions: BTreeMap<String, BTreeMap<String, Vec<String>>>,
+    /// When each member whose removal is not yet written began to leave, by group and member id.
+    departures: BTreeMap<(String, String), Timestamp>,
     committed_at: BTreeMap<OffsetKey, (Timestamp, Stamp)>,
     situations: BTreeSet<&'static str>,
 }
@@ -147,15 +150,22 @@ impl OffsetExpiry {
         self.subscriptions.entry(group.to_owned()).or_default();
     }
 
+    /// Records that a member asks to leave, or that its coordinator removes it. `at` is from that broker's clock.
+    pub fn member_leaves(&mut self, group: &str, member: &str, at: Timestamp) {
+        let earliest = self.departures.entry((group.to_owned(), member.to_owned())).or_insert(at);
+        *earliest = at.min(*earliest);
+    }
+
     /// Records the topics of a member of a KIP-848 group, or `None` if it is removed.
     fn member_changed(&mut self, group: String, member: String, topics: Option<Vec<String>>, at: Timestamp) {
+        let left = if topics.is_none() { self.departures.remove(&(group.clone(), member.clone())) } else { None };
         let subscriptions = self.subscriptions.entry(group.clone()).or_default();
         match topics {
             Some(topics) => subscriptions.insert(member, topics),
             None => subscriptions.remove(&member),
         };
         let members = if subscriptions.is_empty() {
-            Members::Empty(at)
+            Members::Empty(left.map_or(at, |left| left.min(at)))
         } else {
             Members::Consumers(subscriptions.values().flatten().cloned().collect())
         };

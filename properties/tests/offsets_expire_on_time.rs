@@ -197,6 +197,20 @@ fn only_a_request_removes_fresh_offsets_or_a_group_with_members() {
 }
 
 #[test]
+fn retention_begins_when_the_last_member_leaves_even_if_that_is_written_late() {
+    for delay in [RETENTION_MS - 1, RETENTION_MS] {
+        let mut coordinator = Coordinator::new();
+        assert_eq!(coordinator.run(&[Step::Commit("orders"), Step::Wait(RETENTION_MS)], None), Ok(()));
+        coordinator.checker.member_leaves(GROUP, "member", Timestamp(coordinator.now));
+        coordinator.now += delay;
+        let mut member_key = key(5);
+        member_key.put(&"member".to_owned());
+        assert_eq!(coordinator.write(member_key, None), Ok(None));
+        assert_eq!(coordinator.write(offset_key("orders"), None).is_ok(), delay == RETENTION_MS);
+    }
+}
+
+#[test]
 fn offsets_of_other_topics_may_be_removed_with_their_topic() {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.run(&[Step::Commit("temporary")], None), Ok(()));

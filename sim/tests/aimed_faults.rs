@@ -55,7 +55,13 @@ fn damage_is_found_by_the_read_that_it_was_aimed_at() {
 fn perturbed_run_checks_the_isr_and_the_assignments() {
     let perturbations = json!({"sites": 1_000, "interval": 8 * SECOND, "job_time": SECOND / 10, "short_lag": true});
     let variations = json!({"perturbations": perturbations, "consumer_protocol": {"misbehaviour": 100}});
-    let tally = passing(scenario(4, variations)).tally;
+    let mut scenario = scenario(4, variations);
+    let group = json!({
+        "members": 1, "assignor": 2, "named": false, "session": SECOND, "rebalance": 2 * SECOND,
+        "pause": 100_000, "commits": 100, "leaves": 0, "sleeps": 0,
+    });
+    scenario.groups.push(serde_json::from_value(group).expect("a valid group"));
+    let tally = passing(scenario).tally;
     assert!(tally.faults.get("perturbation") >= Some(&3), "{:?}", tally.faults);
     for situation in ["checked:stale-isr", "consumer_group_described"] {
         assert!(tally.marks.contains_key(situation), "no {situation} in {:?}", tally.marks);

@@ -69,6 +69,7 @@ impl Oracle for GroupsOracle {
             }
         }
         let Event::MemberRemoved { group, member, named, missed } = emitted.event else { return };
+        self.offsets_log.iter_mut().for_each(|log| log.checker.member_leaves(group, member, emitted.clocks.wall));
         let rule = match missed {
             // The coordinator has not yet read the heartbeats that arrived during its own pause.
             _ if emitted.after_pause => "pause-blamed",
@@ -89,7 +90,7 @@ impl Oracle for GroupsOracle {
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
         self.checker.at(cx.now);
         if let Some(log) = &mut self.offsets_log {
-            log.on_request(&received.request.body);
+            log.on_request(&received.request.body, received.wall);
         }
         // `received.raft_groups` does not resolve the names of topics that the run deletes. A deletion by name removes
         // the committed offsets of the newest incarnation.

@@ -7,6 +7,7 @@ use tidelog_core::controller::command::TopicKind;
 use tidelog_core::id::{Offset, RaftGroupId};
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::kafka::batch::{Check, views};
+use tidelog_core::time::Timestamp;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::offset_expiry::OffsetExpiry;
 
@@ -31,9 +32,12 @@ impl OffsetsLog {
         Self { checker, ends: BTreeMap::new() }
     }
 
-    /// Exempts the groups whose offsets a request removes, or gives another retention time.
-    pub(super) fn on_request(&mut self, request: &RequestBody) {
+    /// Exempts the groups whose offsets a request removes, or gives another retention time. Notes who leaves a group.
+    pub(super) fn on_request(&mut self, request: &RequestBody, wall: Timestamp) {
         match request {
+            RequestBody::ConsumerGroupHeartbeat(leave) if leave.member_epoch == -1 => {
+                self.checker.member_leaves(&leave.group_id, &leave.member_id, wall);
+            }
             RequestBody::DeleteGroups(delete) => delete.groups_names.iter().for_each(|it| self.checker.exempt(it)),
             RequestBody::ConsumerGroupHeartbeat(heartbeat) => self.checker.may_upgrade(&heartbeat.group_id),
             RequestBody::OffsetDelete(delete) => self.checker.exempt(&delete.group_id),
