@@ -399,10 +399,10 @@ impl AccessOracle {
                 )?;
             }
             (ResponseBody::Fetch(it), [model]) if pending.is_first => {
-                let records = it.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
-                let bytes = records.map(|it| it.len() as u64).sum();
-                // A denied fetch gets no records, so its client gains nothing if it is not muted.
-                if bytes > 0 || errors.is_empty() {
+                let mut partitions = it.responses.iter().flat_map(|topic| &topic.partitions);
+                let bytes = partitions.clone().flat_map(|it| &it.records).map(|it| it.len() as u64).sum();
+                // A refused fetch gets no records, so its client gains nothing if it is not muted.
+                if bytes > 0 || errors.is_empty() && partitions.all(|it| it.error_code == 0) {
                     state.charge(conn, (applied, model), FETCH_QUOTA, bytes, now);
                 }
             }

@@ -195,8 +195,11 @@ impl ScalingOperator {
         let same = latest.as_ref().and_then(|latest| of_topic.iter().find(|it| it.index == latest.index));
         let partition = *same.or(self.rng.pick(&of_topic))?;
         self.latest = Some(partition.clone());
+        // A cancellation pins the original brokers, so an internal topic that began with few replicas would keep them.
+        let may_return_to = |original: &Vec<_>| original.len() >= 3 || self.plain_topics.contains(&topic);
+        let may_cancel = partition.original.as_ref().is_some_and(may_return_to);
         let change = match (self.rng.below(20), latest) {
-            (0..6, _) if partition.original.is_some() => Reassignment::Cancel,
+            (0..6, _) if may_cancel => Reassignment::Cancel,
             (0..8, Some(latest)) if latest.target.len() >= 3 => Reassignment::Brokers(latest.target),
             (8, _) => return Some(partitions(PartitionOperation::Elect(Election::Preferred, None))),
             (9, _) => Reassignment::Unpin,
