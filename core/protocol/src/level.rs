@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -88,6 +88,9 @@ impl FeatureLevel {
     /// The first level with share groups (KIP-932).
     #[doc(hidden)]
     pub const SHARE_GROUPS: Self = Self(11);
+    /// The first level at which nodes pass on what they know about other members.
+    #[doc(hidden)]
+    pub const MEMBER_GOSSIP: Self = Self(12);
 
     /// Returns the formats written at this level.
     ///
@@ -143,6 +146,7 @@ impl FeatureLevel {
             },
             10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.formats() },
             11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.formats() },
+            12 => Formats { envelope: 14, formation: 14, ..Self::SHARE_GROUPS.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -83,6 +83,30 @@ fn host_receives_the_addresses_of_the_members() {
 }
 
 #[test]
+fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
+    for (level, is_passed_on) in [(FeatureLevel::SHARE_GROUPS, false), (FeatureLevel::MEMBER_GOSSIP, true)] {
+        let mut cluster = founded(3, |cluster| {
+            cluster.options.membership.peer_address = Some(PeerAddress::new("a", 1));
+            cluster.newest.extend((1..=3).map(|id| (NodeId(id), level)));
+        });
+        cluster.join([4, 5]);
+        let stopped = cluster.stop(NodeId(5));
+        cluster.lose(NodeId(5));
+        cluster.loses = |from, to, _| [from.0, to.0].contains(&5) && ![from.0, to.0].contains(&4);
+        cluster.watch = Some(|_, node, seen| match seen {
+            Seen::Effect(Effect::Peers(table)) if node == TWO => {
+                Some(table.members.as_ref()?[&NodeId(5)].address.as_ref()?.to_string())
+            }
+            _ => None,
+        });
+        cluster
+            .start_joiner(5, Some(stopped), |options| options.membership.peer_address = Some(PeerAddress::new("b", 2)));
+        cluster.pass(Duration::from_secs(3));
+        assert_eq!(cluster.log.last().is_some_and(|it| it == "b:2"), is_passed_on, "level {level}");
+    }
+}
+
+#[test]
 fn cluster_of_an_earlier_release_grows_after_its_upgrade() {
     let mut cluster = founded(1, |cluster| {
         cluster.newest = [(ONE, FeatureLevel(8))].into();

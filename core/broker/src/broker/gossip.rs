@@ -54,6 +54,7 @@ impl Broker {
         self.cluster.report_high_watermarks(&self.replicas, &self.config);
         self.cluster.report_deletions(&self.replicas, &self.config);
         self.gossip_moves(status.disk_full);
+        self.gossip_addresses();
         self.cluster.preferred.update(now, &self.replicas);
         let settings = (&self.config, &self.options);
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {

@@ -82,6 +82,30 @@ impl Broker {
         }
     }
 
+    /// Adds the addresses of unregistered nodes to the statuses of this gossip round. Such a node may have moved, and
+    /// may reach only one member. That member passes its address on, so that the others connect to it.
+    pub(super) fn gossip_addresses(&mut self) {
+        if self.cluster.level() < FeatureLevel::MEMBER_GOSSIP {
+            return;
+        }
+        let node = self.config.node;
+        let received = self.cluster.peers.addresses(self.options.broker_session_timeout);
+        let first_hand = received.filter(|(sender, (subject, _))| sender == subject);
+        let mut addresses: Vec<_> = first_hand.map(|(_, address)| address.clone()).collect();
+        let mut receivers = self.cluster.others(node, self.replicas.image());
+        if let Some(own) = &self.options.membership.peer_address
+            && (!self.registered() || self.unregistered_profile().is_some())
+        {
+            addresses.push((node, own.clone()));
+            // The member in `--join` may be newer than the image.
+            receivers.extend(self.cluster.formation().contacts());
+        }
+        for to in receivers {
+            self.cluster.envelope(&self.config, to).status.get_or_insert_default().members.addresses =
+                addresses.clone();
+        }
+    }
+
     /// Whether this node is only a controller, and the image does not show that yet. It must not register until then,
     /// because replicas could be placed on it.
     pub(super) fn awaits_controller_role(&self) -> bool {
@@ -124,7 +148,12 @@ impl Broker {
         }
         if self.emits_peers() {
             let cluster = if membership == Membership::Member { self.cluster.id() } else { ClusterId::ZERO };
-            let table = peer_table(node, cluster, self.cluster.level(), image);
+            let mut table = peer_table(node, cluster, self.cluster.level(), image);
+            for (_, (other, address)) in self.cluster.peers.addresses(self.options.broker_session_timeout) {
+                if let Some(entry) = table.members.as_mut().and_then(|members| members.get_mut(other)) {
+                    entry.address = Some(address.clone());
+                }
+            }
             if self.cluster.members.table.as_ref() != Some(&table) {
                 out.push(Effect::Peers(Box::new(table.clone())));
                 self.cluster.members.table = Some(table);

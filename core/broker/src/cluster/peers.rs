@@ -5,7 +5,9 @@
 
 use crate::collections::VecMap;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::membership::PeerAddress;
 use crate::peer::BrokerStatus;
+use crate::peer::members::MembersStatus;
 use crate::time::{Duration, Instant};
 
 #[derive(Default, Debug)]
@@ -22,6 +24,8 @@ struct Peer {
     high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
     /// Its latest [`BrokerStatus::controller_log_ends`].
     controller_log_ends: Vec<(ReplicaId, Index)>,
+    /// The part of its latest gossip round that concerns the members.
+    members: MembersStatus,
 }
 
 /// The observed state of the other brokers.
@@ -40,6 +44,9 @@ impl Peers {
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
             peer.controller_log_ends.clone_from(&status.controller_log_ends);
+            if status.lists_all_leaders || status.members != MembersStatus::default() {
+                peer.members.clone_from(&status.members);
+            }
             if status.high_watermarks.is_some() {
                 peer.high_watermarks.clone_from(&status.high_watermarks);
             }
@@ -92,6 +99,12 @@ impl Peers {
     /// Returns whether a broker is connected, has sent a message within `timeout`, and is not shutting down.
     pub(crate) fn is_up(&self, node: NodeId, timeout: Duration) -> bool {
         self.peers.get(&node).is_some_and(|peer| !peer.lost && self.silence(peer) < timeout && peer.stopping.is_none())
+    }
+
+    /// Returns the addresses of unregistered nodes that the brokers which are up have sent, each with its sender.
+    pub(crate) fn addresses(&self, timeout: Duration) -> impl Iterator<Item = (NodeId, &(NodeId, PeerAddress))> {
+        let up = self.peers.iter().filter(move |(node, _)| self.is_up(**node, timeout));
+        up.flat_map(|(sender, peer)| peer.members.addresses.iter().map(|address| (*sender, address)))
     }
 
     /// Returns the highest high watermark of a partition in the brokers' latest reports.

@@ -80,6 +80,10 @@ impl Formation {
         self.next_send = Instant::default();
     }
 
+    pub(crate) fn contacts(&self) -> impl Iterator<Item = NodeId> {
+        self.joining.contacts.iter().copied()
+    }
+
     /// Records the members that the metadata image lists.
     pub(crate) fn set_members(&mut self, members: VecMap<NodeId, DirectoryId>) {
         self.joining.members = Some(members);
@@ -191,6 +195,6 @@ impl Formation {
 
     /// Returns the nodes that receive this one's `Hello` and `Join` messages.
     pub(super) fn recipients(&self) -> Vec<NodeId> {
-        self.other_voters().chain(self.joining.contacts.iter().copied()).collect()
+        self.other_voters().chain(self.contacts()).collect()
     }
 }

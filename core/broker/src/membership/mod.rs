@@ -222,7 +222,7 @@ pub struct PeerTable {
 pub struct PeerEntry {
     /// Its data directory.
     pub directory: DirectoryId,
-    /// Its address, if it has registered one.
+    /// The address that it announces while it starts, or else the one that it has registered.
     pub address: Option<PeerAddress>,
 }
 

@@ -45,13 +45,16 @@ impl ProfileRecord {
             2 => NodeRole::Broker,
             _ => return None,
         };
-        let address = match (self.host.len(), u16::try_from(self.port).ok()?) {
-            (0, 0) => None,
-            (1..=NAME_BYTES_MAX, port @ 1..) => Some(PeerAddress::new(self.host, port)),
-            _ => return None,
-        };
+        let has_address = !self.host.is_empty() || self.port > 0;
+        let address = if has_address { Some(parse_address(self.host, self.port)?) } else { None };
         Some(Profile { role, address, voters: parse_voters(self.voters)? })
     }
+}
+
+/// Returns `None` if the host or the port is out of range.
+pub(crate) fn parse_address(host: String, port: u32) -> Option<PeerAddress> {
+    let port = u16::try_from(port).ok()?;
+    (port > 0 && (1..=NAME_BYTES_MAX).contains(&host.len())).then(|| PeerAddress::new(host, port))
 }
 
 /// Validates an optional number of voters. Returns `None` if it is out of range.

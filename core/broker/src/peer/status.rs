@@ -55,6 +55,7 @@ pub(super) struct Wire {
     /// This field and the following ones exist since envelope version 11.
     #[prost(btree_map = "uint64, int64", tag = "7")]
     deleted_below: BTreeMap<u64, i64>,
+    /// Since envelope version 14.
     #[prost(message, optional, tag = "8")]
     members: Option<members::Wire>,
     #[prost(message, optional, tag = "9")]
@@ -64,7 +65,9 @@ pub(super) struct Wire {
 impl Wire {
     /// Returns the lowest feature level whose envelopes can carry this status.
     pub(super) fn level(&self) -> FeatureLevel {
-        if self.deleted_below.is_empty() && self.members.is_none() && self.moves.is_none() {
+        if self.members.is_some() {
+            FeatureLevel::MEMBER_GOSSIP
+        } else if self.deleted_below.is_empty() && self.moves.is_none() {
             FeatureLevel::BROKER_STATE
         } else {
             FeatureLevel::SCALING
