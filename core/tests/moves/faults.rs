@@ -203,3 +203,23 @@ fn move_of_a_partition_without_a_leader_says_so_and_can_be_cancelled() {
     fixture.start(stopped);
     fixture.assert_ends_on(&[1]);
 }
+
+#[test]
+fn leader_epoch_does_not_go_back_when_a_broker_deletes_its_replica() {
+    let mut fixture = Fixture::new(4, &[1, 2, 3], 1);
+    fixture.cluster.spoils = |envelope| {
+        if envelope.to == NodeId(2) {
+            envelope.leading.clear();
+            envelope.status.iter_mut().for_each(|status| status.lists_all_leaders = false);
+        }
+    };
+    fixture.move_to(&[3, 2, 1]);
+    fixture.elect(Election::Preferred);
+    fixture.until("broker 3 leads", |it| it.leads(3));
+    fixture.pass(500);
+    let epoch = fixture.cluster.metadata_at(NodeId(2)).topics[0].partitions[0].leader_epoch;
+    fixture.move_to(&[3, 1, 4]);
+    fixture.until("broker 2 deletes its replica", |it| it.replica(2).is_none());
+    let partition = fixture.cluster.metadata_at(NodeId(2)).topics.remove(0).partitions.remove(0);
+    assert!(partition.leader_id == -1 || partition.leader_epoch >= epoch, "{partition:?} after epoch {epoch}");
+}

@@ -78,7 +78,8 @@ impl Broker {
         stopped.into_iter().for_each(|group| self.replicas.stop(group));
         recoveries.into_iter().for_each(|(group, recovery)| self.replicas.recover_from(group, recovery));
         for group in removed.iter().copied().take(count) {
-            let replica = self.replicas.get(group).map(|local| local.raft.replica());
+            let (replica, term) = self.replicas.get(group).map(|it| (it.raft.replica(), it.raft.term())).unzip();
+            self.cluster.leaders.expire_before(group, term.unwrap_or_default());
             out.event(Event::Placement(PlacementEvent::Deleted { group, replica }));
             self.remove_group(group, out);
             self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));

@@ -88,6 +88,12 @@ impl Leaders {
         true
     }
 
+    /// Marks the route as lost if it is older than `term`, that of a local replica which is being deleted. Otherwise
+    /// Metadata would return to an earlier leader epoch.
+    pub(crate) fn expire_before(&mut self, group: RaftGroupId, term: Term) {
+        self.routes.entry(group).and_modify(|route| route.lost |= route.term < term);
+    }
+
     /// Marks the routes to `node` as lost, except those in `leading`, which lists all that it leads. A broker without a
     /// replica has no other way to learn that a leader stepped down and has no successor.
     pub(crate) fn retain_announced(&mut self, node: NodeId, leading: &[(RaftGroupId, Term)]) {
