@@ -10,6 +10,7 @@ use tidelog_core::peer::Envelope;
 use super::support::{Fixture, MANY, assert_error, freeze_image, freeze_replica};
 use crate::support::disk::MemoryDisk;
 use crate::support::members::DECOMMISSION;
+use crate::support::requests::batch;
 
 pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
 const DRY_RUN: Election = Election::Unclean { is_dry_run: true, may_be_empty: false };
@@ -254,4 +255,17 @@ fn recovery_is_not_replaced_while_its_survivor_has_older_metadata() {
     fixture.until("the survivor leads", |it| it.leads(1));
     fixture.start(lost);
     fixture.assert_ends_on(&[1, 2]);
+}
+
+#[test]
+fn recovered_partition_keeps_its_min_insync_replicas() {
+    let mut fixture = Fixture::new(5, &[1, 2, 3], 1);
+    fixture.configure("min.insync.replicas", Some("2"));
+    let lost = fixture.stop([1, 2]);
+    assert_error(&fixture.elect(RECOVER), ErrorCode::None, "");
+    let conn = fixture.cluster.connect_to(NodeId(3));
+    let response = fixture.cluster.produce(NodeId(3), conn, "t", batch(None, &["one copy"], 1));
+    assert_eq!(response.error_code, ErrorCode::NotEnoughReplicas.code());
+    fixture.start(lost);
+    fixture.assert_ends_on(&[1, 2, 3]);
 }

@@ -120,7 +120,6 @@ impl View for BrokerView<'_> {
             term: raft.term(),
             leading: raft.leading(),
             serving_term: raft.serves_in().ok_or_else(|| replica.not_serving_error()),
-            voters: raft.voters(),
             in_sync: 1 + raft.in_sync_followers().count(),
             log_start: log.log_start(),
             next_offset: log.next_offset(),

@@ -90,8 +90,15 @@ impl Image {
 
     /// Returns the number of replicas that a partition is expected to have in sync, even in the middle of a move.
     pub(crate) fn established_replicas(&self, partition: &PartitionInfo) -> usize {
-        let original = self.move_of(partition.group).map_or(usize::MAX, |running| running.original.len());
-        partition.replicas.len().min(original)
+        let target = partition.replicas.len();
+        match self.move_of(partition.group) {
+            // A forced recovery leaves one replica, but does not lower the replication factor.
+            Some(running) if running.original.len() == 1 && self.was_recovered(partition.group) => {
+                target.max(running.restore.len())
+            }
+            Some(running) => target.min(running.original.len()),
+            None => target,
+        }
     }
 
     /// Returns whether the replica on `node` can be rebuilt after it has lost its state. That takes a majority of other

@@ -36,8 +36,6 @@ pub(crate) struct PartitionView {
     pub(crate) leading: bool,
     /// The term in which the replica serves clients, or the error to return to them.
     pub(crate) serving_term: Result<Term, ErrorCode>,
-    /// The number of voting replicas.
-    pub(crate) voters: usize,
     /// The size of the ISR, including this replica. Meaningful only on the leader.
     pub(crate) in_sync: usize,
     /// The log start offset.

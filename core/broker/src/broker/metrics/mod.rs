@@ -274,10 +274,11 @@ impl Broker {
             metrics.move_remaining_bytes = metrics.move_remaining_bytes.saturating_add(remaining_bytes);
         }
         if let Some(leader) = view.partition(partition.group).ok().filter(|replica| replica.serving_term.is_ok()) {
-            let min_in_sync = usize::try_from(leader.config.min_insync_replicas).unwrap_or(0).min(leader.voters);
+            let replicas = image.established_replicas(partition);
+            let min_in_sync = usize::try_from(leader.config.min_insync_replicas).unwrap_or(0).min(replicas);
             metrics.leaders += 1;
             metrics.last_stable_offset_lag += leader.next_offset.0.abs_diff(leader.last_stable.0);
-            metrics.under_replicated += u64::from(leader.in_sync < image.established_replicas(partition));
+            metrics.under_replicated += u64::from(leader.in_sync < replicas);
             metrics.under_min_isr += u64::from(leader.in_sync < min_in_sync);
         }
     }

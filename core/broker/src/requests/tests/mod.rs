@@ -93,7 +93,6 @@ impl Harness {
             term: Term(4),
             leading: true,
             serving_term: Ok(Term(4)),
-            voters: 3,
             in_sync: 3,
             log_start: Offset(10),
             next_offset: Offset(100),
