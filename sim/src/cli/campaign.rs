@@ -1,6 +1,6 @@
 //! The report of a campaign: the results of many seeds, in a file that can be resumed and merged.
 //!
-//! Every field except the timings is a sum over seeds, and each seed counts once. The report is therefore the same
+//! Every field except the timings and the branches is a sum over seeds, and each seed counts once. The report is therefore the same
 //! regardless of the order of the seeds and the number of processes that ran them.
 
 use std::collections::BTreeMap;
@@ -58,6 +58,12 @@ pub(crate) struct Campaign {
     /// The cases of each rule that a disturbance can excuse.
     #[serde(default)]
     rules: BTreeMap<String, Cases>,
+    /// The number of runs that continued a seed from a rare moment.
+    #[serde(default)]
+    pub(crate) branches: u64,
+    /// The saved runs of those that failed.
+    #[serde(default)]
+    pub(crate) failed_branches: BTreeMap<String, Verdict>,
     pub(crate) timings: Timings,
 }
 
@@ -112,6 +118,8 @@ impl Campaign {
             situations: report::marked_situations().map(|name| (name.to_owned(), 0)).collect(),
             pairs: PairTable::default(),
             rules: BTreeMap::new(),
+            branches: 0,
+            failed_branches: BTreeMap::new(),
             timings: Timings::default(),
         }
     }
@@ -146,13 +154,15 @@ impl Campaign {
     fn is_consistent(&self) -> bool {
         let failed = self.failures.values().map(|failure| failure.seeds);
         let occurred = self.faults.values().chain(self.situations.values()).chain(self.pairs.counts()).copied();
-        let sums = [self.simulated_seconds, self.steps, self.acknowledged, self.read, self.timings.job_millis];
+        let sums =
+            [self.simulated_seconds, self.steps, self.acknowledged, self.read, self.branches, self.timings.job_millis];
         let in_range = self.simulated_micros < 1_000_000 && sums.iter().all(|sum| *sum < SUM_MAX);
         let is_valid = |failure: &Failure| {
             let ran = self.next_from(failure.seed) != Some(failure.seed);
             ran && failure.seeds > 0 && !matches!(failure.verdict, Verdict::Pass | Verdict::Vacuous)
         };
         in_range
+            && self.failed_branches.values().all(|verdict| !matches!(verdict, Verdict::Pass | Verdict::Vacuous))
             && self.rules.values().all(|cases| cases.checked.max(cases.excused) < SUM_MAX)
             && self.failures.values().all(is_valid)
             && occurred.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
@@ -297,6 +307,8 @@ impl Campaign {
             cases.excused += more.excused;
         }
         self.pairs.join(&other.pairs);
+        self.branches += other.branches;
+        self.failed_branches.extend(other.failed_branches.clone());
         self.timings.job_millis += other.timings.job_millis;
         Ok(())
     }
@@ -317,8 +329,8 @@ impl Campaign {
 
     /// The failing verdict with the lowest exit code, or `Pass`.
     pub(crate) fn verdict(&self) -> Verdict {
-        let most_severe = self.failures.values().min_by_key(|failure| (failure.verdict, failure.seed));
-        most_severe.map_or(Verdict::Pass, |failure| failure.verdict)
+        let of_seeds = self.failures.values().map(|failure| &failure.verdict);
+        of_seeds.chain(self.failed_branches.values()).min().copied().unwrap_or(Verdict::Pass)
     }
 
     /// A summary for the terminal.
@@ -339,6 +351,13 @@ impl Campaign {
             }
             let commands = report::Commands::of_seed(*seed, &plant);
             text += &format!("  {}\n  {}\n", commands.replay(), commands.show());
+        }
+        if self.branches > 0 {
+            text += &format!("{} branches from rare moments\n", self.branches);
+        }
+        for (file, verdict) in &self.failed_branches {
+            let replay = report::Commands::of_file(file, &plant).replay();
+            text += &format!("{}  a branch\n  {}\n", verdict.name().to_uppercase(), tidelog_text::escape(&replay));
         }
         text + &report::unreached(self.seeds, |name| self.occurred(name))
     }

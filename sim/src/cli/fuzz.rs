@@ -12,9 +12,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tidelog_core::mutants::Mutants;
+use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::{Outcome, Verdict};
 
 use super::args::{Fuzz, Merge};
+use super::branches::Branches;
 use super::campaign::Campaign;
 use super::expect::Expected;
 use super::pool::{self, Variant};
@@ -32,9 +34,22 @@ const SHARD_STRIDE: u64 = 1 << 40;
 
 /// A message from a job to the main thread.
 enum JobEvent {
-    Started { job: u64, seed: u64 },
-    Finished { job: u64, outcome: Box<Outcome> },
-    Exited { job: u64 },
+    Started {
+        job: u64,
+        seed: u64,
+    },
+    Finished {
+        job: u64,
+        outcome: Box<Outcome>,
+    },
+    /// A branch has ended. `saved` is its saved run.
+    Branched {
+        outcome: Box<Outcome>,
+        saved: String,
+    },
+    Exited {
+        job: u64,
+    },
 }
 
 /// The seeds that remain to be run, in ascending order.
@@ -154,7 +169,10 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
 /// The worker threads of a campaign.
 struct Jobs {
     mutants: Mutants,
+    mutant: Option<String>,
     seeds: Arc<Mutex<Seeds>>,
+    /// A campaign with `--seeds` has none, because its result must not depend on the order of its seeds.
+    branches: Option<Arc<Branches>>,
     stop: Arc<AtomicBool>,
     events: (mpsc::Sender<JobEvent>, mpsc::Receiver<JobEvent>),
     jobs: BTreeMap<u64, Job>,
@@ -175,7 +193,10 @@ impl Jobs {
         signal_hook::flag::register(signal_hook::consts::SIGINT, Arc::clone(&stop))
             .map_err(|error| error.to_string())?;
         let seeds = Arc::new(Mutex::new(seeds));
-        let mut jobs = Self { mutants, seeds, stop, events: mpsc::channel(), jobs: BTreeMap::new(), next: 0 };
+        let branches = args.seeds.is_none().then(Arc::default);
+        let mutant = args.plant.mutant.clone();
+        let mut jobs =
+            Self { mutants, mutant, seeds, branches, stop, events: mpsc::channel(), jobs: BTreeMap::new(), next: 0 };
         let count = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
         (0..count).for_each(|_| jobs.start());
         Ok(jobs)
@@ -184,6 +205,8 @@ impl Jobs {
     fn start(&mut self) {
         let (job, variant, events) = (self.next, Variant::from(self.mutants), self.events.0.clone());
         let (seeds, stop) = (Arc::clone(&self.seeds), Arc::clone(&self.stop));
+        let branches = self.branches.clone();
+        let planted = SavedFailure { mutant: self.mutant.clone(), ..SavedFailure::default() };
         let abandoned = Arc::new(AtomicBool::new(false));
         self.jobs.insert(job, Job { seed: None, abandoned: Arc::clone(&abandoned) });
         self.next += 1;
@@ -194,9 +217,15 @@ impl Jobs {
                 if events.send(JobEvent::Started { job, seed }).is_err() {
                     return;
                 }
-                let mut outcome = pool::run_seed(seed, &variant);
+                let mut world = pool::world_of(seed, &variant);
+                let mut outcome = pool::finish(&mut world);
                 if report::failed(&outcome) {
                     pool::repeat(&mut outcome, &variant);
+                } else if let Some((branch, outcome)) = branches.as_ref().and_then(|it| it.run(&world, variant.mutants))
+                {
+                    let (scenario, plan) = branch.inputs();
+                    let saved = failure::write_with(scenario, plan, Some(&planted));
+                    let _ = events.send(JobEvent::Branched { outcome: Box::new(outcome), saved });
                 }
                 if events.send(JobEvent::Finished { job, outcome: Box::new(outcome) }).is_err() {
                     return;
@@ -215,7 +244,7 @@ impl Jobs {
             let now = Instant::now();
             self.discount_pause((now - std::mem::replace(&mut last_poll, now)).saturating_sub(2 * POLL_INTERVAL));
             match event {
-                Ok(event) => self.on_event(event, campaign),
+                Ok(event) => self.on_event(event, campaign, &args.report),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => unreachable!("`self` holds a sender"),
             }
@@ -231,7 +260,7 @@ impl Jobs {
         campaign.save(&args.report)
     }
 
-    fn on_event(&mut self, event: JobEvent, campaign: &mut Campaign) {
+    fn on_event(&mut self, event: JobEvent, campaign: &mut Campaign, report_file: &Path) {
         match event {
             JobEvent::Started { job, seed } => {
                 if let Some(job) = self.jobs.get_mut(&job) {
@@ -247,6 +276,15 @@ impl Jobs {
                     println!("{:#x} {} [{}]", outcome.seed, report::sentence(&outcome), report::oracle(&outcome));
                 } else if outcome.verdict == Verdict::Vacuous {
                     println!("{:#x} tested too little [vacuous]", outcome.seed);
+                }
+            }
+            JobEvent::Branched { outcome, saved } => {
+                campaign.branches += 1;
+                if report::failed(&outcome) {
+                    let file = report_file.with_extension(format!("branch-{:#x}.txt", outcome.seed));
+                    println!("{} {} [{}]", file.display(), report::sentence(&outcome), report::oracle(&outcome));
+                    out::write(&file, &saved).unwrap_or_else(|error| eprintln!("tidelog-sim: {error}"));
+                    campaign.failed_branches.insert(file.display().to_string(), outcome.verdict);
                 }
             }
             JobEvent::Exited { job } => drop(self.jobs.remove(&job)),

@@ -6,6 +6,7 @@ mod out;
 #[cfg(feature = "mutants")]
 mod ablate;
 mod args;
+mod branches;
 mod campaign;
 mod check;
 #[allow(unreachable_pub, reason = "the node exports the arguments in this shared file")]

@@ -35,11 +35,15 @@ impl From<Mutants> for Variant {
 
 /// Runs the scenario and plan that `seed` generates.
 pub(crate) fn run_seed(seed: u64, variant: &Variant) -> Outcome {
+    finish(&mut world_of(seed, variant))
+}
+
+pub(crate) fn world_of(seed: u64, variant: &Variant) -> World {
     let scenario = variant.shape.draw(seed);
     let plan = Plan::draw(&scenario);
     let &Variant { mutants, ref without, until, .. } = variant;
     let options = Options { mutants, without: without.clone(), until, ..Options::default() };
-    finish(&mut World::new(scenario, plan, options))
+    World::new(scenario, plan, options)
 }
 
 /// Runs a failed seed again, and changes its verdict to `Nondeterminism` if the trace differs.
