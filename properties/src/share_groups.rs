@@ -146,6 +146,9 @@ impl ShareGroups {
         for (partition, offset, kind) in &request.acknowledgements {
             group.partitions.entry(*partition).or_default().acknowledging(*offset, *kind, &request.member, self.now);
         }
+        for (partition, offset) in &request.gaps {
+            group.partitions.entry(*partition).or_default().reporting_gap(*offset, &request.member);
+        }
     }
 
     /// Checks a response.

@@ -230,6 +230,12 @@ impl Whitebox {
         self.identities.wiped(node);
     }
 
+    /// Records that the forced recoveries of a Raft group in the cluster of `node` may lose committed entries.
+    #[doc(hidden)]
+    pub fn accept_loss(&mut self, node: NodeId, group: RaftGroupId) {
+        self.groups.entry((self.identities.cluster(node), group)).or_insert_with(|| Group::new(group)).accept_loss();
+    }
+
     /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
         self.violations.is_empty()

@@ -63,6 +63,18 @@ fn partition_with_two_replicas_is_recovered_without_loss() {
 }
 
 #[test]
+fn partition_loses_only_the_records_that_its_recovery_reports() {
+    let scaling = json!({"given_up_brokers": SECOND / 5});
+    assert_covers(&["reported_loss_checked"], |seed| (scenario(seed, 8, &scaling), plan([])));
+}
+
+#[test]
+fn controller_is_recovered_from_a_node_that_has_missed_moves() {
+    let scaling = json!({"controllers": 3, "moves": SECOND / 4, "lost_controllers": SECOND});
+    assert_covers(&["metadata_forgotten"], |seed| (scenario(seed, 6, &scaling), plan([])));
+}
+
+#[test]
 fn idle_traffic_of_a_broker_grows_with_the_partitions_only_in_bytes() {
     let [few, many] = [10, 100].map(|partitions| IdleTraffic::measure(4, partitions).expect("the cluster starts"));
     assert!(many.messages <= few.messages + few.messages / 4 && many.bytes > few.bytes, "{few:?}, {many:?}");

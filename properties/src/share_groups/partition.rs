@@ -172,6 +172,11 @@ impl Partition {
         }
     }
 
+    /// Records that a member gives up an offset because its batch has no record there.
+    pub(super) fn reporting_gap(&mut self, offset: i64, member: &str) {
+        self.records.entry(offset).or_default().acknowledgers.insert(member.to_owned());
+    }
+
     /// Checks that no other member held a record throughout a successful acknowledgement.
     pub(super) fn check_holder(
         &self,

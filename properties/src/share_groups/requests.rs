@@ -32,6 +32,7 @@ pub(super) struct SessionRequest {
     pub(super) forgotten: Vec<RaftGroupId>,
     /// Gaps are left out: a record that a client takes for one was not processed.
     pub(super) acknowledgements: Vec<(RaftGroupId, i64, AcknowledgeType)>,
+    pub(super) gaps: Vec<(RaftGroupId, i64)>,
 }
 
 impl SessionRequest {
@@ -44,8 +45,12 @@ impl SessionRequest {
         let mut request = Self { group: group.clone()?, member: member.clone()?, epoch, ..Self::default() };
         let named = named(topics, partitions);
         for (partition, batches) in &named {
-            let offsets = batches.iter().flat_map(offsets);
-            request.acknowledgements.extend(offsets.map(|(offset, kind)| (*partition, offset, kind)));
+            for (offset, kind) in batches.iter().flat_map(offsets) {
+                match kind {
+                    Some(kind) => request.acknowledgements.push((*partition, offset, kind)),
+                    None => request.gaps.push((*partition, offset)),
+                }
+            }
         }
         if let RequestBody::ShareFetch(fetch) = body {
             request.fetches = !fetch.is_renew_ack && fetch.max_records > 0 && epoch >= 0;
@@ -70,11 +75,11 @@ fn named<'a>(
     .collect()
 }
 
-/// A batch has one type for all its offsets, or one for each.
-fn offsets(batch: &AcknowledgementBatch) -> impl Iterator<Item = (i64, AcknowledgeType)> {
+/// A batch has one type for all its offsets, or one for each. A gap has none.
+fn offsets(batch: &AcknowledgementBatch) -> impl Iterator<Item = (i64, Option<AcknowledgeType>)> {
     let all = (batch.first_offset..=batch.last_offset).zip(batch.acknowledge_types.iter().cycle());
     let kind = |code: i8| AcknowledgeType::ALL.into_iter().find(|kind| kind.code() == code);
-    all.take(BATCH_OFFSETS_MAX).filter_map(move |(offset, code)| Some((offset, kind(*code)?)))
+    all.take(BATCH_OFFSETS_MAX).map(move |(offset, code)| (offset, kind(*code)))
 }
 
 /// Returns the partitions whose acknowledgements have succeeded.

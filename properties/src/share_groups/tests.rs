@@ -18,12 +18,13 @@ enum Event {
     /// A fetch that gets the record with this delivery count, or nothing for 0.
     Fetch(u64, i16),
     Acknowledge(u64, AcknowledgeType),
+    Gap(u64),
     Close(u64),
     Wait(u64),
     FaultsEnd,
     Finish,
 }
-use Event::{Acknowledge, Close, FaultsEnd, Fetch, Finish, Wait};
+use Event::{Acknowledge, Close, FaultsEnd, Fetch, Finish, Gap, Wait};
 
 fn build<T: Default>(fill: impl FnOnce(&mut T)) -> T {
     let mut value = T::default();
@@ -31,9 +32,9 @@ fn build<T: Default>(fill: impl FnOnce(&mut T)) -> T {
     value
 }
 
-fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), kind: Option<AcknowledgeType>, count: i16) {
+fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), code: Option<i8>, count: i16) {
     let key = (NODE, ConnId(member), RequestId(0));
-    let batch = kind.map(|kind| build::<AcknowledgementBatch>(|it| it.acknowledge_types = vec![kind.code()]));
+    let batch = code.map(|code| build::<AcknowledgementBatch>(|it| it.acknowledge_types = vec![code]));
     let partition = build::<ShareFetchPartition>(|it| it.acknowledgement_batches.extend(batch));
     let request = build::<ShareFetchRequest>(|it| {
         it.group_id = Some("g".to_owned());
@@ -62,7 +63,8 @@ fn assert_finds(events: &[Event], expected: &[&str]) {
         checker.at(Stamp::broker(now, NODE), now);
         match *event {
             Fetch(member, count) => exchange(&mut checker, (member, 1), None, count),
-            Acknowledge(member, kind) => exchange(&mut checker, (member, 1), Some(kind), 0),
+            Acknowledge(member, kind) => exchange(&mut checker, (member, 1), Some(kind.code()), 0),
+            Gap(member) => exchange(&mut checker, (member, 1), Some(0), 0),
             Close(member) => checker.closed(NODE, ConnId(member)),
             Wait(millis) => now += millis * 1_000,
             FaultsEnd => checker.expect_progress(),
@@ -88,6 +90,7 @@ fn late_acknowledgement_fails_while_another_member_holds_the_record() {
     assert_finds(&[&taken_over[..], &[Acknowledge(1, Accept)]].concat(), &["foreign-acknowledgement"]);
     // An acknowledgement below the start offset succeeds without effect.
     assert_finds(&[&taken_over[..], &[Acknowledge(2, Accept), Acknowledge(1, Accept)]].concat(), &[]);
+    assert_finds(&[&taken_over[..], &[Gap(2), Acknowledge(1, Accept)]].concat(), &[]);
 }
 
 #[test]

@@ -112,8 +112,9 @@ impl Group {
         work: &mut u64,
     ) {
         let mut findings: Vec<Finding> = Vec::new();
-        let renumbered = self.follow_recovery(at, event, &mut findings);
-        self.check(at, renumbered.as_ref().unwrap_or(event), started, &mut findings, work);
+        if let Some(event) = self.follow_recovery(at, event, &mut findings) {
+            self.check(at, &event, started, &mut findings, work);
+        }
         for finding in findings {
             self.report(at, finding, &latest::describe(self.id, event), violations);
         }
@@ -128,6 +129,10 @@ impl Group {
             let details = details.about([Subject::Broker(at.node)]).facts(earlier).fact(at.fact(action));
             (format!("Raft group {}, broker {}: {message}", self.id, at.node), details)
         });
+    }
+
+    pub(super) fn accept_loss(&mut self) {
+        self.forced.accepts_loss = true;
     }
 
     pub(super) fn crashed(&mut self, node: NodeId) {

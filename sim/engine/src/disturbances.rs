@@ -17,6 +17,10 @@ pub(crate) enum Disturbance {
     Paused(NodeId),
     /// The broker's disk is full.
     FullDisk(NodeId),
+    /// The broker's process has ended, is shutting down, or is about to get an I/O error.
+    Down(NodeId),
+    /// The broker has not yet repaired its damaged files, or rebuilt its replicas on a new disk.
+    Damaged(NodeId),
     /// Some link between brokers is cut, slow or lossy.
     Network,
     /// A broker that serves the user lacks one of its rights, or its password.
@@ -27,6 +31,13 @@ pub(crate) enum Disturbance {
     Quota(&'static str),
     /// A client of the user waits for its throttle time, even if the quota has been removed (KIP-219).
     Throttled(&'static str),
+}
+
+impl Disturbance {
+    /// Returns the disturbances that keep a broker from doing its work in time, other than a full disk.
+    pub(crate) fn of_broker(node: NodeId) -> [Self; 3] {
+        [Self::Down(node), Self::Damaged(node), Self::Slow(node)]
+    }
 }
 
 /// Defines [`Rule`] and the names of its counters.
@@ -51,6 +62,7 @@ rules! {
     RefusedDespiteReplicas "refused-despite-replicas",
     RefusedDespiteSpace "refused-despite-space",
     RowSkipped "row-skipped",
+    SpaceKept "space-kept",
     SqlFailed "sql-failed",
     SqlRowMissing "sql-row-missing",
     StaleAssignment "stale-assignment",

@@ -67,7 +67,7 @@ impl Group {
     /// if entries are unknown or records were deleted.
     fn epochs_to(&self, audit: &GroupAudit) -> Option<Vec<(i32, Offset)>> {
         let applied = self.applied.get(..position(self.forced.renumber(audit.applied).next()))?;
-        if applied.last().is_some_and(|last| last.log_start > Offset(0)) {
+        if self.forced.base.is_some() || applied.last().is_some_and(|last| last.log_start > Offset(0)) {
             return None;
         }
         let (mut epochs, mut term, mut end): (Vec<(i32, Offset)>, _, _) = (Vec::new(), Term(0), Offset(0));

@@ -1,9 +1,10 @@
 //! Follows a forced recovery, in which a survivor applies its whole log and continues as the only voter under a new id.
 //!
 //! Its log then skips many indexes. The checker numbers the entries without that gap, and treats the survivor's new
-//! checkpoint as one committed entry. The survivor must have every committed entry: the checker cannot follow a
-//! recovery that loses some, and reports it.
+//! checkpoint as one committed entry. The survivor must have every committed entry, unless the operator has accepted a
+//! loss. The checker then starts a new history at that checkpoint, and ignores what replicas still do with the old one.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tidelog_core::event::{Event, PlacementEvent};
@@ -21,6 +22,11 @@ pub(super) struct Forced {
     survivor: Option<(NodeId, ReplicaId, Index)>,
     /// The index of each recovery's checkpoint, and the index that the checker gives it.
     checkpoints: BTreeMap<Index, Index>,
+    pub(super) accepts_loss: bool,
+    /// The index and term at which the history starts, if a recovery has replaced an earlier one.
+    pub(super) base: Option<(Index, Term)>,
+    /// Whether no replica has reported the state at `base` yet.
+    is_base_unknown: bool,
 }
 
 impl Forced {
@@ -35,37 +41,21 @@ impl Forced {
 
     pub(super) fn renumber(&self, index: Index) -> Index {
         let checkpoint = self.checkpoints.range(..=index).next_back();
-        checkpoint.map_or(index, |(real, own)| Index(own.0 + (index.0 - real.0)))
+        let earlier = if self.base.is_some() { Index(0) } else { index };
+        checkpoint.map_or(earlier, |(real, own)| Index(own.0 + (index.0 - real.0)))
     }
-}
 
-impl Group {
-    /// Handles the events of a recovery. Returns a copy of `event` with the checker's indexes, if they may differ.
-    pub(super) fn follow_recovery(&mut self, at: At, event: &Event, findings: &mut Vec<Finding>) -> Option<Event> {
-        match *event {
-            Event::Placement(PlacementEvent::Forcing { survivor, last, .. }) => {
-                self.forced.survivor = Some((at.node, survivor, self.forced.renumber(last)));
-            }
-            Event::Placement(PlacementEvent::Restarted { replica, index, term, .. }) => {
-                self.restart(at, replica, (index, term), findings);
-                self.current.insert(at.node, replica);
-                let restarted = self.replicas.get_mut(&replica)?;
-                (restarted.alive, restarted.started) = (true, true);
-            }
-            // The checkpoint became durable just before a crash.
-            Event::Recovered { replica, applied, term, .. }
-                if applied > Index(0) && self.forced.is_applying(at.node) && !self.replicas.contains_key(&replica) =>
-            {
-                self.restart(at, replica, (applied, term), findings);
-            }
-            _ => {}
+    /// Returns `event` with the checker's indexes, or `None` if it belongs to a history that was replaced.
+    fn translate<'a>(&self, event: &'a Event) -> Option<Cow<'a, Event>> {
+        if self.checkpoints.is_empty() {
+            return Some(Cow::Borrowed(event));
         }
-        if self.forced.checkpoints.is_empty() {
-            return None;
-        }
+        let (first_index, first_term) = self.base.unwrap_or_default();
         let mut event = event.clone();
-        let indexes = match &mut event {
-            Event::Recovered { commit, applied, last, .. } => vec![commit, applied, last],
+        match &mut event {
+            Event::Recovered { commit, applied, last, .. } => {
+                [commit, applied, last].into_iter().for_each(|index| *index = self.renumber(*index));
+            }
             Event::Appended { index, .. }
             | Event::Persisted { index, .. }
             | Event::Applied { index, .. }
@@ -73,24 +63,86 @@ impl Group {
             | Event::Checkpointed { applied: index, .. }
             | Event::Installing { index, .. }
             | Event::Installed { index, .. }
-            | Event::Healed { index, .. } => vec![index],
-            _ => Vec::new(),
-        };
-        indexes.into_iter().for_each(|index| *index = self.forced.renumber(*index));
-        Some(event)
+            | Event::Healed { index, .. } => {
+                if *index < first_index {
+                    return None;
+                }
+                *index = self.renumber(*index);
+            }
+            Event::Elected { term, .. } | Event::Serving { term, .. } | Event::Deposed { term, .. }
+                if *term < first_term =>
+            {
+                return None;
+            }
+            _ => {}
+        }
+        Some(Cow::Owned(event))
+    }
+}
+
+impl Group {
+    /// Handles the events of a recovery. Returns the event to check, if there is one.
+    pub(super) fn follow_recovery<'a>(
+        &mut self,
+        at: At,
+        event: &'a Event,
+        findings: &mut Vec<Finding>,
+    ) -> Option<Cow<'a, Event>> {
+        match *event {
+            Event::Placement(PlacementEvent::Forcing { survivor, last, .. }) => {
+                self.forced.survivor = Some((at.node, survivor, self.forced.renumber(last)));
+            }
+            // The survivor's log may contradict the committed one.
+            Event::Applied { index, .. } if self.forced.accepts_loss && self.forced.is_applying(at.node) => {
+                let index = self.forced.renumber(index);
+                let survivor = self.replicas.get_mut(self.current.get(&at.node)?)?;
+                survivor.applied = index;
+                survivor.applied_ever = survivor.applied_ever.max(index);
+                return None;
+            }
+            Event::Placement(PlacementEvent::Restarted { replica, index, term, .. }) => {
+                self.restart(at, replica, (index, term), findings);
+                self.current.insert(at.node, replica);
+                let restarted = self.replicas.get_mut(&replica)?;
+                (restarted.alive, restarted.started) = (true, true);
+            }
+            // The checkpoint became durable just before a crash, or in an offline recovery.
+            Event::Recovered { replica, applied, term, .. }
+                if applied > Index(0)
+                    && (self.forced.is_applying(at.node) || self.forced.accepts_loss)
+                    && !self.replicas.contains_key(&replica) =>
+            {
+                self.restart(at, replica, (applied, term), findings);
+            }
+            Event::Installed { index, digest, next_offset, log_start, .. }
+            | Event::Healed { index, digest, next_offset, log_start, .. }
+                if self.forced.is_base_unknown && self.forced.renumber(index) == Index(1) =>
+            {
+                self.applied[0] = Applied { digest, next_offset, log_start, ..self.applied[0] };
+                self.forced.is_base_unknown = false;
+            }
+            _ => {}
+        }
+        self.forced.translate(event)
     }
 
     fn restart(&mut self, at: At, id: ReplicaId, (index, term): (Index, Term), findings: &mut Vec<Finding>) {
-        let Some((_, survivor, last)) = self.forced.survivor.take() else { return };
-        let applied = self.replica(survivor).applied_ever;
-        let committed = Index(self.applied.len() as u64).max(last);
-        if applied < committed {
-            let message = format!("was recovered up to entry {applied}, but the log ended at entry {committed}.");
-            let details = Details::new(format!("a log up to entry {committed}"), format!("one up to entry {applied}"));
-            findings.push(("committed-dropped", message, details.about([Subject::Entry(committed)])));
+        if let Some((_, survivor, last)) = self.forced.survivor.take() {
+            let applied = self.replica(survivor).applied_ever;
+            let committed = Index(self.applied.len() as u64);
+            let required = if self.forced.accepts_loss { last } else { last.max(committed) };
+            if applied < required {
+                let message = format!("was recovered up to entry {applied}, but the log ended at entry {required}.");
+                let details =
+                    Details::new(format!("a log up to entry {required}"), format!("one up to entry {applied}"));
+                findings.push(("committed-dropped", message, details.about([Subject::Entry(required)])));
+            }
+            self.replica(survivor).crash();
         }
-        self.replica(survivor).crash();
         self.current.remove(&at.node);
+        if self.forced.accepts_loss {
+            self.forget_history((index, term));
+        }
         let empty = Applied { term, digest: 0, next_offset: Offset(0), log_start: Offset(0), at };
         let before = self.applied.last().copied().unwrap_or(empty);
         self.applied.push(Applied { term, at, ..before });
@@ -100,5 +152,19 @@ impl Group {
         let mut replica = Replica::new(at.node);
         replica.install(&self.committed_to(own));
         self.replicas.insert(id, replica);
+    }
+
+    /// Empties the logs. The replicas keep their terms and votes.
+    fn forget_history(&mut self, base: (Index, Term)) {
+        let Self { replicas, current, latest, .. } = std::mem::replace(self, Self::new(self.id));
+        self.replicas = replicas;
+        self.current = current;
+        self.latest = latest;
+        self.forced = Forced { accepts_loss: true, base: Some(base), is_base_unknown: true, ..Forced::default() };
+        for replica in self.replicas.values_mut() {
+            replica.install(&[]);
+            replica.applied_ever = Index(0);
+            replica.leads = None;
+        }
     }
 }

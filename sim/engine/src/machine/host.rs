@@ -43,7 +43,7 @@ pub(crate) struct Host {
     /// The number of times that the process was started. Identifies the current incarnation.
     pub(crate) incarnation: u64,
     /// The number of starts on the current disk.
-    boots: u64,
+    pub(crate) boots: u64,
     /// The number of times that the disk was replaced.
     pub(crate) wiped: u64,
     /// Whether the current disk belongs to a member of the cluster.
@@ -104,6 +104,10 @@ pub(crate) struct Host {
     pub(crate) repaired: bool,
     /// Whether the broker has halted permanently, for a valid reason.
     pub(crate) lost: bool,
+    /// Whether the disk was replaced, and the broker has not been ready since.
+    pub(crate) is_rebuilding: bool,
+    /// Whether the operator has given the broker up, so that it does not start while the faults last.
+    pub(crate) is_given_up: bool,
     /// The process is paused until this time.
     pub(crate) paused_until: u64,
     pub(crate) wall_offset_ms: i64,
@@ -291,6 +295,8 @@ impl Host {
             corrupt_next_read: false,
             repaired: false,
             lost: false,
+            is_rebuilding: false,
+            is_given_up: false,
             paused_until: 0,
             wall_offset_ms: clock_rng.below(401) as i64 - 200,
             epoch_shift_ms: 0,
@@ -351,8 +357,20 @@ impl Host {
         self.wiped += 1;
         self.boots = 0;
         self.member = false;
+        self.repaired = true;
+        self.is_rebuilding = true;
         self.prepared = false;
         self.config.directory = directory(self.seed, self.index + 1, self.wiped);
+    }
+
+    /// Whether the disk has injected damage that the broker is not known to have repaired.
+    pub(crate) fn is_corrupt(&self) -> bool {
+        self.corrupted && !self.repaired
+    }
+
+    /// Whether the broker may lack data that it once had.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_corrupt() || self.is_rebuilding
     }
 
     /// Returns until when disk operations are slow or held.
@@ -373,11 +391,17 @@ impl Host {
         if now < self.full_until {
             ledger.add(Disturbance::FullDisk(node), now);
         }
+        if self.is_damaged() {
+            ledger.add(Disturbance::Damaged(node), now);
+        }
+        if self.stop_requested.is_some() || self.fail_next.is_some() {
+            ledger.add(Disturbance::Down(node), now);
+        }
     }
 
     /// Whether the process has been running since `at` without any process or disk fault, other than a full disk.
     pub(crate) fn is_healthy_since(&self, at: u64) -> bool {
-        let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
+        let sound = !self.is_corrupt() && !self.lost && self.fail_next.is_none() && self.failed.is_none();
         let steady = self.slow_until() <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
     }

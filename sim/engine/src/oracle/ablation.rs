@@ -14,7 +14,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     server_kill server_pause server_partition lost_response registry_outage step_crash store_damage store_full \
     query_failure \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
-    address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation";
+    address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
+    controllers_lost";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -162,6 +163,8 @@ impl Without {
             (&["address_change"][..], &mut spec.address_changes),
             (&["metadata_delay"], &mut spec.metadata_delays),
             (&["disk_replaced", "broker_lost"], &mut spec.losses),
+            (&["brokers_given_up"], &mut spec.given_up_brokers),
+            (&["controllers_lost"], &mut spec.lost_controllers),
         ];
         let is_disabled = |names: &[&str]| names.iter().any(|name| self.0.contains(name));
         faults.into_iter().filter(|(names, _)| is_disabled(names)).for_each(|(_, interval)| *interval = 0);

@@ -1,9 +1,10 @@
 //! Checks the Raft invariants, and the brokers' audits, with the white-box checkers of `tidelog_properties`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::broker::Audit;
-use tidelog_core::id::Offset;
+use tidelog_core::event::Event;
+use tidelog_core::id::{NodeId, Offset, RaftGroupId};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::peer::{GroupMessage, MessageKind};
 use tidelog_properties::DetailedViolation;
@@ -18,6 +19,9 @@ pub(super) struct ConsensusOracle {
     acks_all: BTreeSet<RequestKey>,
     /// The most journal files that an idle broker may need.
     journal_files: u64,
+    /// Each broker's last incarnation before a recovery of the controller. The recovery may have executed or forgotten
+    /// any command of these incarnations.
+    recovered_after: BTreeMap<NodeId, u64>,
 }
 
 impl Oracle for ConsensusOracle {
@@ -30,7 +34,8 @@ impl Oracle for ConsensusOracle {
     }
 
     fn new(scenario: &Scenario) -> Self {
-        Self { checker: Whitebox::new(), acks_all: BTreeSet::new(), journal_files: scenario.sizes.journal_files.into() }
+        let journal_files = scenario.sizes.journal_files.into();
+        Self { checker: Whitebox::new(), acks_all: BTreeSet::new(), journal_files, recovered_after: BTreeMap::new() }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -39,6 +44,11 @@ impl Oracle for ConsensusOracle {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let Event::Commanded { origin, .. } = emitted.event
+            && self.recovered_after.get(&origin.node).is_some_and(|boot| origin.boot <= *boot)
+        {
+            return;
+        }
         self.checker.observe(cx.now, cx.node, emitted.event);
     }
 
@@ -76,6 +86,14 @@ impl Oracle for ConsensusOracle {
 
     fn on_wipe(&mut self, cx: &mut Context<'_>) {
         self.checker.wiped(cx.node);
+    }
+
+    fn on_loss_accepted(&mut self, cx: &mut Context<'_>, group: RaftGroupId) {
+        self.checker.accept_loss(cx.node, group);
+    }
+
+    fn on_controller_recovered(&mut self, cx: &mut Context<'_>, boots: u64) {
+        self.recovered_after.insert(cx.node, boots);
     }
 
     fn on_audit(&mut self, cx: &mut Context<'_>, audit: &Audit) {

@@ -58,8 +58,10 @@ fn unreadable(broker: &Broker) -> Unreadable {
         }
         // Metadata also leaves out a fenced broker and a new replica, which may be up to date.
         let is_listed = !image.is_fenced(status.node) && image.move_of(replica.group).is_none();
-        let is_in_sync = reports.get(&replica.group)?.isr_nodes.contains(&status.node.0.cast_signed());
-        (is_listed && !is_in_sync).then_some("it knows that it is not in the ISR")
+        let report = reports.get(&replica.group)?;
+        let node = status.node.0.cast_signed();
+        (is_listed && report.replica_nodes.contains(&node) && !report.isr_nodes.contains(&node))
+            .then_some("it knows that it is not in the ISR")
     };
     let followers = status.groups.iter().filter(|replica| !replica.leading);
     followers.filter_map(|replica| Some((replica.group, (replica.term, reason(replica)?)))).collect()

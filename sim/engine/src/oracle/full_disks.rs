@@ -67,8 +67,8 @@ impl Oracle for FullDisksOracle {
             let since = self.refusing_since.entry(info.group).or_insert(cx.now);
             let host = |node: NodeId| &sent.hosts[node.0 as usize - 1];
             let has_space = |node: NodeId| host(node).full_until + SPACE_KNOWN_WITHIN <= *since;
-            let listed = || image.listed_replicas(info).map(|(node, _)| node);
-            let healthy = listed().map(host).all(|host| host.is_healthy_since(*since) && host.wiped == 0);
+            let of_replicas = image.listed_replicas(info).flat_map(|(node, _)| Disturbance::of_broker(node));
+            let causes = of_replicas.chain([Disturbance::Network]);
             let with_space = info.replicas.iter().filter(|(node, _)| has_space(*node)).count();
             // The target replicas of a move cannot take over before they have the data, and a leader without space may
             // be unable to write the checkpoint that they copy.
@@ -76,10 +76,7 @@ impl Oracle for FullDisksOracle {
                 running.original.iter().filter(|node| has_space(**node)).count() * 2 <= running.original.len()
             });
             let lacks_space = former_lack_space || with_space * 2 <= info.replicas.len();
-            if !healthy
-                || lacks_space
-                || sent.disturbances.excuse(Rule::RefusedDespiteSpace, [Disturbance::Network], *since)
-            {
+            if lacks_space || sent.disturbances.excuse(Rule::RefusedDespiteSpace, causes, *since) {
                 *since = cx.now;
             } else if cx.now - *since > self.limit {
                 let problem = format!(

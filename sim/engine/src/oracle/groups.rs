@@ -60,12 +60,11 @@ impl Oracle for GroupsOracle {
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
         if let Event::Applied { group, next_offset, .. } = *emitted.event {
-            let broker = emitted.broker.inspect();
             if group == RaftGroupId::CONTROLLER {
-                self.read_metadata(broker);
+                self.read_metadata(emitted.broker.inspect());
             } else if let Some(log) = &mut self.offsets_log {
                 log.checker.at(cx.stamp());
-                log.on_applied((group, next_offset), broker, &self.incarnations, &mut self.checker, cx.findings);
+                log.on_applied((group, next_offset), emitted, &self.incarnations, &mut self.checker, cx.findings);
             }
         }
         let Event::MemberRemoved { group, member, named, missed } = emitted.event else { return };

@@ -3,7 +3,7 @@
 use tidelog_core::broker::{Audit, Broker, GroupStatus};
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
+use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::{GroupMessage, SnapshotMessage};
 use tidelog_core::security::Identity;
@@ -90,6 +90,12 @@ pub(crate) trait Oracle {
 
     /// A stopped broker's disk was replaced with an empty one.
     fn on_wipe(&mut self, cx: &mut Context<'_>) {}
+
+    /// The operator has given up a majority of a Raft group, and may recover it from this broker.
+    fn on_loss_accepted(&mut self, cx: &mut Context<'_>, group: RaftGroupId) {}
+
+    /// The controller was recovered offline, after this broker had started `boots` times.
+    fn on_controller_recovered(&mut self, cx: &mut Context<'_>, boots: u64) {}
 
     /// A broker's state and files were audited at the end of the run.
     fn on_audit(&mut self, cx: &mut Context<'_>, audit: &Audit) {}

@@ -86,18 +86,15 @@ impl Oracle for MinInsyncOracle {
                 continue;
             };
             let keeps_up = |node: &&NodeId| {
-                let (host, (durable, prompt_since)) = (&sent.hosts[node.0 as usize - 1], partition.replicas[*node]);
-                let is_undisturbed = host.stop_requested.is_none() && host.full_until <= since && host.wiped == 0;
-                host.is_healthy_since(since)
-                    && is_undisturbed
-                    && prompt_since <= since
+                let (durable, prompt_since) = partition.replicas[*node];
+                let others = [Disturbance::Network, Disturbance::FullDisk(**node)];
+                let causes = Disturbance::of_broker(**node).into_iter().chain(others);
+                prompt_since <= since
                     && !partition.is_behind(durable, cx.now)
+                    && !sent.disturbances.excuse(Rule::RefusedDespiteReplicas, causes, since)
             };
             let in_sync: Vec<&NodeId> = partition.replicas.keys().filter(keeps_up).collect();
-            if sent.disturbances.excuse(Rule::RefusedDespiteReplicas, [Disturbance::Network], since)
-                || !in_sync.contains(&&cx.node)
-                || in_sync.len() < spec.min_insync as usize
-            {
+            if !in_sync.contains(&&cx.node) || in_sync.len() < spec.min_insync as usize {
                 continue;
             }
             let action = format!(

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::broker::Inspection;
 use tidelog_core::controller::command::TopicKind;
-use tidelog_core::id::{Offset, RaftGroupId};
+use tidelog_core::id::{Offset, ProducerId, RaftGroupId};
 use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::batch::{Check, views};
+use tidelog_core::kafka::batch::{Check, Marker, Record, views};
 use tidelog_core::time::Timestamp;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::offset_expiry::OffsetExpiry;
 
 use super::findings::Findings;
+use super::hooks::Emitted;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
@@ -22,6 +23,8 @@ pub(super) struct OffsetsLog {
     pub(super) checker: OffsetExpiry,
     /// The offset up to which each partition of `__consumer_offsets` has been checked.
     ends: BTreeMap<RaftGroupId, Offset>,
+    /// The records of each open transaction.
+    pending: BTreeMap<(RaftGroupId, ProducerId), Vec<Record>>,
 }
 
 impl OffsetsLog {
@@ -29,7 +32,7 @@ impl OffsetsLog {
         let retention_ms = scenario.settings().groups.offsets_retention.as_millis().try_into().unwrap_or(i64::MAX);
         let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0).map(|topic| topic.name.clone());
         let checker = OffsetExpiry::new(retention_ms, lasting.collect());
-        Self { checker, ends: BTreeMap::new() }
+        Self { checker, ends: BTreeMap::new(), pending: BTreeMap::new() }
     }
 
     /// Exempts the groups whose offsets a request removes, or gives another retention time. Notes who leaves a group.
@@ -59,21 +62,27 @@ impl OffsetsLog {
     pub(super) fn on_applied(
         &mut self,
         (partition, end): (RaftGroupId, Offset),
-        broker: Inspection<'_>,
+        emitted: &Emitted<'_>,
         incarnations: &Incarnations,
         groups: &mut ConsumerGroups,
         findings: &mut Findings,
     ) {
         let Some(next) = self.ends.get_mut(&partition) else { return };
         while *next < end
-            && let Some(bytes) = broker.recent_batch(partition, *next)
+            && let Some(bytes) = emitted.broker.inspect().applied_batch(partition, *next, |it| emitted.disk.content(it))
             && let Some(Ok(batch)) = views(bytes, Check::Header).next()
         {
             *next = Offset(batch.last_offset().0 + 1);
-            if batch.header().is_control() {
+            // An offset of a transaction renews the retention only if the transaction commits.
+            let records = if let Some(marker) = Marker::read(&batch) {
+                self.pending.remove(&(partition, marker.producer_id)).filter(|_| marker.committed).unwrap_or_default()
+            } else if let Some(producer) = batch.producer_id().filter(|_| batch.header().is_transactional()) {
+                self.pending.entry((partition, producer)).or_default().extend(batch.records().unwrap_or_default());
                 continue;
-            }
-            for record in batch.records().unwrap_or_default() {
+            } else {
+                batch.records().unwrap_or_default()
+            };
+            for record in records {
                 match self.checker.appended(&record) {
                     Ok(None) => {}
                     Ok(Some(removed)) => {

@@ -20,7 +20,7 @@ use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use crate::scenario::{Scenario, Variations};
 use crate::workload::lasting_fault::has_transactions;
-use crate::workload::topic_names::{LINES_TOPIC, SQL_PREFIXES, TOPIC_PREFIX};
+use crate::workload::topic_names::{LINES_TOPIC, RECOVERED_TOPIC, SQL_PREFIXES, TOPIC_PREFIX};
 
 pub(super) struct ProducersOracle {
     checker: Producers,
@@ -29,7 +29,7 @@ pub(super) struct ProducersOracle {
     id_requests: BTreeMap<RequestKey, InitProducerIdRequest>,
     /// The producer ids that each transactional id has had. A coordinator may return them more than once.
     transactional: BTreeSet<(String, i64)>,
-    /// The prefixes of the names of the partitions that may have markers.
+    /// The prefixes of the names of the partitions that may have markers or lose records, which the model lacks.
     marked: Vec<&'static str>,
 }
 
@@ -63,6 +63,7 @@ impl Oracle for ProducersOracle {
         marked.extend(has_transactions(scenario).then_some(TOPIC_PREFIX));
         marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
         marked.extend(scenario.variations.sql.iter().flat_map(|_| SQL_PREFIXES));
+        marked.extend(scenario.variations.scaling.map(|_| RECOVERED_TOPIC));
         marked.extend(scenario.variations.registry.map(|_| tidelog_registry::DEFAULT_TOPIC));
         Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new(), transactional: BTreeSet::new(), marked }
     }

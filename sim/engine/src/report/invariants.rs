@@ -29,6 +29,8 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "They could acknowledge different records at the same offset.",
     ),
     ("replica-deleted-early", None, "The partition could lose its majority, and with it acknowledged records."),
+    ("unreported-loss", None, "An operator would accept a smaller loss than the recovery causes."),
+    ("recovery-failed", None, "A cluster that has lost its controller's majority could never change again."),
     ("wrong-voters", None, "The partition would depend on brokers that no tool lists as its replicas."),
     (
         "finished-early voter-removed under-replicated",

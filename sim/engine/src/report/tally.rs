@@ -13,7 +13,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
-    acquisition_fault perturbation query_failure \
+    acquisition_fault perturbation query_failure brokers_given_up controllers_lost \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -31,6 +31,7 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr \
     held_past_leader_change held_past_truncation held_past_removal held_past_checkpoint lasting_fault \
     move_finished moved_replica_deleted copy_throttled partition_recovered members_changed node_removed \
+    controller_recovered metadata_forgotten reported_loss_checked \
     consumer_protocol_records share_records_acquired share_record_released share_record_rejected share_lock_renewed \
     share_record_redelivered share_last_delivery share_offsets_reset \
     consumer_redirected consumer_group_described lasting_worker_fault";

@@ -24,7 +24,7 @@ pub struct ScalingSpec {
     pub moves: u64,
     /// The interval of decommissions and changes of the voters. A removed node usually joins again with an empty disk.
     pub members: u64,
-    /// Whether partitions and the controller may be reduced to fewer than three replicas. No disk may be lost then.
+    /// Whether partitions and the controller may be reduced to fewer than three replicas.
     pub few_replicas: bool,
     /// The replication throttle that the operator turns on and off, in bytes per second. 0 means none.
     pub throttle: u64,
@@ -48,6 +48,10 @@ pub struct ScalingSpec {
     pub metadata_delays: u64,
     /// The share of the operator's changes, per thousand, that another follows before they can have finished.
     pub(crate) bursts: u64,
+    /// The interval at which the operator gives up two brokers, and recovers a partition from a replica that lags.
+    pub(crate) given_up_brokers: u64,
+    /// The interval at which most separate controllers lose their disks, while another node lacks the latest metadata.
+    pub(crate) lost_controllers: u64,
 }
 
 impl Scenario {
@@ -107,8 +111,8 @@ impl Scenario {
         } else if is_lossless && !members && !self.older && rng.per_mille(400) {
             self.draw_recoveries(&mut spec);
         }
-        if spec.few_replicas || self.voters < 3 || !(spec.recoveries || self.survives_a_lost_disk()) {
-            spec.losses = 0;
+        if self.is_focused() && !spec.recoveries && rng.per_mille(500) {
+            self.draw_lost_majorities(&mut spec);
         }
         self.variations.scaling = Some(spec);
     }
@@ -120,13 +124,28 @@ impl Scenario {
         spec.joins_within = self.chaos / 3;
         match rng.below(8) {
             0 => spec.controllers = 1,
-            1 => (spec.controllers, spec.joins_within) = (FOUNDING_CONTROLLERS, 0),
+            1 | 4 => (spec.controllers, spec.joins_within) = (FOUNDING_CONTROLLERS, 0),
             2 | 3 if spec.few_replicas => self.voters = 1,
             _ => {}
         }
         if self.voters == 1 {
             // Most topics cannot be created until there are three brokers.
             spec.joins_within = spec.joins_within.min(2 * SECOND);
+        }
+    }
+
+    /// Has the controller lose its majority if it has separate voters, and otherwise a partition.
+    fn draw_lost_majorities(&mut self, spec: &mut ScalingSpec) {
+        use Feature::{Corruption, Membership, Moves};
+        // The checks of most workloads cannot follow a loss of metadata, and some read every topic.
+        let has_only = |allowed: &[Feature]| self.focus().iter().all(|it| allowed.contains(it));
+        if spec.controllers == FOUNDING_CONTROLLERS && has_only(&[Moves, Membership, Corruption]) {
+            spec.lost_controllers = self.chaos / 4;
+            spec.moves = SECOND / 3;
+            self.topics.iter_mut().for_each(|topic| topic.deletions = 0);
+        } else if self.voters > 1 && !self.older && self.variations.mirror.is_none() && !self.variations.security {
+            spec.given_up_brokers = SECOND / 3;
+            self.voters = self.voters.min(3);
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct SharedScaling {
     pub(crate) absent: usize,
     /// Why the replicas and members have not settled, as a phrase that follows "is waiting for".
     pub(crate) unsettled: Option<String>,
+    /// When the operator gave up two brokers, until it has recovered their partition or one of them returns.
+    pub(crate) given_up_at: Option<u64>,
     /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.
     pub(crate) orders: VecDeque<(Option<usize>, Operation)>,
     /// In the lab: why the cluster refused the call of a fault.

@@ -15,6 +15,8 @@ pub(super) const ROWS_TOPIC: &str = "txn-connect-rows";
 pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
 /// The prefixes of the topics of SQL queries, and of the servers' own topics, groups and transactional ids.
 pub(crate) const SQL_PREFIXES: [&str; 2] = ["sql_", "_tidelog-sql-sim"];
+/// The topic whose forced recoveries lose records.
+pub(crate) const RECOVERED_TOPIC: &str = "recovered";
 
 pub(crate) fn is_compacted(topic: &str) -> bool {
     [TableSpec::TOPIC, ACCOUNTS].contains(&topic)

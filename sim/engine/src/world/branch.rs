@@ -1,4 +1,4 @@
-//! Continues a run with other random choices, for `tidelog-sim explain`.
+//! Continues a run with other random choices, for `tidelog-sim explain` and `fuzz`.
 
 use tidelog_core::rng::Rng;
 
@@ -12,7 +12,14 @@ impl World {
     /// From that step on, the network, the disks and the faults draw from streams that depend on `branch`, and each
     /// planned fault is left out with probability 1/2. The workloads and the running brokers keep their own streams.
     pub fn branch_after(&mut self, step: u64, branch: u64) {
-        self.branch = Some((step, branch));
+        self.branches.retain(|(earlier, _)| *earlier < step);
+        self.branches.insert(0, (step, branch));
+    }
+
+    /// Returns each kind of rare event that occurred during the faults, with the step of its first occurrence.
+    #[doc(hidden)]
+    pub fn moments(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.perturbations.moments.iter().map(|(name, step)| (*name, *step))
     }
 
     pub(super) fn reseed(&mut self, branch: u64) {
@@ -39,5 +46,6 @@ impl World {
         }
         self.acquisition_faults.rng = Rng::stream(seeds.next_u64(), &[]);
         self.perturbations.rng = Rng::stream(seeds.next_u64(), &[]);
+        self.scaling.iter_mut().for_each(|scaling| scaling.rng = Rng::stream(seeds.next_u64(), &[]));
     }
 }

@@ -44,7 +44,7 @@ impl World {
         if paused > now {
             process.next_step = Some(paused);
             self.cluster.rt.queue.push(paused, SimEvent::Step { broker_index, incarnation, at: paused });
-            return;
+            return host.record_disturbances(now, &mut self.cluster.rt.disturbances);
         }
         let Some(input) = process.inbox.pop_front() else {
             unreachable!("a step is scheduled only when the inbox has an input")
@@ -96,6 +96,7 @@ impl World {
         machines.if_recording_broker(rt, broker_index, |scope, broker| scope.end_step(broker.unzip().0));
         if let Some(process) = machines[broker_index].alive(incarnation) {
             process.effects = effects;
+            machines[broker_index].is_rebuilding &= !process.broker.has_caught_up();
             check_after_step(rt, machines, oracles, broker_index, was_ready, fatal, lost);
         }
         rt.running = None;
@@ -337,6 +338,7 @@ impl World {
                     }
                 }
                 Effect::Peers(table) => {
+                    self.scaling.iter_mut().for_each(|run| run.on_peers(&table));
                     network.addresses.iter_mut().for_each(|it| it.set_table(NodeId(broker_index + 1), *table.clone()))
                 }
                 Effect::Flush { conn } => network.flush(rt, machines, broker_index, incarnation, at, conn),
@@ -562,7 +564,7 @@ impl World {
                 let incarnation = self.cluster.end_process(broker_index, false);
                 self.cluster.rt.queue.push(self.cluster.rt.now + SECOND, SimEvent::Boot { broker_index, incarnation });
             }
-            (Halt::Corrupt(_), _) if self.cluster.machines[broker_index].corrupted => {
+            (Halt::Corrupt(_), _) if host.is_corrupt() => {
                 let incarnation = self.cluster.end_process(broker_index, false);
                 self.cluster.retire_or_replace_disk(broker_index, incarnation);
             }

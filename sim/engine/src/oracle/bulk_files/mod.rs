@@ -53,10 +53,6 @@ fn report(cx: &mut Context<'_>, host: &Host, rule: &'static str, file: FileId, e
     cx.findings.invariant(rule, cx.node, format!("Broker {} {action}.", cx.node), details);
 }
 
-fn has_injected_damage(host: &Host) -> bool {
-    host.corrupted && !host.repaired
-}
-
 /// Returns the feature level in a broker's formation files.
 fn stored_level(host: &Host) -> FeatureLevel {
     let files = host.disk.files().filter(|file| file.kind() == FileKind::Formation);
@@ -94,7 +90,7 @@ impl Incarnation {
             if let Some(ranges) = segment.verify(&host.disk) {
                 cx.findings.situations.insert(if is_sealed { "sealed_map_verified" } else { "active_map_verified" });
                 self.segments.insert(file, CheckpointedSegment { len, is_sealed, ranges });
-            } else if !has_injected_damage(host) {
+            } else if !host.is_corrupt() {
                 let action = format!("checkpoints an extent map of {file} that does not yield the applied batches");
                 report(cx, host, "wrong-extent-map", file, "the bytes of the applied batches", &action);
             }
@@ -206,7 +202,7 @@ impl Oracle for BulkFilesOracle {
         let timeout = RECLAIM_TIMEOUT_MIN.max((RECLAIM_TICKS + observed.indexes_max) * self.tick);
         let was_slow = host.slow_until().max(host.paused_until) > std::mem::replace(&mut observed.measured_at, cx.now);
         let before = std::mem::take(&mut observed.wasteful);
-        if was_slow || host.started_at.is_none() || has_injected_damage(host) || broker.is_damaged() {
+        if was_slow || host.started_at.is_none() || host.is_corrupt() || broker.is_damaged() {
             return;
         }
         for (file, allocated, live) in wasteful_files(host, broker) {

@@ -71,7 +71,7 @@ pub(super) fn wrong_metrics(
         ("partitions below min.insync.replicas", reported.under_min_isr, Some(expected.under_min_isr)),
         ("fenced brokers", reported.fenced_brokers, fenced.map(|it| it.iter().filter(is_registered).count() as u64)),
         ("active controllers", reported.is_controller_leader.into(), Some(is_serving(RaftGroupId::CONTROLLER).into())),
-        ("damaged partitions", reported.damaged, (!host.corrupted).then_some(0)),
+        ("damaged partitions", reported.damaged, (!host.is_corrupt()).then_some(0)),
         ("full disks", reported.is_disk_full.into(), is_full),
     ];
     let wrong = comparisons.into_iter().filter_map(|(name, reported, expected)| {

@@ -133,7 +133,9 @@ impl<'a> Truth<'a> {
                 mistakes.push((reporter, Mistake::Serving(group)));
             }
         }
-        let fenced = self.leader(RaftGroupId::CONTROLLER).map(|_| &self.down);
+        // A node on a new disk stays fenced until the operator has admitted it.
+        let are_admitted = self.hosts.iter().all(|host| host.member || host.process.is_none());
+        let fenced = (are_admitted && self.leader(RaftGroupId::CONTROLLER).is_some()).then_some(&self.down);
         let wrong = metrics::wrong_metrics(host, &self.running[&reporter], &metadata, fenced, self.now);
         let wrong = wrong.into_iter().map(|(name, text)| (reporter, Mistake::Metric(name), text));
         mistakes.into_iter().map(|(node, mistake)| (node, mistake, mistake.describe(node))).chain(wrong).collect()

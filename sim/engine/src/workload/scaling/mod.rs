@@ -3,6 +3,7 @@
 mod follower_reader;
 mod lab_operator;
 mod operator;
+mod recovered_topic;
 
 use tidelog_core::rng::Rng;
 
@@ -18,6 +19,9 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     let config = client_config(scenario, "scaler", &mut rng);
     let mut programs: Vec<Box<dyn Program>> =
         vec![Box::new(operator::ScalingOperator::new(scenario, spec, config.clone(), rng))];
+    if spec.given_up_brokers > 0 {
+        programs.extend(recovered_topic::programs(scenario, config.clone()));
+    }
     if spec.racks > 0 {
         let rng = Rng::stream(scenario.seed, &[streams::SCALING, 2]);
         programs.push(Box::new(follower_reader::FollowerReader::new(scenario, spec.racks, config, rng)));

@@ -145,7 +145,8 @@ impl ScalingOperator {
         };
         let stranded = view.partitions.iter().filter(is_stranded).map(|it| (it.topic.clone(), it.index));
         let stranded: Vec<(String, i32)> = stranded.collect();
-        let election = Election::Unclean { is_dry_run: false, may_be_empty: false };
+        // A topic that was created on a lost disk has no replica to recover from.
+        let election = Election::Unclean { is_dry_run: false, may_be_empty: self.stage != Stage::Working };
         (!stranded.is_empty()).then(|| partitions(PartitionOperation::Elect(election, Some(stranded))))
     }
 

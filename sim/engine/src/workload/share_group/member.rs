@@ -34,6 +34,8 @@ struct Process {
     call: Option<Call>,
     acknowledging: u32,
     is_subscribed: bool,
+    /// Whether its subscription lacks a topic.
+    is_partial: bool,
     wants_to_leave: bool,
     /// The records to decide on, each with the time from which that is due.
     held: BTreeMap<(TopicId, i32, Offset), (u64, AcquiredRecord)>,
@@ -162,7 +164,13 @@ impl Program for Member {
             let max_wait = Duration::from_millis(self.rng.between(10, 300));
             self.begin(Call::Poll, ShareConsumerOperation::Poll { max_records, max_wait }, cx);
         } else {
-            let mut config = ShareConfig::new(ShareGroupSpec::GROUP, self.topics.clone());
+            let mut topics = self.topics.clone();
+            // Members with different subscriptions take another path through the assignor.
+            self.process.is_partial = topics.len() > 1 && !self.draining && self.rng.per_mille(300);
+            if self.process.is_partial {
+                topics.swap_remove(self.rng.below(topics.len() as u64) as usize);
+            }
+            let mut config = ShareConfig::new(ShareGroupSpec::GROUP, topics);
             config.acquires_whole_batches = self.rng.per_mille(500);
             self.begin(Call::Subscribe, ShareConsumerOperation::Subscribe(config), cx);
         }
@@ -204,6 +212,7 @@ impl Program for Member {
 
     fn drain(&mut self) {
         self.draining = true;
+        self.process.wants_to_leave |= std::mem::take(&mut self.process.is_partial);
     }
 
     fn idle(&self) -> bool {

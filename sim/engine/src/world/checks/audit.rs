@@ -7,6 +7,7 @@ use tidelog_core::id::{FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
+use crate::disturbances::{Disturbance, Rule};
 use crate::machine::host::{Host, Process};
 use crate::oracle::{Findings, IdleAudit, Oracles, disk_usage};
 use crate::report::invariants;
@@ -42,7 +43,7 @@ pub(crate) fn audit(rt: &Runtime, machines: &Machines, clients: &Clients, oracle
         let node = NodeId(host.index + 1);
         let mut audit = process.broker.inspect().audit(host.disk.cached_content());
         // Injected corruption cannot be repaired if too few other brokers hold the data.
-        if host.corrupted && (rt.scenario.trials == 0 || clients.shared.has_few_replicas() || audit.scrubs) {
+        if host.is_corrupt() && (rt.scenario.trials == 0 || clients.shared.has_few_replicas() || audit.scrubs) {
             audit.groups.iter_mut().for_each(|group| group.damage = None);
         }
         if !same_boundaries {
@@ -108,7 +109,7 @@ pub(crate) fn audit_idle(rt: &Runtime, machines: &Machines, oracles: &mut Oracle
         let Some(process) = &host.process else { continue };
         let node = NodeId(host.index + 1);
         let mut audit = process.broker.inspect().audit(host.disk.cached_content());
-        if host.corrupted {
+        if host.is_corrupt() {
             audit.groups.iter_mut().for_each(|group| group.damage = None);
         }
         if let Some(problem) = excess_disk_usage(rt, host, process) {
@@ -130,7 +131,7 @@ pub(crate) fn audit_idle(rt: &Runtime, machines: &Machines, oracles: &mut Oracle
 fn excess_disk_usage(rt: &Runtime, host: &Host, process: &Process) -> Option<Details> {
     let (lengths, reported) = (host.disk.lengths(), process.broker.inspect().space());
     let settings = &host.config.settings;
-    let logs = || match process.broker.inspect().has_file_io() || host.corrupted {
+    let logs = || match process.broker.inspect().has_file_io() || host.is_corrupt() {
         true => None,
         false => disk_usage::check_idle_logs(&lengths, &reported, settings),
     };
@@ -146,9 +147,11 @@ fn excess_disk_usage(rt: &Runtime, host: &Host, process: &Process) -> Option<Det
 /// Checks the disk usage of a broker that is about to end against the bounds for a busy broker.
 pub(crate) fn check_space(rt: &Runtime, machines: &Machines, oracles: &mut Oracles, broker_index: u32) {
     let host = &machines[broker_index];
-    let Some(process) = host.process.as_ref().filter(|_| !host.corrupted) else {
+    let Some(process) = &host.process else { return };
+    let damage = [Disturbance::Damaged(host.config.node)];
+    if host.is_corrupt() || rt.disturbances.excuse(Rule::SpaceKept, damage, host.booted_at) {
         return;
-    };
+    }
     let lengths = host.disk.lengths();
     let settled = host.started_at.is_some_and(|at| rt.now.saturating_sub(at) > disk_usage::SETTLED);
     let disk_healthy = rt.now.saturating_sub(host.slow_until().max(host.full_until)) > disk_usage::SETTLED;
@@ -212,7 +215,7 @@ fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
 fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
     let limit = segment_bytes.saturating_mul(2);
     let files = process.broker.inspect().space().written.into_iter();
-    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.corrupted).find_map(
+    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.is_corrupt()).find_map(
         |(file, len, _)| {
             let content = host.disk.content(file).filter(|content| content.len() as u64 >= len)?;
             let last = views(content.slice(..len as usize), Check::Header).flatten().last()?;

@@ -78,7 +78,7 @@ pub(crate) fn check_coverage_point(
 ) {
     let node = NodeId(broker_index + 1);
     let damaged = point == coverage::DAMAGE_FOUND || point == coverage::SUSPENDED;
-    if damaged && (!machines[broker_index].corrupted || machines[broker_index].repaired) {
+    if damaged && !machines[broker_index].is_corrupt() {
         let message = format!(
             "Broker {node} found corrupt files, although no fault other than crashes was injected: it relied on \
                  data that was not durable, and can repair the files only from another replica."
@@ -116,7 +116,7 @@ pub(crate) fn check_coverage_point(
 /// Checks that an injected fault explains a failed checksum. The broker retries after one, which would hide a bug.
 fn check_damage_report(rt: &Runtime, machines: &Machines, oracles: &mut Oracles, broker_index: u32, point: &str) {
     const DOWNLOADS: [&str; 2] = [coverage::SNAPSHOT_DAMAGED, coverage::SNAPSHOT_REUSE_FAILED];
-    let action = if point == coverage::READ_DAMAGED && !machines[broker_index].corrupted {
+    let action = if point == coverage::READ_DAMAGED && !machines[broker_index].is_corrupt() {
         "reads damaged data from one of its files"
     } else if DOWNLOADS.contains(&point) && machines.hosts.iter().all(|host| !host.corrupted) {
         let failed: u64 = DOWNLOADS.iter().filter_map(|name| rt.tally.marks.get(*name)).sum();

@@ -36,9 +36,10 @@ pub(crate) fn check_full_start(
     incarnation: u64,
 ) {
     let host = &machines[broker_index];
-    let since = host.booted_at;
-    let any_disk_damaged = machines.hosts.iter().any(|host| host.corrupted || host.wiped > 0);
-    if host.incarnation != incarnation || rt.phase != Phase::Faults || !host.is_healthy_since(since) || any_disk_damaged
+    let since = host.booted_at + 1;
+    if host.incarnation != incarnation
+        || rt.phase != Phase::Faults
+        || rt.disturbances.excuse(Rule::FullStart, Disturbance::of_broker(host.config.node), since)
     {
         return;
     }
@@ -49,8 +50,8 @@ pub(crate) fn check_full_start(
         let problem = format!("it is still waiting for {}", status.waiting_for);
         return report_full_start(rt, machines, oracles, broker_index, &problem);
     }
-    let all_healthy = machines.hosts.iter().all(|host| host.is_healthy_since(since));
-    if !all_healthy || rt.disturbances.excuse(Rule::FullStart, [Disturbance::Network], since) {
+    let of_brokers = machines.hosts.iter().flat_map(|host| Disturbance::of_broker(host.config.node));
+    if rt.disturbances.excuse(Rule::FullStart, of_brokers.chain([Disturbance::Network]), since) {
         return;
     }
     let leaderless = status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);

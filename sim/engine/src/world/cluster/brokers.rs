@@ -7,6 +7,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::{Details, Fact};
 
 use super::Cluster;
+use crate::disturbances::Disturbance;
 use crate::scenario::SECOND;
 use crate::world::SimEvent;
 use crate::world::checks::audit::check_space;
@@ -28,10 +29,11 @@ impl Cluster {
     pub(crate) fn boot(&mut self, broker_index: u32, incarnation: u64) {
         let Self { rt, machines, network, oracles, .. } = self;
         let host = &mut machines[broker_index];
-        if host.incarnation != incarnation || host.process.is_some() || host.lost {
+        if host.incarnation != incarnation || host.process.is_some() || host.lost || host.is_given_up {
             return;
         }
         host.boot(rt.now);
+        rt.disturbances.end(Disturbance::Down(host.config.node), rt.now);
         let incarnation = host.incarnation;
         network.addresses.iter_mut().for_each(|it| it.on_start(&machines[broker_index], &machines.hosts));
         oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_start(cx));
@@ -86,6 +88,7 @@ impl Cluster {
             self.rt.running = before;
         }
         host.process = None;
+        self.rt.disturbances.add(Disturbance::Down(host.config.node), u64::MAX);
         host.started_at = None;
         host.paused_until = 0;
         host.stop_requested = None;
@@ -146,6 +149,7 @@ impl Cluster {
             host.overloaded_until = host.overloaded_until.min(now);
             host.paused_until = host.paused_until.min(now);
             host.fail_next = None;
+            host.is_given_up = false;
             // The oracles still need to know that the disk was full until now.
             host.full_until = host.full_until.min(self.rt.now);
             if let Some(volume) = &mut host.volume {

@@ -4,6 +4,7 @@
 
 mod brokers;
 mod clients;
+mod controller_recovery;
 mod logins;
 pub(super) mod traffic;
 

@@ -13,11 +13,11 @@ use super::repair_restarts::schedule_repair_restarts;
 use crate::oracle::Oracles;
 use crate::random::streams;
 use crate::scenario::plan::{CorruptionTarget, Fault, Plan};
-use crate::scenario::{SECOND, Scenario, Target, TopicSpec};
+use crate::scenario::{SECOND, Scenario, Target};
 use crate::world::clients::Clients;
 use crate::world::cluster::Cluster;
 use crate::world::machines::Machines;
-use crate::world::machines::placement::has_redundancy;
+use crate::world::machines::quorums::Outlook;
 use crate::world::network::Network;
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
@@ -121,12 +121,11 @@ impl Nemesis {
         }
     }
 
-    /// Corrupts a broker's disk and restarts the broker. Does nothing while another disk is corrupt or after one was
-    /// replaced, so that at most one copy of any data is lost.
+    /// Corrupts a broker's disk and restarts the broker.
     fn corrupt_disk(&self, cluster: &mut Cluster, fault: &Fault, target: Target, part: CorruptionTarget, down: u64) {
         let Cluster { rt, machines, clients, .. } = cluster;
         let broker_index = machines.resolve(rt, target);
-        if !can_lose_a_replica(rt, machines, clients) {
+        if !can_lose_data(machines, clients, broker_index) || machines[broker_index].is_damaged() {
             return;
         }
         if machines[broker_index].process.is_none() {
@@ -211,7 +210,8 @@ impl Nemesis {
         let Some(FileRange { file, at, len, .. }) = range_being_read(host, op) else { return };
         // Reads in the first second after a start belong to the scrub.
         let serves = host.started_at.is_some_and(|started| rt.now > started + SECOND);
-        if !serves || !can_lose_a_replica(rt, machines, clients) || !self.read_rng.per_mille(BAD_READ_ODDS) {
+        let is_allowed = serves && !host.is_damaged() && can_lose_data(machines, clients, broker_index);
+        if !is_allowed || !self.read_rng.per_mille(BAD_READ_ODDS) {
             return;
         }
         let host = &mut machines[broker_index];
@@ -385,23 +385,11 @@ fn kill_nth_client(rt: &mut Runtime, network: &mut Network, clients: &mut Client
     }
 }
 
-/// Replaces a disk with an empty one. Happens at most once per run, and only if a majority of each Raft group
-/// survives.
 fn wipe(cluster: &mut Cluster, fault: &Fault, target: Target, down: u64) {
-    let Cluster { rt, machines, clients, .. } = cluster;
-    let broker_index = machines.resolve(rt, target);
-    if machines.hosts.iter().any(|host| host.wiped > 0 || host.corrupted) {
-        return;
+    let broker_index = cluster.machines.resolve(&cluster.rt, target);
+    if can_lose_data(&cluster.machines, &cluster.clients, broker_index) {
+        replace_disk(cluster, fault, broker_index, down);
     }
-    // A broker that has not joined the cluster is not registered, so it holds no replicas.
-    let few = |topic: &TopicSpec| topic.replication < 3 || topic.min_insync > 2;
-    let few = rt.scenario.topics.iter().any(few) || clients.shared.has_few_replicas() || !has_redundancy(rt, machines);
-    // A move may leave two replicas before the leader has noticed that one of them is lost.
-    let may_become_few = rt.scenario.variations.scaling.is_some_and(|spec| spec.few_replicas);
-    if machines[broker_index].member && (few || may_become_few || rt.scenario.voters < 3) {
-        return;
-    }
-    replace_disk(cluster, fault, broker_index, down);
 }
 
 /// Cuts a broker's power, and restarts it with an empty disk.
@@ -433,8 +421,7 @@ fn blackout(cluster: &mut Cluster, fault: &Fault, down: u64, spread: u64) {
     }
 }
 
-/// Whether every Raft group would keep a majority of intact replicas if one more disk were corrupted.
-fn can_lose_a_replica(rt: &Runtime, machines: &Machines, clients: &Clients) -> bool {
-    let any_disk_damaged = machines.hosts.iter().any(|host| host.corrupted && !host.repaired || host.wiped > 0);
-    !any_disk_damaged && !clients.shared.has_few_replicas() && has_redundancy(rt, machines)
+/// Whether the cluster repairs the loss of a broker's data without a forced recovery.
+pub(super) fn can_lose_data(machines: &Machines, clients: &Clients, broker_index: u32) -> bool {
+    !clients.shared.has_few_replicas() && machines.outlook_without(broker_index) == Outlook::Elects
 }

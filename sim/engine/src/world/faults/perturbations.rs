@@ -62,9 +62,9 @@ impl Site {
         Self::Entry(kind.copied().unwrap_or(0), command.copied().unwrap_or(entry.kind))
     }
 
-    /// Returns the site of an event that is not routine, with its Raft group.
-    fn of_event(event: &Event) -> Option<(Self, Option<RaftGroupId>)> {
-        let (name, group) = match event {
+    /// Returns the name of an event that is not routine, with its Raft group.
+    fn of_event(event: &Event) -> Option<(&'static str, Option<RaftGroupId>)> {
+        Some(match event {
             Event::Sometimes(point) => (*point, None),
             Event::Serving { group, .. } => ("a new leader", Some(*group)),
             Event::Checkpointed { group, .. } => ("a checkpoint", Some(*group)),
@@ -86,8 +86,7 @@ impl Site {
                 (name, Some(RaftGroupId::CONTROLLER))
             }
             _ => return None,
-        };
-        Some((Self::Event(name), group))
+        })
     }
 }
 
@@ -119,6 +118,8 @@ pub(crate) struct Perturbations {
     pub(crate) rng: Rng,
     /// When each site is next perturbed. That is never if the seed has not enabled it.
     due: BTreeMap<Site, u64>,
+    /// See [`World::moments`](crate::World::moments).
+    pub(crate) moments: BTreeMap<&'static str, u64>,
 }
 
 impl Perturbations {
@@ -128,13 +129,16 @@ impl Perturbations {
             seed: scenario.seed,
             rng: Rng::stream(scenario.seed, &[streams::PERTURBATIONS, 1]),
             due: BTreeMap::new(),
+            moments: BTreeMap::new(),
         }
     }
 
     pub(crate) fn on_event(&mut self, cluster: &mut Cluster, broker_index: u32, event: &Event) {
-        if let Some((site, group)) = Site::of_event(event) {
-            self.reach(cluster, site, broker_index, group.map_or(Aim::Broker, Aim::Group));
+        let Some((name, group)) = Site::of_event(event) else { return };
+        if cluster.rt.phase == Phase::Faults {
+            self.moments.entry(name).or_insert(cluster.rt.steps);
         }
+        self.reach(cluster, Site::Event(name), broker_index, group.map_or(Aim::Broker, Aim::Group));
     }
 
     /// Called before an envelope is sent, so that a perturbation can withhold its contents.

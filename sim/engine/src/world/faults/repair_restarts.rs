@@ -29,7 +29,7 @@ pub(crate) fn restart_if_repaired(cluster: &mut Cluster, broker_index: u32, left
     let Cluster { rt, machines, .. } = cluster;
     let host = &mut machines[broker_index];
     // There is nothing to test if the disk was replaced or the broker retired.
-    if rt.phase != Phase::Faults || host.wiped > 0 || host.lost || left == 0 {
+    if rt.phase != Phase::Faults || host.is_rebuilding || host.lost || left == 0 {
         return;
     }
     let repaired = host.process.as_ref().is_some_and(|process| {

@@ -7,9 +7,10 @@ use tidelog_core::effect::Input;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::MembershipChange;
+use tidelog_core::membership::{MembershipChange, PeerTable};
 use tidelog_core::rng::Rng;
 
+use super::lost_majorities::LostMajorities;
 use crate::machine::host::Host;
 use crate::random::streams;
 use crate::scenario::{SECOND, ScalingSpec, Scenario};
@@ -18,7 +19,9 @@ use crate::world::clients::Clients;
 use crate::world::cluster::Cluster;
 use crate::world::machines::Machines;
 use crate::world::machines::placement::Placement;
+use crate::world::machines::quorums::Outlook;
 use crate::world::network::Network;
+use crate::world::network::addresses::contact_of;
 use crate::world::network::withheld::{Links, Traffic, Withheld};
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
@@ -42,20 +45,14 @@ enum Absence {
 #[derive(Debug)]
 pub(crate) struct ScalingRun {
     spec: ScalingSpec,
-    rng: Rng,
-
+    pub(crate) rng: Rng,
     /// The data directories that have been removed from the cluster.
     removed: BTreeSet<DirectoryId>,
     /// By broker index.
     absent: BTreeMap<u32, Absence>,
-    /// The number of replaced disks when every replica was last seen in its place.
-    repaired_disks: Option<u64>,
+    majorities: LostMajorities,
     /// Until when some broker receives no metadata.
     delayed_until: u64,
-}
-
-fn replaced_disks(hosts: &[Host]) -> u64 {
-    hosts.iter().map(|host| host.wiped).sum()
 }
 
 impl ScalingRun {
@@ -63,10 +60,9 @@ impl ScalingRun {
         Some(Box::new(Self {
             spec: scenario.variations.scaling?,
             rng: Rng::stream(scenario.seed, &[streams::SCALING, 3]),
-
             removed: BTreeSet::new(),
             absent: BTreeMap::new(),
-            repaired_disks: None,
+            majorities: LostMajorities::default(),
             delayed_until: 0,
         }))
     }
@@ -77,12 +73,14 @@ impl ScalingRun {
     }
 
     pub(crate) fn on_membership_change(&mut self, change: &MembershipChange) {
-        match change {
-            MembershipChange::Removed { directory, .. } => _ = self.removed.insert(*directory),
-            // The metadata lists a third voter again before that voter has caught up.
-            MembershipChange::VotersChanged { voters } if voters.len() < 3 => self.repaired_disks = None,
-            _ => {}
+        if let MembershipChange::Removed { directory, .. } = change {
+            self.removed.insert(*directory);
         }
+    }
+
+    /// Learns of the removals that an offline recovery has applied, which emits no events.
+    pub(crate) fn on_peers(&mut self, table: &PeerTable) {
+        self.removed.extend(table.removed.iter().map(|(_, directory)| *directory));
     }
 
     fn is_due(&mut self, interval: u64) -> bool {
@@ -96,6 +94,7 @@ impl ScalingRun {
         if cluster.rt.phase == Phase::Faults && cluster.clients.shared.scaling.view.is_some() {
             self.inject_faults(cluster);
         }
+        self.majorities.poll(cluster, &mut self.rng);
         self.introduce_new_nodes(&mut cluster.rt, &mut cluster.machines);
         for broker_index in starts {
             cluster.boot(broker_index, cluster.machines[broker_index].incarnation);
@@ -155,18 +154,20 @@ impl ScalingRun {
         starts
     }
 
-    /// Reports another node to each one that waits to join or to be renewed, as its host does for `--join`.
-    fn introduce_new_nodes(&mut self, rt: &mut Runtime, machines: &mut Machines) {
+    /// Reports the member in `--join` to each node that is starting, as its host does.
+    fn introduce_new_nodes(&self, rt: &mut Runtime, machines: &mut Machines) {
         for broker_index in 0..rt.scenario.nodes() {
             let host = &machines[broker_index];
-            if host.options.membership.joins && host.process.is_some() && (!host.member || host.corrupted) {
-                let node = NodeId(self.rng.between(1, rt.scenario.nodes().into()) as u32);
+            let is_waiting = host.process.as_ref().is_some_and(|process| !process.broker.has_caught_up());
+            if let Some(node) = contact_of(host, &machines.hosts)
+                && is_waiting
+            {
                 machines.deliver(rt, broker_index, host.incarnation, Input::Discovered { node });
             }
         }
     }
 
-    fn observe(&mut self, machines: &Machines, network: &Network, clients: &mut Clients) {
+    fn observe(&self, machines: &Machines, network: &Network, clients: &mut Clients) {
         let placement = Placement::of(&machines.hosts).filter(|it| it.image.level() >= FeatureLevel::SCALING);
         let shared = &mut clients.shared.scaling;
         let Some(placement) = placement else {
@@ -176,16 +177,10 @@ impl ScalingRun {
         let is_dead = |absence: &Absence| matches!(absence, Absence::Dead(_));
         shared.dead = self.absent.iter().filter(|(_, it)| is_dead(it)).map(|(index, _)| NodeId(index + 1)).collect();
         shared.absent = machines.hosts.iter().filter(|host| host.lost || !placement.is_member(host)).count();
-        let has_majority = |group| machines.quorums.has_majority(group, &machines.hosts);
+        let has_majority = |group| machines.quorums.outlook(group, &machines.hosts, &[]) == Outlook::Elects;
         shared.view = Some(ClusterView::of(placement.image, |group| placement.has_leader(group), has_majority));
-        let missing = placement.missing_replica();
-        let is_recovering = self.spec.recoveries && placement.image.moves().len() > 0;
-        let voters = placement.image.controllers().values().filter(|member| member.voter).count();
-        if missing.is_none() && !is_recovering && voters >= 3 {
-            self.repaired_disks = Some(replaced_disks(&machines.hosts));
-        }
         let returning = self.absent.iter().find(|(_, absence)| **absence != Absence::Retired);
-        shared.unsettled = (placement.unfinished_change().or(missing))
+        shared.unsettled = (placement.unfinished_change().or_else(|| placement.missing_replica()))
             .or_else(|| returning.map(|(index, _)| format!("node {} to be removed and to join again", index + 1)))
             .or_else(|| wrong_address(machines, network));
     }
@@ -214,22 +209,17 @@ impl ScalingRun {
             let address = &mut cluster.machines[broker_index].options.membership.peer_address;
             address.iter_mut().for_each(|address| address.port += 1);
             cluster.rt.queue.push(cluster.rt.now + down, SimEvent::Boot { broker_index, incarnation });
-        } else if self.is_due(self.spec.losses) && self.can_lose_a_disk(&cluster.machines, &cluster.clients) {
-            self.lose_disk(cluster, broker_index, down);
+        } else if self.is_due(self.spec.losses) {
+            let outlook = cluster.machines.outlook_without(broker_index);
+            let is_settled = self.absent.is_empty() && cluster.machines[broker_index].member;
+            if outlook < Outlook::LosesRecords && is_settled && !cluster.clients.shared.has_few_replicas() {
+                self.lose_disk(cluster, broker_index, down);
+            }
+        } else if self.is_due(self.spec.given_up_brokers) {
+            self.majorities.delay_survivor(cluster, &mut self.rng);
+        } else if self.is_due(self.spec.lost_controllers) && self.absent.is_empty() {
+            self.majorities.delay_metadata(cluster, broker_index, down);
         }
-    }
-
-    /// Whether every Raft group has repaired the previous loss, and has the replicas to survive another.
-    fn can_lose_a_disk(&self, machines: &Machines, clients: &Clients) -> bool {
-        let Some(placement) = Placement::of(&machines.hosts) else { return false };
-        let image = placement.image;
-        let is_intact = |host: &Host| !host.corrupted && !host.lost && placement.is_member(host);
-        let is_rebuilding = self.spec.recoveries && image.moves().any(|(_, running)| running.original.len() < 3);
-        self.repaired_disks == Some(replaced_disks(&machines.hosts))
-            && machines.hosts.iter().all(is_intact)
-            && image.controllers().values().filter(|member| member.voter).count() >= 3
-            && !is_rebuilding
-            && !clients.shared.has_few_replicas()
     }
 
     fn lose_disk(&mut self, cluster: &mut Cluster, broker_index: u32, down: u64) {
@@ -247,6 +237,8 @@ impl ScalingRun {
         rt.story.mark_last_permanent();
         let incarnation = cluster.end_process(broker_index, true);
         cluster.empty_disk(broker_index);
+        // A sole founder would otherwise create a second cluster.
+        cluster.machines[broker_index].options.membership.joins |= cluster.rt.scenario.voters == 1;
         if is_permanent {
             cluster.machines[broker_index].lost = true;
             self.absent.insert(broker_index, Absence::Dead(directory));

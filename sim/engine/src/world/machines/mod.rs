@@ -2,7 +2,7 @@
 
 mod idle;
 pub(super) mod placement;
-mod quorums;
+pub(crate) mod quorums;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};

@@ -1,17 +1,20 @@
 //! Compares the replicas that the brokers hold with the metadata image.
 
 use tidelog_core::broker::Status;
-use tidelog_core::controller::image::{Image, PartitionInfo};
+use tidelog_core::controller::image::Image;
 use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId};
 
-use super::Machines;
 use crate::machine::host::Host;
 use crate::report::invariants::group_name;
-use crate::world::runtime::Runtime;
 
 /// Describes a move or a decommission that has not finished, as a phrase that follows "waits for".
 pub(crate) fn unfinished_change(hosts: &[Host]) -> Option<String> {
     Placement::of(hosts)?.unfinished_change()
+}
+
+pub(crate) fn newest_image(hosts: &[Host]) -> Option<&Image> {
+    let images = hosts.iter().filter_map(|host| host.process.as_ref()?.broker.inspect().image());
+    images.max_by_key(|image| image.applied())
 }
 
 /// The newest metadata image, and the state of each running node.
@@ -23,26 +26,12 @@ pub(crate) struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     pub(crate) fn of(hosts: &'a [Host]) -> Option<Self> {
-        let brokers = || hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
-        let image = brokers().filter_map(|broker| broker.inspect().image()).max_by_key(|image| image.applied())?;
-        Some(Self { image, hosts, statuses: brokers().map(|broker| broker.status()).collect() })
+        let statuses = hosts.iter().filter_map(|host| Some(host.process.as_ref()?.broker.status()));
+        Some(Self { image: newest_image(hosts)?, hosts, statuses: statuses.collect() })
     }
 
     pub(crate) fn has_leader(&self, group: RaftGroupId) -> bool {
         self.statuses.iter().flat_map(|status| &status.groups).any(|it| it.group == group && it.serving)
-    }
-
-    /// Whether the controller has three voters, and each partition of an internal topic three replicas.
-    pub(crate) fn has_redundancy(&self) -> bool {
-        let image = self.image;
-        let internal = image.topics().values().filter(|topic| topic.name.starts_with("__"));
-        let mut partitions = internal.flat_map(|topic| &topic.partitions);
-        let replicas = |it: &PartitionInfo| match image.move_of(it.group) {
-            Some(running) => running.original.len(),
-            None => image.listed_replicas(it).count(),
-        };
-        image.controllers().values().filter(|member| member.voter).count() >= 3
-            && partitions.all(|it| replicas(it) >= 3)
     }
 
     /// Whether `node` runs this replica, and it votes or not as given.
@@ -96,11 +85,4 @@ impl<'a> Placement<'a> {
             Some(format!("broker {node} to delete its removed replica of {}", group_name(stored.find(is_unlisted)?)))
         })
     }
-}
-
-/// Whether the run's changes of membership have left the controller and the internal topics the three replicas that
-/// they need to survive a lost disk.
-pub(crate) fn has_redundancy(rt: &Runtime, machines: &Machines) -> bool {
-    let is_changing = rt.scenario.variations.scaling.is_some_and(|spec| spec.members > 0);
-    !is_changing || Placement::of(&machines.hosts).is_some_and(|placement| placement.has_redundancy())
 }

@@ -1,43 +1,135 @@
-//! Decides from the true voters and disks whether a Raft group can ever elect a leader again.
+//! Decides from the true voters and disks whether a run can recover. Every fault that destroys data asks here first, and
+//! so does the operator before it forces a recovery.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{DirectoryId, Index, RaftGroupId, ReplicaId};
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 
+use super::Machines;
+use super::placement::newest_image;
 use crate::machine::host::Host;
 
-#[derive(Debug, Default)]
-pub(crate) struct Quorums {
-    /// The latest configuration that any replica has applied: its index, its voters and its outgoing voters.
-    configurations: BTreeMap<RaftGroupId, (Index, [Vec<ReplicaId>; 2])>,
-    /// The disk of each replica that has started.
-    disks: BTreeMap<(RaftGroupId, ReplicaId), DirectoryId>,
+/// What becomes of a Raft group once all faults have ended, from the best case to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Outlook {
+    Elects,
+    /// The operator must force a recovery, which finds every committed entry.
+    NeedsRecovery,
+    LosesRecords,
 }
+
+/// The voters and the outgoing voters.
+type Configuration = [Vec<ReplicaId>; 2];
+
+#[derive(Debug)]
+struct Replica {
+    id: ReplicaId,
+    disk: DirectoryId,
+    configuration: Configuration,
+    /// Its last durable entry.
+    durable: (Term, Index),
+}
+
+impl Replica {
+    fn new(id: ReplicaId, disk: DirectoryId) -> Self {
+        Self { id, disk, configuration: Configuration::default(), durable: Default::default() }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    /// The latest configuration that any replica has applied.
+    latest: Option<(Index, Configuration)>,
+    committed: (Term, Index),
+    /// The replica that each broker last started.
+    replicas: BTreeMap<NodeId, Replica>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Quorums(BTreeMap<RaftGroupId, Group>);
 
 impl Quorums {
     pub(crate) fn on_event(&mut self, host: &Host, event: &Event) {
+        let node = host.config.node;
+        let disk = host.config.directory;
         match event {
+            // The founders are voters before they learn of the cluster. Until it commits, another may take its place.
+            Event::Chartered { members, .. } if self.group(RaftGroupId::CONTROLLER).committed.1 == Index(0) => {
+                let group = self.group(RaftGroupId::CONTROLLER);
+                group.latest = Some((Index(0), [members.iter().map(|(.., id)| *id).collect(), Vec::new()]));
+                group.replicas.extend(members.iter().map(|(node, disk, id)| (*node, Replica::new(*id, *disk))));
+            }
             Event::Recovered { group, replica, .. }
             | Event::Placement(PlacementEvent::Restarted { group, replica, .. }) => {
-                self.disks.insert((*group, *replica), host.config.directory);
+                let replicas = &mut self.group(*group).replicas;
+                if replicas.get(&node).is_none_or(|known| (known.id, known.disk) != (*replica, disk)) {
+                    replicas.insert(node, Replica::new(*replica, disk));
+                }
             }
-            Event::Configured { group, index, voters, outgoing }
-                if self.configurations.get(group).is_none_or(|(latest, _)| index > latest) =>
-            {
-                let voters = voters.iter().map(|(_, replica)| *replica).collect();
-                self.configurations.insert(*group, (*index, [voters, outgoing.clone()]));
+            Event::Placement(PlacementEvent::Deleted { group, .. }) => _ = self.group(*group).replicas.remove(&node),
+            Event::Persisted { group, index, term, .. } | Event::Installed { group, index, term, .. } => {
+                self.group(*group).replicas.entry(node).and_modify(|it| it.durable = (*term, *index));
+            }
+            Event::Applied { group, index, term, .. } => {
+                let committed = &mut self.group(*group).committed;
+                *committed = (*term, *index).max(*committed);
+            }
+            Event::Configured { group, index, voters, outgoing } if !voters.is_empty() => {
+                let group = self.group(*group);
+                let configuration = [voters.iter().map(|(_, id)| *id).collect(), outgoing.clone()];
+                group.replicas.entry(node).and_modify(|it| it.configuration.clone_from(&configuration));
+                if group.latest.as_ref().is_none_or(|(latest, _)| index > latest) {
+                    group.latest = Some((*index, configuration));
+                }
             }
             _ => {}
         }
     }
 
-    /// Whether the disks of a majority of the group's voters still exist. Otherwise only `partition recover` helps.
-    pub(crate) fn has_majority(&self, group: RaftGroupId, hosts: &[Host]) -> bool {
-        let exists = |disk: &DirectoryId| hosts.iter().any(|host| host.config.directory == *disk);
-        let survives = |replica: &&ReplicaId| self.disks.get(&(group, **replica)).is_none_or(exists);
-        let mut sets = self.configurations.get(&group).into_iter().flat_map(|(_, sets)| sets);
-        sets.all(|voters| voters.is_empty() || 2 * voters.iter().filter(survives).count() > voters.len())
+    fn group(&mut self, id: RaftGroupId) -> &mut Group {
+        self.0.entry(id).or_default()
+    }
+
+    /// Returns the outlook of a Raft group if the brokers with the indexes `lost` never return with their data.
+    pub(crate) fn outlook(&self, id: RaftGroupId, hosts: &[Host], lost: &[u32]) -> Outlook {
+        let Some(Group { latest: Some((_, latest)), committed, replicas }) = self.0.get(&id) else {
+            return Outlook::NeedsRecovery;
+        };
+        let intact = replicas.iter().filter(|(node, replica)| {
+            let host = &hosts[node.0 as usize - 1];
+            host.config.directory == replica.disk && !host.is_corrupt() && !host.lost && !lost.contains(&host.index)
+        });
+        let intact: Vec<&Replica> = intact.map(|(_, replica)| replica).collect();
+        let has_majority = |halves: &Configuration| {
+            let survivors = |half: &Vec<ReplicaId>| intact.iter().filter(|it| half.contains(&it.id)).count();
+            halves.iter().all(|half| half.is_empty() || 2 * survivors(half) > half.len())
+        };
+        let votes = |replica: &Replica| latest.iter().any(|half| half.contains(&replica.id));
+        // A voter that has not applied the latest configuration still depends on its own.
+        if has_majority(latest) && intact.iter().all(|it| !votes(it) || has_majority(&it.configuration)) {
+            return Outlook::Elects;
+        }
+        // The end of a move may be about to delete the other replicas of a partition.
+        let is_complete = |it: &&Replica| it.durable >= *committed && (votes(it) || id == RaftGroupId::CONTROLLER);
+        if intact.iter().any(is_complete) { Outlook::NeedsRecovery } else { Outlook::LosesRecords }
+    }
+}
+
+impl Machines {
+    /// Returns the worst outlook of any Raft group if a broker loses its data.
+    pub(crate) fn outlook_without(&self, broker_index: u32) -> Outlook {
+        // A topic that is created later may be placed on both brokers.
+        if self.hosts.iter().any(|host| host.index != broker_index && host.is_damaged()) {
+            return Outlook::LosesRecords;
+        }
+        if !self[broker_index].member {
+            return Outlook::Elects;
+        }
+        let tombstones = newest_image(&self.hosts).into_iter().flat_map(|image| image.tombstones().values());
+        let deleted: Vec<RaftGroupId> = tombstones.flat_map(|it| it.groups.iter().copied()).collect();
+        let groups = self.quorums.0.keys().filter(|group| !deleted.contains(group));
+        groups.map(|group| self.quorums.outlook(*group, &self.hosts, &[broker_index])).max().unwrap_or(Outlook::Elects)
     }
 }
 
@@ -49,19 +141,26 @@ mod tests {
     use crate::scenario::Scenario;
 
     #[test]
-    fn both_halves_of_a_joint_configuration_need_a_majority_of_their_disks() {
-        let group = RaftGroupId(7);
+    fn outlook_follows_from_the_voters_and_logs_that_remain() {
+        let id = RaftGroupId(7);
         let mut hosts: Vec<_> = (0..4).map(|index| Host::new(index, &Scenario::example(), Mutants::NONE)).collect();
-        let disks = (1..).zip(&hosts).map(|(id, host)| ((group, ReplicaId(id)), host.config.directory));
-        let mut quorums = Quorums { disks: disks.collect(), ..Quorums::default() };
+        let mut quorums = Quorums::default();
+        for (host, last) in hosts.iter().zip([9, 9, 8, 9]) {
+            let replica = Replica::new(ReplicaId(host.config.node.0.into()), host.config.directory);
+            quorums.group(id).replicas.insert(host.config.node, Replica { durable: (Term(1), Index(last)), ..replica });
+        }
+        quorums.group(id).committed = (Term(1), Index(9));
         hosts[0].wipe();
-        hosts[3].wipe();
-        let cases: [([&[u64]; 2], bool); 3] =
-            [([&[1, 2, 3], &[]], true), ([&[1, 2, 3, 4], &[]], false), ([&[1, 2, 3], &[1, 2, 4]], false)];
-        for (sets, expected) in cases {
-            let sets = sets.map(|ids| ids.iter().copied().map(ReplicaId).collect());
-            quorums.configurations.insert(group, (Index(1), sets));
-            assert_eq!(quorums.has_majority(group, &hosts), expected, "{quorums:?}");
+        let cases: [([&[u64]; 2], &[u32], Outlook); 5] = [
+            ([&[1, 2, 3], &[]], &[], Outlook::Elects),
+            ([&[1, 2, 3], &[]], &[2], Outlook::NeedsRecovery),
+            ([&[1, 2, 3], &[]], &[1], Outlook::LosesRecords),
+            ([&[1, 2, 3, 4], &[]], &[3], Outlook::NeedsRecovery),
+            ([&[1, 2, 3], &[1, 2, 4]], &[3], Outlook::NeedsRecovery),
+        ];
+        for (halves, lost, expected) in cases {
+            quorums.group(id).latest = Some((Index(1), halves.map(|ids| ids.iter().copied().map(ReplicaId).collect())));
+            assert_eq!(quorums.outlook(id, &hosts, lost), expected, "{halves:?} without {lost:?}");
         }
     }
 }

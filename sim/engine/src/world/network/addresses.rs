@@ -20,17 +20,25 @@ fn address_of(host: &Host) -> Option<&PeerAddress> {
     host.options.membership.peer_address.as_ref()
 }
 
+/// Returns the member that the `--join` of a node names, if it has that flag.
+pub(crate) fn contact_of(host: &Host, hosts: &[Host]) -> Option<NodeId> {
+    let mut others = hosts.iter().cycle().skip(host.index as usize + 1).take(hosts.len() - 1);
+    others.find(|other| host.options.membership.joins && other.member && !other.lost).map(|other| other.config.node)
+}
+
 impl Addresses {
-    /// Resets what a node that starts knows. Its operator keeps the addresses in `--join` current, but not those of the
-    /// founders, unless the disk is new.
+    /// Resets what a node that starts knows. Its flags have the current addresses of all nodes if its disk is new.
+    /// Otherwise `--join` has that of one member, and `--cluster` the first ones of the founders.
     pub(crate) fn on_start(&mut self, host: &Host, hosts: &[Host]) {
         let node = host.config.node;
         self.tables.remove(&node);
         self.direct.retain(|(owner, _), _| *owner != node);
-        let is_current = host.options.membership.joins || !host.member || host.corrupted;
-        for other in hosts.iter().filter(|other| is_current || host.config.voters.contains(&other.config.node)) {
-            let port = if is_current { address_of(other).map_or(PEER_PORT, |address| address.port) } else { PEER_PORT };
-            self.direct.insert((node, other.config.node), port);
+        for other in hosts {
+            if !host.member || host.is_corrupt() || contact_of(host, hosts) == Some(other.config.node) {
+                self.direct.insert((node, other.config.node), address_of(other).map_or(PEER_PORT, |it| it.port));
+            } else if host.config.voters.contains(&other.config.node) {
+                self.direct.insert((node, other.config.node), PEER_PORT);
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! The network of a run: it cuts and restores links, and carries the bytes of client connections.
 
-mod addresses;
+pub(super) mod addresses;
 mod connections;
 pub(super) mod delayed_messages;
 pub(super) mod withheld;

@@ -13,10 +13,9 @@ use super::{DiskFaults, Kind, READ};
 use crate::machine::host::Host;
 use crate::world::clients::Clients;
 use crate::world::faults::bulk_damage::range_being_read;
-use crate::world::faults::nemesis::RUNS_CORRUPT_MAX;
+use crate::world::faults::nemesis::{RUNS_CORRUPT_MAX, can_lose_data};
 use crate::world::faults::repair_restarts::schedule_repair_restarts;
 use crate::world::machines::Machines;
-use crate::world::machines::placement::has_redundancy;
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
 
@@ -72,8 +71,7 @@ impl DiskFaults {
         let broker = host.process.as_ref()?.broker.inspect();
         let work = broker.disk_work(op)?;
         let kind = Kind::of(command, work, broker);
-        if !self.is_due(kind, rt.now, faults_end) || !(is_discard || may_lose_data(rt, machines, clients, broker_index))
-        {
+        if !self.is_due(kind, rt.now, faults_end) || !(is_discard || can_lose_data(machines, clients, broker_index)) {
             return None;
         }
         let host = &mut machines[broker_index];
@@ -104,7 +102,7 @@ impl DiskFaults {
     /// Has the oracles allow damage on a broker. If it `may_go_unnoticed`, a restart makes the broker scrub its files.
     fn expect_damage(&mut self, rt: &mut Runtime, machines: &mut Machines, broker_index: u32, may_go_unnoticed: bool) {
         let host = &mut machines[broker_index];
-        let is_first = !host.corrupted || host.repaired;
+        let is_first = !host.is_corrupt();
         let incarnation = host.incarnation;
         (host.corrupted, host.repaired) = (true, false);
         if is_first {
@@ -115,13 +113,4 @@ impl DiskFaults {
             rt.queue.push(rt.now + after, SimEvent::TargetedCrash { broker_index, incarnation });
         }
     }
-}
-
-/// Whether every Raft group keeps a majority of intact replicas, whatever is damaged on this broker.
-fn may_lose_data(rt: &Runtime, machines: &Machines, clients: &Clients, broker_index: u32) -> bool {
-    let is_intact = |host: &Host| host.index == broker_index || !host.corrupted || host.repaired;
-    machines.hosts.iter().all(|host| is_intact(host) && host.wiped == 0 && host.member)
-        && rt.scenario.survives_a_lost_disk()
-        && !clients.shared.has_few_replicas()
-        && has_redundancy(rt, machines)
 }

@@ -192,7 +192,12 @@ impl DiskFaults {
             && matches!(change, Change::Leader | Change::Truncation)
             && rng.per_mille(spec.isolations);
         let cut_for = (2 * election).min(rt.scenario.chaos.saturating_sub(rt.now));
-        let limit = if kind.purpose == "the journal" { JOURNAL_HOLD_MAX } else { HOLD_MAX };
+        let limit = match machines[broker_index].started_at {
+            // Little changes on a broker that is still starting, and each start has many kinds of operations.
+            None => HOLD_MAX / 20,
+            Some(_) if kind.purpose == "the journal" => JOURNAL_HOLD_MAX,
+            Some(_) => HOLD_MAX,
+        };
         let until = (rt.now + limit + u64::from(isolates) * cut_for).min(rt.scenario.chaos).max(at);
         let host = &mut machines[broker_index];
         let versions = |group| host.process.as_ref()?.broker.inspect().versions(group);

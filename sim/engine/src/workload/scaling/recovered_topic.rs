@@ -1,0 +1,159 @@
+//! Writes to a partition that the operator recovers from a replica that lags, and checks what is lost.
+//!
+//! The operator first runs the recovery as a dry run, as the manual says. An acknowledged record may be missing at the
+//! end only if it was sent before the brokers were given up, and lies beyond the end that the command reported.
+
+use tidelog_core::client::{CallId, Config, Election, Failure, Operation, Outcome, PartitionOperation, Record};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::time::Duration;
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+
+use crate::scenario::{SECOND, Scenario};
+use crate::workload::log_reader::{Log, LogReader};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::topic_creator::TopicCreator;
+use crate::workload::topic_names::RECOVERED_TOPIC;
+
+/// The pause between two calls, in microseconds.
+const PAUSE: u64 = SECOND / 20;
+
+pub(super) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>; 2] {
+    let mut config = LogReader::configure(config);
+    config.idempotent = false;
+    config.request_timeout = Duration::from_secs(1);
+    config.delivery_timeout = Duration::from_millis(1_500);
+    let creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), Vec::new(), config.clone());
+    let writer = Writer {
+        config,
+        pending: PendingCalls::default(),
+        acknowledged: Vec::new(),
+        reported: Vec::new(),
+        reader: LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
+        is_checked: false,
+    };
+    [Box::new(creator), Box::new(writer)]
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    /// Writes a record whose value is the time of the call.
+    Write(u64),
+    Recover {
+        is_dry_run: bool,
+        given_up_at: u64,
+    },
+    Read,
+}
+
+#[derive(Debug)]
+struct Writer {
+    config: Config,
+    pending: PendingCalls<Call>,
+    /// The offset of each record, and when it was sent.
+    acknowledged: Vec<(i64, u64)>,
+    /// Each end that a recovery reported, and when its brokers were given up.
+    reported: Vec<(i64, u64)>,
+    reader: LogReader,
+    is_checked: bool,
+}
+
+impl Writer {
+    fn recover(&mut self, is_dry_run: bool, given_up_at: u64, cx: &mut WorkloadContext<'_>) {
+        let election = Election::Unclean { is_dry_run, may_be_empty: false };
+        let operation = PartitionOperation::Elect(election, Some(vec![(RECOVERED_TOPIC.to_owned(), 0)]));
+        self.pending.begin(Call::Recover { is_dry_run, given_up_at }, Operation::Partitions(Box::new(operation)), cx);
+    }
+
+    fn check(&self, log: &Log, cx: &mut WorkloadContext<'_>) {
+        for &(offset, sent_at) in &self.acknowledged {
+            let stored = log.records.binary_search_by_key(&offset, |record| record.offset.0).map(|at| &log.records[at]);
+            if stored.is_ok_and(|record| record.value.as_deref() == Some(sent_at.to_string().as_bytes())) {
+                continue;
+            }
+            if self.reported.iter().any(|(end, given_up_at)| offset >= *end && sent_at <= *given_up_at) {
+                cx.shared.count_work("reported_loss_checked", 1);
+                continue;
+            }
+            let record = format!("offset {offset} of {RECOVERED_TOPIC}-0");
+            let ends: Vec<i64> = self.reported.iter().map(|(end, _)| *end).collect();
+            let details =
+                Details::new(format!("only earlier records from the offsets {ends:?} on are lost"), "it is lost")
+                    .about([Subject::Partition(RECOVERED_TOPIC.to_owned(), 0), Subject::Offset(offset)])
+                    .fact(Fact::new(sent_at, format!("A producer sends the record that is acknowledged as {record}")))
+                    .fact(Fact::new(cx.now, "A new consumer does not find it"));
+            let message = format!("The acknowledged record at {record} is lost, and no recovery reported that.");
+            return cx.recorder.report(DetailedViolation::new("unreported-loss", message, details));
+        }
+    }
+}
+
+impl Program for Writer {
+    fn label(&self) -> String {
+        format!("writer of {RECOVERED_TOPIC}")
+    }
+
+    fn config(&self) -> Config {
+        self.config.clone()
+    }
+
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        self.pending = PendingCalls::default();
+        self.reader = LogReader::new(vec![RECOVERED_TOPIC.to_owned()]);
+        config_for_incarnation(&self.config, incarnation)
+    }
+
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if self.is_checked || !self.pending.is_idle() {
+            return;
+        }
+        let has_topic = cx.shared.servers.topics.contains(RECOVERED_TOPIC);
+        if let Some(given_up_at) = cx.shared.scaling.given_up_at {
+            self.recover(true, given_up_at, cx);
+        } else if has_topic && cx.now < cx.faults_end {
+            let value = Some(cx.now.to_string().into());
+            let record = Record { key: None, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
+            let operation = Operation::Produce { topic: RECOVERED_TOPIC.to_owned(), partition: Some(0), record };
+            self.pending.begin(Call::Write(cx.now), operation, cx);
+        } else if !has_topic || cx.shared.scaling.unsettled.is_some() {
+            cx.wake = Some(cx.now + PAUSE);
+        } else if let Some(operation) = self.reader.next() {
+            self.pending.begin(Call::Read, operation, cx);
+        } else {
+            self.check(self.reader.logs.values().next().unwrap_or(&Log::default()), cx);
+            self.is_checked = true;
+        }
+    }
+
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        cx.wake = Some(cx.now + PAUSE);
+        match (self.pending.end(call), result) {
+            (Call::Write(sent_at), Ok(Outcome::Produced { offset: Some(offset), .. })) => {
+                self.acknowledged.push((offset.0, sent_at));
+            }
+            (Call::Recover { is_dry_run, given_up_at }, Ok(Outcome::PartitionResults { results })) => {
+                let result = results.iter().find(|result| result.error == ErrorCode::None);
+                let chosen = result.and_then(|it| it.candidates.iter().find(|one| Some(one.broker) == it.new_leader));
+                let Some(end) = chosen.and_then(|candidate| candidate.end) else { return };
+                self.reported.push((end.0, given_up_at));
+                if is_dry_run {
+                    self.recover(false, given_up_at, cx);
+                } else {
+                    cx.shared.scaling.given_up_at = None;
+                }
+            }
+            (Call::Read, Ok(outcome)) => self.reader.completed(outcome),
+            (Call::Read, Err(_)) => self.reader = LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
+            (Call::Write(_) | Call::Recover { .. }, _) => {}
+        }
+    }
+
+    fn drain(&mut self) {}
+
+    fn idle(&self) -> bool {
+        self.is_checked
+    }
+
+    fn waiting_for(&self) -> String {
+        format!("the records of {RECOVERED_TOPIC}")
+    }
+}

@@ -1,0 +1,124 @@
+//! Follows the manual's recovery of a controller that has lost its majority: the operator stops all nodes, runs `tidelog
+//! cluster recover` on their disks, and starts them again.
+
+use std::collections::VecDeque;
+
+use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::halt::Halt;
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_core::membership::ControllerRecovery;
+use tidelog_core::rng::Rng;
+use tidelog_properties::{Details, Fact};
+
+use super::Cluster;
+use crate::machine::host::Host;
+use crate::scenario::SECOND;
+use crate::world::SimEvent;
+
+/// The most steps of the command.
+const STEPS_MAX: u64 = 10_000;
+
+/// A node's copy of the metadata.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Metadata {
+    last: (Term, Index),
+    votes: bool,
+    /// What the workloads rely on.
+    contents: (Vec<TopicId>, Vec<DirectoryId>),
+    broker_index: u32,
+}
+
+impl Cluster {
+    /// Recovers the controller from the node with the latest metadata. If the operator `forgets`, it takes the earliest
+    /// copy that has the same topics and members, as if the others were out of reach.
+    pub(crate) fn recover_controller(&mut self, forgets: bool, rng: &mut Rng) {
+        let now = self.rt.now;
+        self.rt.add_to_timeline(None, "the operator stops all nodes to recover the controller".to_owned());
+        let mut copies = Vec::new();
+        for broker_index in 0..self.rt.scenario.nodes() {
+            self.end_process(broker_index, false);
+            let host = &mut self.machines[broker_index];
+            if host.member && !host.lost {
+                copies.extend(run_command(host, now, ControllerRecovery::Inspect, STEPS_MAX));
+            }
+        }
+        copies.sort_unstable();
+        let same = copies.iter().filter(|copy| copies.last().is_some_and(|latest| copy.contents == latest.contents));
+        let Some(chosen) = (if forgets { same.min() } else { same.max() }) else {
+            return self.report_failed_recovery(NodeId(1));
+        };
+        let host = &mut self.machines[chosen.broker_index];
+        let node = host.config.node;
+        // The command can be repeated after a power loss.
+        if rng.per_mille(400) {
+            run_command(host, now, ControllerRecovery::Force, rng.below(100));
+        }
+        if run_command(host, now, ControllerRecovery::Force, STEPS_MAX).is_none() {
+            return self.report_failed_recovery(node);
+        }
+        self.rt.tally.mark("controller_recovered");
+        if copies.last().is_some_and(|latest| chosen.last < latest.last) {
+            self.rt.tally.mark("metadata_forgotten");
+        }
+        let text = format!("fault: the operator recovers the controller on node {node}, from entry {}", chosen.last.1);
+        self.rt.add_lasting_fault(chosen.broker_index, text, u64::MAX);
+        self.oracles.notify(now, node, |oracle, cx| oracle.on_loss_accepted(cx, RaftGroupId::CONTROLLER));
+        for host in &self.machines.hosts {
+            self.oracles.notify(now, host.config.node, |oracle, cx| oracle.on_controller_recovered(cx, host.boots));
+            let delay = if host.index == chosen.broker_index { 0 } else { rng.between(SECOND / 10, SECOND) };
+            self.rt.queue.push(now + delay, SimEvent::Boot { broker_index: host.index, incarnation: host.incarnation });
+        }
+    }
+
+    fn report_failed_recovery(&mut self, node: NodeId) {
+        let action = "fails to run `tidelog cluster recover`";
+        let details = Details::new("the command succeeds", "it fails").fact(Fact::broker(self.rt.now, node, action));
+        self.oracles.findings.liveness("recovery-failed", node, format!("Broker {node} {action}."), details);
+    }
+}
+
+/// Runs the command on a stopped node, whose machine loses power after `steps`. Returns the report if it succeeded.
+fn run_command(host: &mut Host, now: u64, step: ControllerRecovery, steps: u64) -> Option<Metadata> {
+    host.options.membership.recovery = Some(step);
+    host.boot(now);
+    host.options.membership.recovery = None;
+    let mut process = host.process.take()?;
+    let mut inputs = VecDeque::new();
+    let mut out = Effects::default();
+    let mut halt = None;
+    for millis in 0..steps {
+        let input = inputs.pop_front().unwrap_or(Input::Wake);
+        process.broker.step(process.clock.read(now + millis * 1_000), input, &mut out);
+        for effect in out.effects.drain(..) {
+            match effect {
+                Effect::Disk { op, command } => {
+                    host.disk.issue(op, command);
+                    inputs.extend(host.disk.finish(op).map(|result| Input::DiskDone { op, result }));
+                }
+                Effect::Compute { job, job_input } => {
+                    inputs.push_back(Input::Computed { job, output: job_input.run() })
+                }
+                Effect::Halt(reason) => halt = Some(reason),
+                _ => {}
+            }
+        }
+        out.clear();
+        if halt.is_some() {
+            break;
+        }
+    }
+    if halt != Some(Halt::Stopped) {
+        host.disk.power_loss(&mut host.crash_rng);
+        return None;
+    }
+    host.disk.kill(&mut host.crash_rng);
+    let report = process.broker.recovery_report()?;
+    let image = process.broker.inspect().image()?;
+    let directories = image.controllers().values().map(|member| member.directory);
+    Some(Metadata {
+        last: (report.last_term, report.last_index),
+        votes: report.members[&host.config.node],
+        contents: (image.topics().keys().copied().collect(), directories.collect()),
+        broker_index: host.index,
+    })
+}

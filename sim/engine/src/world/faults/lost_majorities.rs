@@ -1,0 +1,155 @@
+//! Takes away the majority of a Raft group, after its survivor has fallen behind, and has the operator recover it.
+//!
+//! - Two brokers of [`RECOVERED_TOPIC`] stay down, and its workload recovers the partition. They return one at a time.
+//! - Most separate controllers lose their disks. The node that the operator chooses may have missed moves.
+
+use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_core::rng::Rng;
+
+use crate::scenario::SECOND;
+use crate::workload::topic_names::RECOVERED_TOPIC;
+use crate::world::cluster::Cluster;
+use crate::world::machines::placement::{Placement, newest_image};
+use crate::world::machines::quorums::Outlook;
+use crate::world::network::withheld::{Links, Traffic, Withheld};
+use crate::world::{Phase, SimEvent};
+
+/// The operator recovers a controller that has lost its majority after this many polls without a leader.
+const LEADERLESS_POLLS: u32 = 3;
+
+/// The next step. Brokers are named by their index.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    GiveUp { group: RaftGroupId, brokers: [u32; 2] },
+    RestartFirst([u32; 2]),
+    RestartSecond([u32; 2]),
+    LoseControllers,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LostMajorities {
+    /// The next step, and its earliest time.
+    next: Option<(Step, u64)>,
+    leaderless_polls: u32,
+    /// Whether the next recovery of the controller chooses a node that is behind.
+    forgets: bool,
+}
+
+impl LostMajorities {
+    /// Makes one of the partition's three replicas fall behind, if the controller survives the loss of the others.
+    pub(super) fn delay_survivor(&mut self, cluster: &mut Cluster, rng: &mut Rng) {
+        let machines = &cluster.machines;
+        let Some(image) = newest_image(&machines.hosts) else { return };
+        let Some(partition) = image.topic_named(RECOVERED_TOPIC).map(|topic| &topic.partitions[0]) else { return };
+        let mut replicas: Vec<u32> = image.listed_replicas(partition).map(|(node, _)| node.0 - 1).collect();
+        let survivor = replicas.swap_remove(rng.below(replicas.len() as u64) as usize);
+        let Ok(brokers) = <[u32; 2]>::try_from(replicas) else { return };
+        let group = partition.group;
+        let leads = machines.leaders.get(&group) == Some(&NodeId(survivor + 1));
+        if !leads && machines.quorums.outlook(RaftGroupId::CONTROLLER, &machines.hosts, &brokers) == Outlook::Elects {
+            self.delay(cluster, (group, survivor), rng.below(SECOND), Step::GiveUp { group, brokers });
+        }
+    }
+
+    /// Makes a node miss the metadata for `lasts` microseconds, after which the controller loses its majority.
+    pub(super) fn delay_metadata(&mut self, cluster: &mut Cluster, broker_index: u32, lasts: u64) {
+        self.delay(cluster, (RaftGroupId::CONTROLLER, broker_index), lasts, Step::LoseControllers);
+    }
+
+    fn delay(&mut self, cluster: &mut Cluster, (group, broker_index): (RaftGroupId, u32), lasts: u64, step: Step) {
+        let Cluster { rt, network, .. } = cluster;
+        if self.next.is_some() || rt.now + lasts + 3 * SECOND > rt.scenario.chaos {
+            return;
+        }
+        // The step happens at the first poll after its time.
+        let until = rt.now + lasts + SECOND / 4;
+        let withheld =
+            Withheld { traffic: Traffic::Entries(group), links: Links::To(broker_index), until, arrives: false };
+        network.withhold(rt, withheld);
+        rt.add_lasting_fault(broker_index, format!("fault: {withheld}"), until - rt.now);
+        self.next = Some((step, rt.now + lasts));
+    }
+
+    pub(super) fn poll(&mut self, cluster: &mut Cluster, rng: &mut Rng) {
+        let now = cluster.rt.now;
+        if cluster.rt.phase != Phase::Faults {
+            self.next = None;
+            cluster.clients.shared.scaling.given_up_at = None;
+        }
+        match self.next.take_if(|(_, at)| *at <= now).map(|(step, _)| step) {
+            Some(Step::GiveUp { group, brokers }) => {
+                give_up(cluster, group, brokers);
+                let session_timeout = cluster.machines[0].options.broker_session_timeout.0;
+                self.next = Some((Step::RestartFirst(brokers), now + session_timeout + rng.below(3 * SECOND)));
+            }
+            Some(Step::RestartFirst(brokers)) => {
+                cluster.clients.shared.scaling.given_up_at = None;
+                restart(cluster, brokers[0]);
+                self.next = Some((Step::RestartSecond(brokers), now));
+            }
+            // Together the two could elect a leader before they learn of the recovery.
+            Some(step @ Step::RestartSecond([first, second])) => {
+                if cluster.machines[first].process.as_ref().is_some_and(|process| process.broker.has_caught_up()) {
+                    restart(cluster, second);
+                } else {
+                    self.next = Some((step, now));
+                }
+            }
+            Some(Step::LoseControllers) => self.forgets |= lose_controllers(cluster, rng),
+            None => {}
+        }
+        self.recover_controller_if_lost(cluster, rng);
+    }
+
+    fn recover_controller_if_lost(&mut self, cluster: &mut Cluster, rng: &mut Rng) {
+        let machines = &cluster.machines;
+        let is_lost = cluster.clients.shared.scaling.view.is_some()
+            && machines.quorums.outlook(RaftGroupId::CONTROLLER, &machines.hosts, &[]) > Outlook::Elects
+            && Placement::of(&machines.hosts).is_none_or(|it| !it.has_leader(RaftGroupId::CONTROLLER));
+        self.leaderless_polls = if is_lost { self.leaderless_polls + 1 } else { 0 };
+        if self.leaderless_polls == LEADERLESS_POLLS {
+            cluster.recover_controller(std::mem::take(&mut self.forgets), rng);
+        }
+    }
+}
+
+fn give_up(cluster: &mut Cluster, group: RaftGroupId, brokers: [u32; 2]) {
+    let now = cluster.rt.now;
+    cluster.rt.tally.fault("brokers_given_up");
+    for broker_index in brokers {
+        let text = format!("fault: broker {} loses power, and the operator gives it up", broker_index + 1);
+        cluster.rt.add_lasting_fault(broker_index, text, u64::MAX);
+        cluster.end_process(broker_index, true);
+        cluster.machines[broker_index].is_given_up = true;
+        cluster.oracles.notify(now, NodeId(broker_index + 1), |oracle, cx| oracle.on_loss_accepted(cx, group));
+    }
+    cluster.clients.shared.scaling.given_up_at = Some(now);
+}
+
+fn restart(cluster: &mut Cluster, broker_index: u32) {
+    cluster.machines[broker_index].is_given_up = false;
+    cluster.boot(broker_index, cluster.machines[broker_index].incarnation);
+}
+
+/// Replaces the disks of two or all of the separate controllers, unless another disk is damaged. Returns whether it did.
+fn lose_controllers(cluster: &mut Cluster, rng: &mut Rng) -> bool {
+    let Cluster { rt, machines, .. } = cluster;
+    let mut lost: Vec<u32> = (rt.scenario.brokers..rt.scenario.nodes()).collect();
+    let spared = rt.scenario.brokers + rng.below(lost.len() as u64 + 1) as u32;
+    lost.retain(|broker_index| *broker_index != spared);
+    let keeps_metadata =
+        machines.quorums.outlook(RaftGroupId::CONTROLLER, &machines.hosts, &lost) < Outlook::LosesRecords;
+    if !keeps_metadata || machines.hosts.iter().any(|host| host.is_damaged() || !host.member) {
+        return false;
+    }
+    rt.tally.fault("controllers_lost");
+    for broker_index in lost {
+        let text = format!("fault: the disk of controller {} is replaced with an empty one", broker_index + 1);
+        cluster.rt.add_lasting_fault(broker_index, text, u64::MAX);
+        let incarnation = cluster.end_process(broker_index, true);
+        cluster.empty_disk(broker_index);
+        cluster.machines[broker_index].options.membership.joins = true;
+        cluster.rt.queue.push(cluster.rt.now + rng.below(2 * SECOND), SimEvent::Boot { broker_index, incarnation });
+    }
+    true
+}
