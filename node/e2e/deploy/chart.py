@@ -3,10 +3,11 @@
 import base64
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from harness import ROOT, run, wait_until, wait_while_running
+from harness import ROOT, attempt, run, wait_until, wait_while_running
 
 from .containers import (
     LOCAL_HOST,
@@ -74,6 +75,7 @@ def install(release: str, brokers: int, **values: object) -> list[Container]:
     chart = [*CHART, "--values=values.json"]
     run("helm", "lint", "--strict", *chart)
     manifests = run("helm", "template", release, *chart)
+    assert "kind: Job" not in manifests, "kubectl would run a hook as an ordinary job"
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-", stdin=manifests)
     run("helm", "install", release, *chart)
     return containers_of(release, brokers)
@@ -158,14 +160,81 @@ def check_founders_are_fixed() -> None:
     expect_failure("at least 3", "helm", "install", "sized", *CHART, "--set=brokers=1")
 
 
+def chart_at(commit: str) -> list[str]:
+    """Returns the equivalent of CHART for the chart at this commit."""
+    run("git", "-C", ROOT, "archive", f"--output={Path.cwd()}/{commit}.tar", f"{commit}:node/deploy/helm")
+    run("tar", "--extract", f"--file={commit}.tar", "--one-top-level")
+    return [f"./{commit}", *CHART[1:]]
+
+
+def command_of(job: Object) -> list[str]:
+    [container] = job["spec"]["template"]["spec"]["containers"]
+    command: list[str] = container["command"]
+    for mount in container.get("volumeMounts", []):
+        command = [word.replace(mount["mountPath"], "certs") for word in command]
+    return command
+
+
 def scale_down_check(release: str, *chart: str) -> list[str]:
     """Returns the command of the job that Helm would run before an upgrade."""
-    [hook] = json.loads(run("helm", "upgrade", release, *chart, "--dry-run=server", "--output=json"))["hooks"]
+    hooks = json.loads(run("helm", "upgrade", release, *chart, "--dry-run=server", "--output=json"))["hooks"]
+    [hook] = [hook for hook in hooks if "pre-upgrade" in hook["events"]]
     strict = ["--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=json"]
-    job = json.loads(run("kubectl", "create", *strict, "-f-", stdin=hook["manifest"]))
-    [container] = job["spec"]["template"]["spec"]["containers"]
-    [mount] = container["volumeMounts"]
-    return [word.replace(mount["mountPath"], "certs") for word in container["command"]]
+    return command_of(json.loads(run("kubectl", "create", *strict, "-f-", stdin=hook["manifest"])))
+
+
+def run_job(job: Object) -> str:
+    """Runs a job and sets its status, in place of a kubelet and the job controller. Returns its errors."""
+    result = attempt(*command_of(job))
+    time = job["metadata"]["creationTimestamp"]
+    kinds = ["FailureTarget", "Failed"] if result.returncode else ["SuccessCriteriaMet", "Complete"]
+    status = {
+        "startTime": time,
+        "completionTime": None if result.returncode else time,
+        "conditions": [{"type": kind, "status": "True"} for kind in kinds],
+    }
+    patch = json.dumps({"status": status})
+    run("kubectl", "patch", "job", job["metadata"]["name"], "--subresource=status", "--type=merge", "-p", patch)
+    return result.stderr
+
+
+def roll_back(release: str, revision: int, brokers: int, refusal: str = "") -> None:
+    """Runs `helm rollback` and its job. It must leave this many brokers, and fail only if `refusal` is given."""
+    with ThreadPoolExecutor() as pool:
+        helm = pool.submit(attempt, "helm", "rollback", release, revision)
+        wait_while_running(lambda: helm.done() or get("jobs")["items"], "the job of the rollback")
+        errors = "".join(map(run_job, get("jobs")["items"]))
+    assert get("statefulset", release)["spec"]["replicas"] == brokers, f"Wrong size after the rollback: {errors}"
+    assert refusal in errors and bool(helm.result().returncode) == bool(refusal), f"{errors}{helm.result()}"
+    run("kubectl", "delete", "jobs", "--all", "--cascade=background")
+
+
+def check_rollback_without_ready_brokers() -> None:
+    run("helm", "install", "broken", *CHART)
+    run("helm", "upgrade", "broken", *CHART, "--set=image.tag=broken")
+    containers_of("broken", 3)
+    roll_back("broken", 1, brokers=3)
+    run("helm", "upgrade", "broken", *CHART, "--set=brokers=5")
+    containers_of("broken", 5)
+    roll_back("broken", 1, brokers=5, refusal="No remaining broker is ready")
+    resolve_names({})
+    roll_back("broken", 1, brokers=5, refusal="No remaining broker is ready")
+
+
+def check_rest_services_skip_unready_pods() -> None:
+    """Upgrades a release of the previous chart, whose URLs must stay the same."""
+    values = "--set=schemaRegistry.enabled=true,restProxy.enabled=true"
+    run("helm", "install", "rest", *chart_at(PREVIOUS_RELEASE), values)
+    urls = rest_urls("rest", "http")
+    run("helm", "upgrade", "rest", *CHART, "--reuse-values")
+    assert rest_urls("rest", "http") == urls
+    assert 9092 in [port["port"] for port in get("service", "rest")["spec"]["ports"]]
+    for service in get("services", "-l", "app.kubernetes.io/instance=rest")["items"]:
+        if service["spec"].get("publishNotReadyAddresses"):
+            ports = {port["port"] for port in service["spec"]["ports"]}
+            assert not ports & {8081, 8082}, f"{service['metadata']['name']} sends HTTP requests to unready pods"
+    run("helm", "upgrade", "rest", *CHART, "--reset-values")
+    assert get("service", "rest")["spec"]["publishNotReadyAddresses"], "Clients cannot bootstrap from unready brokers"
 
 
 def check_scaling(commit: str) -> None:
@@ -174,9 +243,7 @@ def check_scaling(commit: str) -> None:
     create_tls_secret(release)
     values = [f"--set=tls.secretName={release},tls.principal=User:CN={release}"]
     chart = [*CHART, *values]
-    run("git", "-C", ROOT, "archive", f"--output={Path.cwd()}/{commit}.tar", f"{commit}:node/deploy/helm")
-    run("tar", "--extract", f"--file={commit}.tar", "--one-top-level")
-    run("helm", "install", release, f"./{commit}", *chart[1:])
+    run("helm", "install", release, *chart_at(commit), *values)
     admin = client(release, "admin", "security.protocol=SSL")
     with started(containers_of(release, 3)):
         write_records(3, *admin)
@@ -199,11 +266,15 @@ def check_scaling(commit: str) -> None:
         with started(containers[3:]):
             run("tidelog", "topic", "create", "spread", "--partitions=5", "--replication-factor=3", *admin)
             expect_failure("Broker 4 is still a member", *check)
+            roll_back(release, 2, brokers=5, refusal="Broker 4 is still a member")
+            # Helm refuses upgrades until a rollback has succeeded.
+            roll_back(release, 3, brokers=5)
             for node in (5, 4):
                 run("tidelog", "cluster", "decommission", node, *admin)
             wait_until(lambda: members() == [1, 2, 3], "the removal of brokers 4 and 5")
         run(*check)
-        run("helm", "upgrade", release, *chart, "--no-hooks")
+        roll_back(release, 2, brokers=3)
+        run("helm", "upgrade", release, *chart)
         assert get("statefulset", release)["spec"]["template"] == template, "Scaling would restart the pods"
         read_records(3, *admin)
 
@@ -274,6 +345,8 @@ if __name__ == "__main__":
     with control_plane():
         check_invalid_values()
         check_founders_are_fixed()
+        check_rollback_without_ready_brokers()
+        check_rest_services_skip_unready_pods()
         check_scaling(PREVIOUS_RELEASE)
         check_scaling(RELEASE_0_2)
         check_external_listener()

@@ -1,5 +1,6 @@
-# Both services publish unready pods. Brokers must find each other before they are ready, and one partition without a
-# leader can make every broker unready.
+# Kafka's ports are published for unready pods. Brokers must find each other before they are ready, and one partition
+# without a leader can make every broker unready. An HTTP client does not try another pod, so a Service with the port of
+# the registry or the proxy has only ready pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,7 +8,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "tidelog.labels" . | nindent 4 }}
 spec:
-  publishNotReadyAddresses: true
+  publishNotReadyAddresses: {{ include "tidelog.restServices" . | empty }}
   selector: {{- include "tidelog.selector" . | nindent 4 }}
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
@@ -29,9 +30,6 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: peer, port: 9093, targetPort: peer }
     - { name: admin, port: 9080, targetPort: admin }
-    {{- range include "tidelog.restServices" . | fromYamlArray }}
-    - { name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }} }
-    {{- end }}
 {{- $external := include "tidelog.external" . | fromYaml }}
 {{- if $external.address }}
 {{- range $id := untilStep 1 (int (add1 .Values.brokers)) 1 }}
