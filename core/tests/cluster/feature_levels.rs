@@ -63,7 +63,7 @@ fn level(cluster: &mut TestCluster, at: NodeId, conn: ConnId) -> i16 {
     let ResponseBody::ApiVersions(response) = cluster.ask(at, conn, 4, ApiVersionsRequest::default()) else {
         panic!("another answer")
     };
-    response.finalized_features.first().map_or(0, |feature| feature.max_version_level)
+    response.finalized_features.iter().find(|it| it.name == FEATURE).map_or(0, |it| it.max_version_level)
 }
 
 fn create(cluster: &mut TestCluster, at: NodeId, name: &str) {

@@ -161,6 +161,25 @@ fn a_level_is_raised_by_the_leader_of_the_controller_alone_and_never_called_a_do
 }
 
 #[test]
+fn metadata_version_is_that_of_kafka_4_0_and_cannot_be_changed() {
+    let mut client = Client::new(1, 1, |_| {});
+    let name = "metadata.version";
+    let versions = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
+    let supported = SupportedFeatureKey { name: name.into(), min_version: 25, max_version: 25 };
+    assert!(versions.supported_features.contains(&supported));
+    assert!(versions.finalized_features.iter().any(|it| it.name == name && it.max_version_level == 25));
+    for (level, expected) in
+        [(24, ErrorCode::InvalidUpdateVersion), (25, ErrorCode::None), (26, ErrorCode::InvalidUpdateVersion)]
+    {
+        let mut request = upgrading(FeatureLevel(level));
+        request.feature_updates[0].feature = name.into();
+        let result = told!(UpdateFeatures, client.ask(1, request)).results.remove(0);
+        assert_eq!((&*result.feature, error(result.error_code)), (name, expected));
+        assert!(result.error_message.is_none_or(|it| it.contains("tidelog cluster upgrade")));
+    }
+}
+
+#[test]
 fn an_upgrade_that_times_out_may_still_come_into_force() {
     let mut cluster = TestCluster::empty(1);
     cluster.newest.insert(ONE, FeatureLevel::FIRST);
@@ -179,7 +198,7 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
         supported.supported_features[0],
         SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: newest }
     );
-    assert_eq!(supported.finalized_features, []);
+    assert!(supported.finalized_features.iter().all(|feature| feature.name == "metadata.version"));
     client.cluster.slow = |_| true;
     let in_force = told!(UpdateFeatures, client.ask(2, upgrading(FeatureLevel::FIRST)));
     assert_eq!(in_force.error_code, 0, "that needs no disk");

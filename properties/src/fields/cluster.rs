@@ -375,11 +375,10 @@ pub(super) fn versions(response: &ApiVersionsResponse, supported_version: bool) 
     }
 }
 
-/// Checks that the broker supports the finalized feature level.
+/// Checks that the broker supports the finalized level of each feature.
 fn levels(response: &ApiVersionsResponse) -> Result<(), WrongField> {
-    let finalized = response.finalized_features.iter().map(|feature| feature.max_version_level).max();
-    let supported = response.supported_features.iter().map(|feature| feature.max_version).max();
-    match finalized <= supported {
+    let supported = |name: &str| response.supported_features.iter().find(|it| it.name == name).map(|it| it.max_version);
+    match response.finalized_features.iter().all(|it| Some(it.max_version_level) <= supported(&it.name)) {
         true => Ok(()),
         false => {
             Err(wrong("a supported feature level", "the finalized feature level is higher than the broker supports"))

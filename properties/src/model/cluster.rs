@@ -13,6 +13,7 @@ use super::{
 /// Kafka's features, each with its version and the first level that has it.
 const KAFKA_FEATURES: [(&str, i16, i16); 3] =
     [("transaction.version", 2, TRANSACTIONS_FROM), ("group.version", 1, 10), ("share.version", 1, 11)];
+const METADATA_VERSION: (&str, i16) = ("metadata.version", 25);
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
@@ -182,6 +183,14 @@ impl Cluster {
                 response.finalized_features.push(finalized);
             }
         }
+        if self.newest_level > 0 {
+            let (name, version) = METADATA_VERSION;
+            let supported = SupportedFeatureKey { name: name.into(), min_version: version, max_version: version };
+            response.supported_features.push(supported);
+            let finalized =
+                FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
+            response.finalized_features.push(finalized);
+        }
         response
     }
 
@@ -195,14 +204,23 @@ impl Cluster {
             let known = (self.level..=self.newest_level).contains(&update.max_version_level);
             update.feature == FEATURE && known && update.upgrade_type == 1 && !update.allow_downgrade
         };
+        let is_valid = |update: &FeatureUpdateKey| {
+            let requested = (update.feature.as_str(), update.max_version_level);
+            let is_active =
+                |&(name, version, level): &(&str, i16, i16)| requested == (name, version) && self.level >= level;
+            raises(update) || requested == METADATA_VERSION || KAFKA_FEATURES.iter().any(is_active)
+        };
         let result = fail_if(cx.node != self.controller.leader, ErrorCode::NotController)
             .and(fail_if(request.feature_updates.len() != 1, ErrorCode::InvalidRequest))
-            .and(fail_if(!request.feature_updates.iter().all(raises), ErrorCode::InvalidUpdateVersion));
+            .and(fail_if(!request.feature_updates.iter().all(is_valid), ErrorCode::InvalidUpdateVersion));
         let (error_code, error_message) = (code(&result), message_for(&result));
         if cx.version >= 2 || result == Err(ErrorCode::NotController) {
             return UpdateFeaturesResponse { error_code, error_message, ..Default::default() };
         }
-        let results = vec![UpdatableFeatureResult { feature: FEATURE.into(), error_code, error_message }];
+        let features = request.feature_updates.iter().map(|update| update.feature.clone());
+        let features = features.chain(request.feature_updates.is_empty().then(|| FEATURE.to_owned()));
+        let result = |feature| UpdatableFeatureResult { feature, error_code, error_message: error_message.clone() };
+        let results = features.map(result).collect();
         UpdateFeaturesResponse { results, ..Default::default() }
     }
 }

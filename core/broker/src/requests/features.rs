@@ -20,12 +20,18 @@ use crate::time::Instant;
 
 /// Kafka's `upgrade_type` for raising a level.
 const UPGRADE: i8 = 1;
-/// Kafka's features, each with its version and the level that provides it. Clients learn from them that they may use
-/// KIP-890, KIP-848 and share groups. They cannot be changed on their own.
-const KAFKA_FEATURES: [(&str, i16, FeatureLevel); 3] = [
-    ("transaction.version", 2, FeatureLevel::TRANSACTIONS),
-    ("group.version", 1, FeatureLevel::CONSUMER_GROUPS),
-    ("share.version", 1, FeatureLevel::SHARE_GROUPS),
+/// The most features that a response has a result for. Kafka has fewer.
+const RESULTS_MAX: usize = 32;
+/// Tools read Kafka's `metadata.version` to decide what to offer. This is 4.0-IV3, from the first release with
+/// `transaction.version` 2 and `group.version` 1. A later one would be unknown to more tools.
+const METADATA_VERSION: i16 = 25;
+/// Kafka's features, each with its supported versions and the level that provides the highest. Clients learn from them
+/// that they may use KIP-890, KIP-848 and share groups. They cannot be changed on their own.
+const KAFKA_FEATURES: [(&str, (i16, i16), FeatureLevel); 4] = [
+    ("transaction.version", (1, 2), FeatureLevel::TRANSACTIONS),
+    ("group.version", (1, 1), FeatureLevel::CONSUMER_GROUPS),
+    ("share.version", (1, 1), FeatureLevel::SHARE_GROUPS),
+    ("metadata.version", (METADATA_VERSION, METADATA_VERSION), FeatureLevel::FIRST),
 ];
 
 /// Adds the cluster's finalized level and this broker's highest supported level to an ApiVersions response.
@@ -39,8 +45,8 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     let supported = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: wire(newest) };
     response.supported_features.push(supported);
     let provided_at = |level: FeatureLevel| KAFKA_FEATURES.into_iter().filter(move |(_, _, first)| level >= *first);
-    for (name, max_version, _) in provided_at(newest) {
-        response.supported_features.push(SupportedFeatureKey { name: name.into(), min_version: 1, max_version });
+    for (name, (min_version, max_version), _) in provided_at(newest) {
+        response.supported_features.push(SupportedFeatureKey { name: name.into(), min_version, max_version });
     }
     let Some(image) = cx.view.image() else { return };
     response.finalized_features_epoch = i64::try_from(image.applied().0).unwrap_or(i64::MAX);
@@ -50,7 +56,7 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
             FinalizedFeatureKey { name: FEATURE.into(), max_version_level: level, min_version_level: level };
         response.finalized_features.push(finalized);
     }
-    for (name, version, _) in provided_at(image.level()) {
+    for (name, (_, version), _) in provided_at(image.level()) {
         let finalized =
             FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
         response.finalized_features.push(finalized);
@@ -68,10 +74,17 @@ impl Upgrades {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
         };
+        let updates = request.feature_updates.iter().take(RESULTS_MAX);
+        let mut features: Vec<&str> = updates.map(|update| update.feature.as_str()).collect();
+        if features.is_empty() {
+            features.push(FEATURE);
+        }
         let level = match validate_update(cx, image, request) {
-            Ok(level) if level == image.level() || request.validate_only => return respond(cx, &caller, Ok(())),
+            Ok(level) if level == image.level() || request.validate_only => {
+                return respond(cx, &caller, &features, Ok(()));
+            }
             Ok(level) => level,
-            Err(rejection) => return respond(cx, &caller, Err(rejection)),
+            Err(rejection) => return respond(cx, &caller, &features, Err(rejection)),
         };
         let deadline = cx.deadline(request.timeout_ms);
         self.requests.insert(key, caller, deadline);
@@ -85,7 +98,7 @@ impl Handler for Upgrades {
         // A command that timed out is left to `expire`, because the request has the same deadline.
         let Outcome::CommandApplied(result) = outcome else { return };
         if let Some(caller) = self.requests.remove(waiter.key) {
-            respond(cx, &caller, result.map(drop));
+            respond(cx, &caller, &[FEATURE], result.map(drop));
         }
     }
 
@@ -97,7 +110,7 @@ impl Handler for Upgrades {
     fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(caller) = self.requests.remove(key) {
             let message = "Timed out waiting for the controller.";
-            respond(cx, &caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
+            respond(cx, &caller, &[FEATURE], Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
         }
     }
 
@@ -114,10 +127,18 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
         return Err(Rejection::new(ErrorCode::NotController, "This broker is not the controller leader."));
     }
     let [update] = &request.feature_updates[..] else {
-        let message = format!("The request must update exactly one feature, {FEATURE}.");
+        let message = format!("The request must update exactly one feature, {FEATURE}. Run `tidelog cluster upgrade`.");
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     };
     let FeatureUpdateKey { feature, max_version_level, upgrade_type, allow_downgrade } = update;
+    if let Some((_, (_, version), first)) = KAFKA_FEATURES.into_iter().find(|(name, ..)| name == feature) {
+        if *max_version_level == version && image.level() >= first {
+            return Ok(image.level());
+        }
+        return reject(format!(
+            "Cannot set {feature} to {max_version_level}: it follows {FEATURE}, which `tidelog cluster upgrade` raises."
+        ));
+    }
     if feature != FEATURE {
         return reject(format!("Unknown feature {feature}. The only supported feature is {FEATURE}."));
     }
@@ -151,7 +172,7 @@ fn unreachable_message(node: NodeId) -> String {
     )
 }
 
-fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
+fn respond(cx: &mut Cx<'_>, caller: &Caller, features: &[&str], result: Result<(), Rejection>) {
     let (error, message) = match result {
         Ok(()) => (ErrorCode::None, None),
         Err(rejection) => (rejection.error, Some(rejection.message)),
@@ -159,10 +180,13 @@ fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
     // Up to version 1, errors are reported per feature. Only NOT_CONTROLLER goes at the top level, where clients retry
     // it.
     let per_feature = caller.header.api_version < 2 && error != ErrorCode::NotController;
-    let result =
-        UpdatableFeatureResult { feature: FEATURE.into(), error_code: error.code(), error_message: message.clone() };
+    let result = |feature: &&str| UpdatableFeatureResult {
+        feature: (*feature).to_owned(),
+        error_code: error.code(),
+        error_message: message.clone(),
+    };
     let response = match per_feature {
-        true => UpdateFeaturesResponse { results: vec![result], ..UpdateFeaturesResponse::default() },
+        true => UpdateFeaturesResponse { results: features.iter().map(result).collect(), ..Default::default() },
         false => UpdateFeaturesResponse {
             error_code: error.code(),
             error_message: message,
