@@ -63,4 +63,5 @@ fn listing_obeys_its_filters() {
     assert_eq!(list(&|it| (it.duration_filter, it.state_filters) = (1_000, vec!["Ongoing".into()])).1, "old");
     assert_eq!(list(&|it| it.transactional_id_pattern = Some("n.w|l".into())).1, "new");
     assert_eq!(list(&|it| it.transactional_id_pattern = Some("a)|(b".into())).0, InvalidRegularExpression);
+    assert_eq!(list(&|it| it.transactional_id_pattern = Some(r"[\w-.]+".into())).0, ErrorCode::None);
 }

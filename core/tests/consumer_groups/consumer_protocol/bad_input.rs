@@ -10,7 +10,7 @@ fn invalid_join_leaves_the_group_as_it_is() {
     let fixture = &mut start(1, |_| {});
     dynamic_pair(fixture);
     let before = (described(fixture), fixture.replica(fixture.node).applied);
-    let changes: [(Change, ErrorCode); 16] = [
+    let changes: [(Change, ErrorCode); 15] = [
         (|it| it.group_id = " ".into(), InvalidRequest),
         (|it| it.group_id = "g".repeat(2_000), ErrorCode::InvalidGroupId),
         (|it| it.member_id = "m".repeat(5_000), InvalidRequest),
@@ -24,17 +24,15 @@ fn invalid_join_leaves_the_group_as_it_is() {
         (|it| it.member_epoch = -1, ErrorCode::UnknownMemberId),
         (|it| it.server_assignor = Some("sticky".into()), ErrorCode::UnsupportedAssignor),
         (|it| it.subscribed_topic_regex = Some("a".repeat(20_000)), InvalidRegularExpression),
-        (
-            |it| it.subscribed_topic_regex = Some((0..17).map(|nth| format!("(?P<g{nth}>a)")).collect()),
-            InvalidRegularExpression,
-        ),
         (|it| it.subscribed_topic_names = Some(vec!["n".repeat(2 << 20)]), ErrorCode::GroupMaxSizeReached),
         (|it| it.subscribed_topic_names = Some(vec!["n".repeat(17 << 20)]), ErrorCode::GroupMaxSizeReached),
     ];
     for (nth, (change, expected)) in changes.into_iter().enumerate() {
         assert_eq!(Consumer::new("x").error(fixture, change), expected, "change {nth}");
     }
-    for pattern in ["[", "a)|(b", "(?=a)", r"(a)\1", r"\p{L}", "((a{99}){99}){99}", "a\\"] {
+    let classes = ["[", "[]", "[a-", "[z-a]", r"[a-\d]", "[[:none:]]", r"\p{Alpha}", r"\p{L", r"\p"];
+    let others = ["a)|(b", "(?=a)", "(?<=a)b>", "(?P<>a)", r"(a)\1", "((a{99}){99}){99}", "a\\", r"\x{", r"\xé"];
+    for pattern in classes.into_iter().chain(others) {
         let error = Consumer::new("x").error(fixture, |it| it.subscribed_topic_regex = Some(pattern.into()));
         assert_eq!(error, InvalidRegularExpression, "{pattern}");
     }

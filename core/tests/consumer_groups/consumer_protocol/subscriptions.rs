@@ -88,6 +88,33 @@ fn pattern_matches_whole_names_and_follows_the_topics() {
 }
 
 #[test]
+fn pattern_has_the_syntax_of_re2() {
+    let fixture = &mut start(1, |_| {});
+    fixture.create("V-1");
+    let mut a = Consumer::new("a");
+    let (t, v) = ("t0 t1", "V-10 V-11");
+    for (text, expected) in [
+        (r"V[\w-.]+", v),
+        (r"[\d-t]", t),
+        ("V[[:digit:]-_]+", v),
+        ("[a-c-t]", t),
+        ("V[+--]1", v),
+        ("[[t]", t),
+        ("[t&&~~]", t),
+        ("[^]u]", t),
+        ("t{1}|u{|u{,1}|u{ 1}", t),
+        (r"t|\<u\>", t),
+        (r"\126\055[\x30-\x{31}]", v),
+        (r"\p{Lu}\pP\PL", v),
+        (r"[^\p{^Latin}u]|\pZ", t),
+        ("(?P<1>t)|(?P<1>x)|(?<y>y)", t),
+    ] {
+        a.beat_with(fixture, pattern(text));
+        assert_eq!(settled(fixture, &mut a), expected, "{text}");
+    }
+}
+
+#[test]
 fn pattern_may_have_thousands_of_unnamed_groups() {
     let fixture = &mut start(1, |_| {});
     fixture.create("v.1");

@@ -17,6 +17,7 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::limits::TRANSACTIONAL_ID_PATTERN_BYTES_MAX;
+use crate::re2::{self, Subject};
 use crate::requests::coordinator::leadership::Leadership;
 use crate::requests::coordinator::{partition_of, partitions, partitions_of};
 use crate::requests::unsupported::build;
@@ -116,9 +117,12 @@ impl TransactionCoordinator {
 /// Compiles a pattern that must match a whole id.
 fn compile(pattern: &str) -> Result<Regex, ErrorCode> {
     let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(COMPILED_PATTERN_BYTES_MAX).build().ok();
+    if pattern.len() > TRANSACTIONAL_ID_PATTERN_BYTES_MAX {
+        return Err(ErrorCode::InvalidRegularExpression);
+    }
+    let pattern = re2::translate(pattern, Subject::AnyText);
     // The pattern must also be valid by itself, or it could close the group around it.
-    let is_valid = pattern.len() <= TRANSACTIONAL_ID_PATTERN_BYTES_MAX && compile(pattern).is_some();
-    is_valid.then(|| compile(&format!("^(?:{pattern})$"))).flatten().ok_or(ErrorCode::InvalidRegularExpression)
+    compile(&pattern).and_then(|_| compile(&format!("^(?:{pattern})$"))).ok_or(ErrorCode::InvalidRegularExpression)
 }
 
 fn list(
