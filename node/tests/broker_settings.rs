@@ -1,5 +1,6 @@
 //! A broker that is started from the command line describes the settings that it was given.
 
+use tidelog::kafka_settings::KafkaSettings;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource};
 use tidelog_testkit::Scratch;
@@ -43,4 +44,26 @@ fn broker_describes_its_file_configs_and_flags() {
     assert_eq!(described("plugin.token"), Some((None, 4, true)));
     assert_eq!(described("auto.create.topics.enable"), Some((Some("true"), 5, false)));
     assert_eq!(described("root"), Some((Some("WARN"), 6, false)));
+}
+
+#[test]
+fn every_documented_setting_is_accepted_at_the_start() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/broker-settings.md");
+    let page = std::fs::read_to_string(page).expect("read the reference");
+    let (tables, _) = page.split_once("## Defaults for topic configs").expect("the section exists");
+    let mut properties = String::new();
+    for (name, rest) in tables.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | ")) {
+        // Most settings without a default need files or other nodes, so only their names are checked.
+        let checked = KafkaSettings::parse(&format!("{name}=1")).check_security_keys();
+        assert!(!checked.is_err_and(|errors| errors.to_string().contains("cannot start with")), "{name}");
+        let default = rest.strip_prefix('`').and_then(|rest| rest.split_once('`'));
+        if let Some((value, _)) = default.filter(|(_, after)| !after.starts_with(" if ")) {
+            properties += &format!("{name}={value}\n");
+        }
+    }
+    assert!(properties.contains("tidelog.balancer.enable=true"), "{properties}");
+    let scratch = Scratch::new();
+    let file = scratch.join("server.properties");
+    std::fs::write(&file, properties).expect("write the properties");
+    await_address(&mut node_command(&scratch.join("data")).arg("--config-file").arg(&file).spawn());
 }

@@ -48,6 +48,9 @@ const POLICIES: [&str; 3] =
 
 /// Returns whether ignoring this key could leave the broker less protected than the operator intends.
 pub(super) fn is_security_key(key: &str) -> bool {
+    if super::setting(key).is_some() {
+        return false;
+    }
     let parts = ["ssl.", "sasl.", "tidelog.", "authorizer.", "super.user", "principal.builder.", "security.providers"];
     let key = key.to_ascii_lowercase();
     match key.strip_prefix(LISTENER_PREFIX) {
