@@ -126,6 +126,22 @@ fn draining_broker_is_emptied_although_the_balancer_is_off_and_the_partition_is_
 }
 
 #[test]
+fn preferred_leaders_stay_even_when_all_their_brokers_are_drained_together() {
+    for pause in [0, 1_000] {
+        let mut fixture = Fixture::empty(3, |_| {});
+        assert_eq!(fixture.cluster.create_topic("t", 6, 3), 0);
+        fixture.cluster.join([4, 5, 6]);
+        for node in 1..=3 {
+            assert_eq!(fixture.cluster.unregister(node, DECOMMISSION), Ok(()));
+            fixture.pass(pause);
+        }
+        fixture.until("all replicas have a new broker", |it| it.counts::<3>() == [(0, 0); 3]);
+        let counts = fixture.counts::<6>();
+        assert!(counts[3..].iter().all(|(_, leaders)| (1..=3).contains(leaders)), "{pause}: {counts:?}");
+    }
+}
+
+#[test]
 fn lost_broker_is_drained_and_an_obstacle_is_reported() {
     let mut fixture = Fixture::new(5, &[1, 2, 3], 5);
     let _lost = fixture.stop([3]);

@@ -180,7 +180,15 @@ impl<'a> Planner<'a> {
             kept.push(destination);
             Ok(destination)
         };
-        partition.nodes().map(place).collect()
+        let mut target = partition.nodes().map(place).collect::<Result<Vec<_>, _>>()?;
+        // Destinations are chosen by their replicas, so one broker could inherit all preferred leaders.
+        if leaving(partition.replicas[0].0) {
+            let brokers = target.iter().map(|node| &self.brokers.all[node]).enumerate();
+            let best = brokers.min_by_key(|(_, broker)| (!broker.can_receive(), broker.leaders.of(topic.kind)));
+            let best = best.map_or(0, |(at, _)| at);
+            target.swap(0, best);
+        }
+        Ok(target)
     }
 
     fn grow_internal_topics(&mut self) {
