@@ -97,6 +97,22 @@ fn each_throttle_limits_the_copy() {
 }
 
 #[test]
+fn throttle_holds_although_a_restarted_leader_has_the_whole_log_in_memory() {
+    for name in [SEND_RATE, RECEIVE_RATE] {
+        let mut fixture = Fixture::new(3, &[1, 2], 15);
+        fixture.configure(name, Some("1"));
+        let stopped = fixture.stop([1]);
+        fixture.move_to(&[2, 3]);
+        fixture.cluster.restart(NodeId(2));
+        fixture.start(stopped);
+        fixture.pass(10_000);
+        assert!(fixture.is_moving(), "{name}");
+        fixture.configure(name, None);
+        fixture.assert_ends_on(&[2, 3]);
+    }
+}
+
+#[test]
 fn invalid_targets_are_rejected_and_change_nothing() {
     let mut fixture = Fixture::new(3, &[1], 1);
     let targets: [(&[i32], &str); 4] =

@@ -185,6 +185,9 @@ impl Replicas {
             self.dropped_for_space |= !cx.journal.has_space_for(bytes);
             return;
         }
+        if message.raft.reject && message.raft.reject_hint == Index(0) {
+            self.require_snapshot_if_throttled(group, (from, message.from), cx);
+        }
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.should_drop(&message.raft, cx.config.settings.window_bytes) {
             return;

@@ -119,6 +119,12 @@ impl RaftGroup {
         }
     }
 
+    /// Releases the first entry of the log if it is applied, so that a member without entries needs a snapshot.
+    pub(crate) fn release_first(&mut self) {
+        let to = self.applied.min(Index(1));
+        self.raw.mut_store().release(to);
+    }
+
     /// Releases applied entries until the in-memory log takes at most `keep_bytes`.
     ///
     /// A leader that is sending snapshots keeps the entries after its latest checkpoint, without which the followers

@@ -113,6 +113,22 @@ impl Replicas {
         is_new.then_some(if running.cause.is_automatic() { CopyClass::Automatic } else { CopyClass::Requested })
     }
 
+    /// Handles a member's report that its log is empty. Only snapshots are throttled, so a throttled move must not be
+    /// served from the Raft log, all of which can be in memory after a restart or a change of the leader.
+    pub(crate) fn require_snapshot_if_throttled(&mut self, group: RaftGroupId, to: (NodeId, ReplicaId), cx: &Cx<'_>) {
+        let Some((class, image)) = self.copy_class(group, to.1).zip(self.image()) else { return };
+        let is_throttled = image.dynamic_number(Some(cx.config.node), LEADER_RATE).is_some()
+            || image.dynamic_number(Some(to.0), FOLLOWER_RATE).is_some()
+            || (class == CopyClass::Automatic && image.dynamic_number(None, BALANCER_RATE).is_some());
+        let Some(replica) = self.running.get_mut(&group) else { return };
+        let bytes = replica.raft.window_bytes();
+        // The first piece of a snapshot would not wait either.
+        if is_throttled && replica.raft.leading() && bytes > u64::from(cx.config.settings.copy_piece_bytes) {
+            replica.raft.release_first();
+            self.window_bytes -= bytes - replica.raft.window_bytes();
+        }
+    }
+
     /// Returns the class of the local replica's download.
     pub(super) fn download_class(&self, group: RaftGroupId) -> Option<CopyClass> {
         self.copy_class(group, self.get(group)?.raft.replica())
