@@ -81,6 +81,8 @@ pub(crate) struct Shared {
     pub(crate) ready: BTreeSet<u64>,
     pub(crate) status: Status,
     pub(crate) rng: Rng,
+    /// The addresses in the latest metadata. The configured brokers may have left the cluster.
+    pub(crate) brokers: Vec<(String, u16)>,
     last_number: u64,
 }
 
@@ -99,6 +101,7 @@ impl Shared {
             ready: BTreeSet::new(),
             status: Status::default(),
             rng: Rng::stream(settings.client.seed, &[]),
+            brokers: Vec::new(),
             last_number: 0,
             settings,
         }
@@ -112,8 +115,13 @@ impl Shared {
 
     pub(crate) fn client_config(&mut self, login: u64) -> Config {
         let Settings { client, callers_bootstrap, .. } = &self.settings;
-        let bootstrap = if login == SERVER_LOGIN { &client.bootstrap } else { callers_bootstrap };
-        Config { bootstrap: bootstrap.clone(), seed: self.rng.next_u64(), ..client.clone() }
+        let configured = if login == SERVER_LOGIN { &client.bootstrap } else { callers_bootstrap };
+        let mut bootstrap = configured.clone();
+        // Callers with other addresses use another listener.
+        if *configured == client.bootstrap {
+            bootstrap.extend(self.brokers.iter().filter(|it| !configured.contains(it)).cloned());
+        }
+        Config { bootstrap, seed: self.rng.next_u64(), ..client.clone() }
     }
 }
 

@@ -1,15 +1,16 @@
-//! Keeps the server's copy of the catalog recent. On the leader, it also deletes what dropped queries have left behind,
-//! which a server that crashes during a DROP cannot do itself.
+//! Keeps the server's copy of the catalog and its list of brokers recent. On the leader, it also deletes what dropped
+//! queries have left behind, which a server that crashes during a DROP cannot do itself.
 
 use std::convert::Infallible;
 use std::task::{Poll, ready};
 
-use tidelog_client::Input;
+use tidelog_client::{Input, Operation, Outcome};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_sql_connect::Cleanup;
 
 use crate::clients::Batch;
 use crate::context::Context;
+use crate::effect::SERVER_LOGIN;
 use crate::flink::Sweeper;
 use crate::job::Job;
 
@@ -39,6 +40,16 @@ pub(crate) struct Maintenance {
     cleaner: Option<Cleaner>,
     next_sweep: Instant,
     sweeper: Option<Sweeper>,
+    metadata: Option<Batch>,
+}
+
+fn update_brokers(cx: &mut Context<'_>, metadata: Batch) -> Poll<()> {
+    if let Some(Ok(Outcome::Cluster { brokers, .. })) = ready!(cx.take(metadata)).pop()
+        && !brokers.is_empty()
+    {
+        cx.shared.brokers = brokers.into_iter().filter_map(|it| Some((it.host, it.port.try_into().ok()?))).collect();
+    }
+    Poll::Ready(())
 }
 
 impl Job for Maintenance {
@@ -46,12 +57,16 @@ impl Job for Maintenance {
         loop {
             self.cleaner.take_if(|cleaner| cleaner.poll(cx).is_ready());
             self.sweeper.take_if(|sweeper| sweeper.poll(cx).is_ready());
+            self.metadata.take_if(|metadata| update_brokers(cx, *metadata).is_ready());
             if !cx.has_reached(self.next_read) {
                 return Poll::Pending;
             }
             let is_current = ready!(cx.refresh_catalog()).is_ok();
             cx.expire_catalog();
             self.next_read = cx.now.mono + if is_current { READ_INTERVAL } else { Duration::ZERO };
+            if is_current && self.metadata.is_none() {
+                self.metadata = Some(cx.start(SERVER_LOGIN, vec![Operation::Describe { topics: Some(Vec::new()) }]));
+            }
             // The leader may not be one of the servers that reach Flink.
             if is_current && cx.shared.settings.has_flink && self.sweeper.is_none() && self.next_sweep <= cx.now.mono {
                 self.next_sweep = cx.now.mono + CLEANUP_INTERVAL;

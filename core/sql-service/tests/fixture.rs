@@ -93,6 +93,8 @@ pub(crate) struct Fixture {
     pub(crate) user: &'static str,
     /// The request whose chunks the connection does not take.
     pub(crate) stalled: Option<u64>,
+    /// The host that refuses new connections.
+    pub(crate) refusing: &'static str,
 }
 
 impl Fixture {
@@ -118,6 +120,7 @@ impl Fixture {
             received: Vec::new(),
             user: "alice",
             stalled: None,
+            refusing: "",
         };
         fixture.ok(STREAM);
         fixture
@@ -138,6 +141,9 @@ impl Fixture {
     fn execute(&mut self, effect: Effect) -> Option<Input> {
         match effect {
             Effect::WakeAt(at) => self.wake = Some(at),
+            Effect::Net(_, client::Effect::Connect { conn, host, .. }) if host == self.refusing => {
+                return Some(Input::Net(client::Input::Disconnected { conn }));
+            }
             Effect::Net(_, effect) => return self.wire.execute(&mut self.cluster, effect).map(Input::Net),
             Effect::Worker(id, request) => return Some(Input::Worker(id, self.worker.respond(request))),
             Effect::Http { id, .. } => return Some(Input::Http(id, Err("connection refused".to_owned()))),

@@ -186,3 +186,16 @@ fn long_unfinished_lines_share_a_limit_and_time_out() {
     it.step(Some(Input::Closed(second)));
     assert!(it.response(first).text.contains("must end within a minute"));
 }
+
+#[test]
+fn query_runs_after_the_bootstrap_broker_has_left() {
+    // This is another name of the broker that advertises `host1`.
+    let bootstrap = vec![("host01".to_owned(), 9092)];
+    let mut it = Fixture::new(|settings| {
+        settings.client.bootstrap.clone_from(&bootstrap);
+        settings.callers_bootstrap.clone_from(&bootstrap);
+    });
+    it.ok("INSERT INTO s VALUES ('a', 1);");
+    it.refusing = "host01";
+    assert_eq!(it.rows("SELECT k, v FROM s;"), json!([["a", 1]]));
+}
