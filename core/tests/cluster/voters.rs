@@ -78,3 +78,24 @@ fn change_that_would_leave_no_running_majority_is_refused() {
     assert_refused(cluster.promote(4), ErrorCode::InvalidRequest, "not running");
     assert_eq!(cluster.demote(3), Ok(()));
 }
+
+#[test]
+fn change_that_depends_on_a_crashed_node_is_refused_before_that_is_fenced() {
+    for is_disconnected in [true, false] {
+        let mut cluster = founded(3, |_| {});
+        let leader = cluster.controller_leader().0;
+        let crashed = leader % 3 + 1;
+        let other = crashed % 3 + 1;
+        cluster.stop(NodeId(crashed));
+        if is_disconnected {
+            cluster.lose(NodeId(crashed));
+        } else {
+            cluster.pass(Duration::from_secs(2));
+        }
+        assert_refused(cluster.demote(other), ErrorCode::InvalidRequest, &format!("unreachable: {crashed}."));
+        assert_eq!(cluster.demote(crashed), Ok(()));
+        assert_eq!(cluster.demote(other), Ok(()));
+        assert_refused(cluster.promote(crashed), ErrorCode::InvalidRequest, "not a majority");
+        assert_eq!(cluster.create_topic("t", 1, 1), 0);
+    }
+}

@@ -18,10 +18,12 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 
 /// The timeout of the requests that have none.
 const TIMEOUT_MS: i32 = 30_000;
+/// A node that has been silent for this many gossip rounds does not count towards a new majority.
+const SILENT_ROUNDS_MAX: u64 = 4;
 
 /// The condition that must hold before a request whose command was applied gets its response.
 #[derive(Clone, Copy, Debug)]
@@ -90,13 +92,13 @@ fn find_member(cx: &Cx<'_>, id: i32, cluster: Option<&String>, unknown: ErrorCod
 impl MemberChanges {
     pub(super) fn promote(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &AddRaftVoterRequest) {
         let found = find_member(cx, request.voter_id, request.cluster_id.as_ref(), ErrorCode::VoterNotFound);
-        let change = found.map(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), true));
+        let change = found.and_then(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), true));
         self.submit(cx, key, caller, change, request.timeout_ms);
     }
 
     pub(super) fn demote(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &RemoveRaftVoterRequest) {
         let found = find_member(cx, request.voter_id, request.cluster_id.as_ref(), ErrorCode::VoterNotFound);
-        let change = found.map(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), false));
+        let change = found.and_then(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), false));
         self.submit(cx, key, caller, change, TIMEOUT_MS);
     }
 
@@ -132,8 +134,45 @@ impl MemberChanges {
     }
 }
 
-fn set_voter(cx: &mut Cx<'_>, node: NodeId, directory: DirectoryId, voter: bool) -> (MembersRequest, Until) {
-    (MembersRequest::SetVoter { origin: cx.ids.next_origin(), node, directory, voter }, Until::Votes(node, voter))
+fn set_voter(
+    cx: &mut Cx<'_>,
+    node: NodeId,
+    directory: DirectoryId,
+    voter: bool,
+) -> Result<(MembersRequest, Until), Rejection> {
+    // The image rejects or ignores the other requests.
+    if let Some(image) = cx.view.image()
+        && image.controllers().get(&node).is_some_and(|it| it.directory == directory && it.voter != voter)
+    {
+        let mut voters = image.voters();
+        voters.retain(|other| *other != node);
+        voters.extend(voter.then_some(node));
+        validate_majority(cx, &voters)?;
+    }
+    Ok((MembersRequest::SetVoter { origin: cx.ids.next_origin(), node, directory, voter }, Until::Votes(node, voter)))
+}
+
+/// Fails unless this broker is in contact with a majority of the future voters. The image checks only for fenced ones,
+/// and a crashed node is fenced seconds later.
+fn validate_majority(cx: &Cx<'_>, voters: &[NodeId]) -> Result<(), Rejection> {
+    let silence_max = Duration(cx.config.settings.gossip_every.0.saturating_mul(SILENT_ROUNDS_MAX));
+    let is_reachable = |node: NodeId| {
+        let is_connected = cx.view.newest_level(node).is_some();
+        is_connected && cx.view.last_contact(node).is_some_and(|at| cx.now.mono.since(at) < silence_max)
+    };
+    let missing = voters.iter().filter(|node| **node != cx.config.node && !is_reachable(**node));
+    let missing: Vec<String> = missing.map(ToString::to_string).collect();
+    if missing.is_empty() || missing.len() * 2 < voters.len() {
+        return Ok(());
+    }
+    let message = format!(
+        "Only {} of {} voters would be available, which is not a majority. These nodes are not running or \
+         unreachable: {}. Start them, or demote those that vote.",
+        voters.len() - missing.len(),
+        voters.len(),
+        missing.join(", ")
+    );
+    Err(Rejection::new(ErrorCode::InvalidRequest, message))
 }
 
 impl Handler for MemberChanges {
