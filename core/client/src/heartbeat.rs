@@ -27,6 +27,8 @@ const LEAVE_EPOCH: i32 = -1;
 const TEMPORARY_LEAVE_EPOCH: i32 = -2;
 /// The shortest heartbeat interval, whatever the coordinator requests.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The first interval of a member without partitions, which gets them only by a heartbeat.
+const WAITING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A partition, by topic id and index.
 pub(super) type PartitionId = (TopicId, i32);
@@ -61,6 +63,8 @@ pub(super) struct HeartbeatMember {
     /// Whether the next heartbeat must have all fields, because the coordinator may have missed an earlier one.
     needs_full: bool,
     next_heartbeat: Instant,
+    /// The next interval while the member has no partitions. It doubles up to the coordinator's.
+    waiting_interval: Duration,
     /// The latest assignment, or `None` before the first.
     assignment: Option<BTreeSet<PartitionId>>,
     /// The partitions that the member uses or is about to use, and whether the coordinator has yet to receive them.
@@ -91,6 +95,7 @@ impl HeartbeatMember {
             may_be_known: false,
             needs_full: true,
             next_heartbeat: Instant(0),
+            waiting_interval: WAITING_INTERVAL,
             assignment: None,
             owned: BTreeSet::new(),
             is_owned_unsent: false,
@@ -259,14 +264,25 @@ impl HeartbeatMember {
     fn on_success(&mut self, now: Instant, reply: Reply) -> Option<Event> {
         self.state = State::Active(reply.epoch);
         self.link.last_error = None;
-        self.next_heartbeat = now + Duration::from_millis(reply.interval_ms.try_into().unwrap_or(0)).max(INTERVAL_MIN);
-        let topics = reply.assignment?.topic_partitions;
+        let event = reply.assignment.and_then(|assignment| self.on_assignment(&assignment));
+        let mut interval = Duration::from_millis(reply.interval_ms.try_into().unwrap_or(0)).max(INTERVAL_MIN);
+        if self.assignment.as_ref().is_none_or(BTreeSet::is_empty) {
+            interval = interval.min(self.waiting_interval);
+            self.waiting_interval = Duration(interval.0 * 2);
+        }
+        self.next_heartbeat = now + interval;
+        event
+    }
+
+    fn on_assignment(&mut self, assignment: &GroupHeartbeatAssignment) -> Option<Event> {
+        let topics = &assignment.topic_partitions;
         let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
         let assignment = Some(partitions.collect_set());
         if self.assignment == assignment {
             return None;
         }
         self.assignment = assignment;
+        self.waiting_interval = WAITING_INTERVAL;
         Some(Event::Rebalance)
     }
 

@@ -17,7 +17,7 @@ fn start_offset_is_fixed_before_the_assignment_is_sent() {
     let mut queues = Queues::single();
     queues.produce(NodeId(1), ("t", 0), 3, 1);
     let joined = queues.heartbeat("g", "a", 0, &["t"]);
-    assert_eq!((assigned(&joined), joined.heartbeat_interval_ms), (vec![], 100));
+    assert_eq!((assigned(&joined), joined.heartbeat_interval_ms), (vec![], 5_000));
     queues.0.pass(100);
     let next = queues.heartbeat("g", "a", joined.member_epoch, &["t"]);
     assert_eq!((assigned(&next), next.heartbeat_interval_ms), (vec![0], 5_000));

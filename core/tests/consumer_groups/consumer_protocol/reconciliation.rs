@@ -9,7 +9,7 @@ fn partition_moves_only_after_its_owner_has_revoked_it() {
     let mut b = Consumer::new("b");
     assert_eq!(a.beat(fixture), "2: t0 t1");
     let owned_before = a.owned.clone();
-    assert_eq!(b.exchange(fixture, |_| {}).heartbeat_interval_ms, 1_000, "a waiting member returns sooner");
+    assert_eq!(b.exchange(fixture, |_| {}).heartbeat_interval_ms, 1_500, "librdkafka times out after the interval");
     assert_eq!(a.beat(fixture), "2: t0");
     // Neither the old partitions nor an absent list confirm the revocation (KAFKA-16249).
     for owned in [Some(owned_before), None] {

@@ -11,7 +11,7 @@ use super::{
 use crate::collections::CollectTree;
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::classic::Ticket;
-use crate::coordinator::groups::entries::{Assignment, Entry, Member, Owned, Progress};
+use crate::coordinator::groups::entries::{Assignment, Entry, Member, Owned};
 use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::pattern;
@@ -20,11 +20,6 @@ use crate::kafka::ErrorCode;
 use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 use crate::time::Duration;
 
-/// The longest heartbeat interval of a consumer that waits for partitions. A heartbeat is its only way to get them.
-/// librdkafka also uses the interval as the timeout of a heartbeat, so a shorter one would make it reconnect.
-const WAITING_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The same for a member that has just joined a share group whose partitions are being initialized.
-const INITIALIZING_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// The maximum size of the topic names of one member. Every change to the member writes all of them again.
 const SUBSCRIPTION_BYTES_MAX: usize = 1024 * 1024;
 
@@ -224,13 +219,8 @@ impl Group {
         let needs_all = request.epoch == JOIN_EPOCH || request.is_full(self.state.kind());
         let current = self.state.assignment(id).expect("every member has an assignment");
         let sends_assignment = has_changed || is_behind || needs_all || !is_informed;
-        let is_waiting = current.progress == Progress::Unreleased || self.awaits_target();
-        let mut interval = env.config.heartbeat_interval;
-        if request.epoch == JOIN_EPOCH && self.awaits_share_state() {
-            interval = interval.min(INITIALIZING_INTERVAL_MAX);
-        } else if is_waiting || self.awaits_share_state() {
-            interval = interval.min(WAITING_INTERVAL_MAX);
-        }
+        // librdkafka uses this as its timeout, so on a slow link a shorter one for waiting members would stop them.
+        let interval = env.config.heartbeat_interval;
         let assignment = sends_assignment.then(|| current.assigned.keys().copied().collect_set());
         Accepted { member: id.clone(), epoch: current.epoch, interval, assignment }
     }

@@ -504,7 +504,7 @@ impl Fixture {
         if let Ok(accepted) = &mut result
             && request.epoch >= 0
         {
-            accepted.interval = self.interval(&request);
+            accepted.interval = self.cx.env().config.heartbeat_interval;
             self.check_progress(&request.member);
         }
         let members = self.model.stored.members.clone();
@@ -513,17 +513,6 @@ impl Fixture {
         self.owed.insert(ticket, owed);
         self.sent.push(request);
         self.settle();
-    }
-
-    /// A member that waits for partitions must return soon.
-    fn interval(&self, request: &Heartbeat) -> Duration {
-        let state = self.group.state();
-        let is_initializing = state.share_topics().intents().next().is_some();
-        let is_waiting = self.model.stored.members[&request.member].1.progress == Progress::Unreleased
-            || state.target_epoch() != state.epoch()
-            || self.matching.iter().any(|(pattern, _)| !self.model.stored.matches.contains_key(pattern));
-        let usual = if is_initializing || is_waiting { 1_000 } else { 3_000 };
-        Duration::from_millis(if is_initializing && request.epoch == 0 { 100 } else { usual })
     }
 
     fn is_image_behind(&self) -> bool {

@@ -55,9 +55,4 @@ impl Group {
             self.put_share_topics(env, topics);
         }
     }
-
-    /// Whether some partition of a share group will be assigned once it has applied its intent.
-    pub(super) fn awaits_share_state(&self) -> bool {
-        self.state.share_topics().intents().next().is_some()
-    }
 }
