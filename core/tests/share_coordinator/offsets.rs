@@ -120,10 +120,14 @@ fn partition_holds_a_limited_number_of_groups() {
         assert_eq!(queues.alter(&group.to_string(), ("t", 0), 0), OK);
     }
     assert_eq!(queues.alter("altered", ("t", 0), 0), GroupMaxSizeReached);
-    assert_eq!(queues.join("joined", "a", "t"), [0; 0]);
+    let epoch = queues.heartbeat("joined", "a", 0, &["t"]).member_epoch;
+    queues.0.pass(1_000);
+    let rejected = queues.heartbeat("joined", "a", epoch, &["t"]);
+    assert_eq!(rejected.error_code, GroupMaxSizeReached.code());
+    assert!(rejected.error_message.is_some_and(|it| it.contains("t-0 has 64 share groups")));
+    assert_eq!(queues.join("joined", "other", "missing"), [0; 0]);
     assert!(queues.0.cluster.notes.iter().any(|(_, note)| note.contains("has 64 share groups")));
     assert_eq!(queues.delete("0"), OK);
-    queues.0.pass(6_000);
     assert_eq!(queues.join("joined", "a", "t"), [0]);
     assert_eq!(queues.offsets("altered"), [""; 0]);
 }

@@ -15,7 +15,7 @@ use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, Rejection};
 use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::limit::Limit;
-use crate::coordinator::groups::modern::JOIN_EPOCH;
+use crate::coordinator::groups::modern::{Heartbeat, JOIN_EPOCH};
 use crate::coordinator::groups::share_topics::{ShareChange, ShareTopics};
 use crate::coordinator::groups::state::State;
 use crate::coordinator::groups::write::WriteId;
@@ -24,6 +24,7 @@ use crate::kafka::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
 };
 use crate::kafka::{ApiKey, ErrorCode};
+use crate::partition::share::GROUPS_MAX;
 use crate::peer::ShareMessage;
 
 impl GroupCoordinator {
@@ -40,9 +41,35 @@ impl GroupCoordinator {
                 let rejection = Rejection::new(ErrorCode::CoordinatorLoadInProgress, "The group is being deleted.");
                 heartbeats::respond(cx, &caller, Err(rejection));
             }
-            Ok((name, heartbeat)) => self.heartbeat(cx, key, caller, name, GroupType::Share, heartbeat),
+            Ok((name, heartbeat)) => match self.check_full_partitions(cx, &name, &heartbeat) {
+                Some(rejection) => heartbeats::respond(cx, &caller, Err(rejection)),
+                None => self.heartbeat(cx, key, caller, name, GroupType::Share, heartbeat),
+            },
             Err(rejection) => heartbeats::respond(cx, &caller, Err(rejection)),
         }
+    }
+
+    /// Rejects a member that subscribes to a partition with too many share groups, because it would never get those
+    /// records. A join starts a new attempt instead, in case a group was deleted.
+    fn check_full_partitions(&mut self, cx: &Cx<'_>, name: &str, heartbeat: &Heartbeat) -> Option<Rejection> {
+        let coordinator = served(cx.view, TopicKind::Offsets, name).ok()?;
+        let deliveries = &mut self.shards.get_mut(&coordinator)?.share_work.get_mut(name)?.deliveries;
+        if heartbeat.epoch == JOIN_EPOCH {
+            deliveries.retry_refused(cx.now.mono);
+        }
+        if heartbeat.epoch <= JOIN_EPOCH {
+            return None;
+        }
+        let member = cx.view.groups(coordinator)?.modern(name)?.members().get(&heartbeat.member)?;
+        let subscribed = heartbeat.topics.as_ref().unwrap_or(&member.topics);
+        let image = cx.view.image()?;
+        let mut refused = deliveries.refused().filter_map(|(id, index)| Some((&image.topic(id)?.name, index)));
+        let (topic, index) = refused.find(|(topic, _)| subscribed.contains(*topic))?;
+        let message = format!(
+            "Partition {topic}-{index} has {GROUPS_MAX} share groups, which is the limit. Delete an unused one with \
+             `tidelog group delete`."
+        );
+        Some(Rejection::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     fn is_being_deleted(&self, cx: &Cx<'_>, name: &str) -> bool {

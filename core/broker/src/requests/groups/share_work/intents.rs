@@ -38,6 +38,8 @@ struct Delivery {
     epoch: WriteId,
     stage: Stage,
     resend: Resend,
+    /// Whether the partition had too many share groups at the latest attempt.
+    is_refused: bool,
 }
 
 /// The intents of one share group that are being delivered.
@@ -74,7 +76,13 @@ impl Deliveries {
                 continue;
             }
             let is_current = |it: &Delivery| it.change == change && (it.stage != Stage::Fenced || it.epoch == epoch);
-            let new = || Delivery { change, epoch, stage: Stage::Sending(cx.now.mono), resend: Resend::default() };
+            let new = || Delivery {
+                change,
+                epoch,
+                stage: Stage::Sending(cx.now.mono),
+                resend: Resend::default(),
+                is_refused: false,
+            };
             let delivery = earlier.remove(&partition).filter(is_current).unwrap_or_else(new);
             self.responded += usize::from(matches!(delivery.stage, Stage::Responded(_)));
             self.partitions.insert(partition, delivery);
@@ -85,7 +93,7 @@ impl Deliveries {
     pub(in crate::requests::groups) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
         let Some(image) = cx.view.image() else { return };
         let limit = cx.actions.len() + cx.options.scaled(REQUESTS_PER_STEP);
-        for ((topic, index), Delivery { change, epoch, stage, resend }) in &mut self.partitions {
+        for ((topic, index), Delivery { change, epoch, stage, resend, .. }) in &mut self.partitions {
             if cx.actions.len() >= limit {
                 return;
             }
@@ -115,6 +123,22 @@ impl Deliveries {
         self.responded == self.partitions.len()
     }
 
+    /// Returns the partitions that have too many share groups for this one.
+    pub(in crate::requests::groups) fn refused(&self) -> impl Iterator<Item = Partition> {
+        self.partitions.iter().filter(|(_, delivery)| delivery.is_refused).map(|(partition, _)| *partition)
+    }
+
+    /// Forgets the refusals, and ends the pause after them.
+    pub(in crate::requests::groups) fn retry_refused(&mut self, now: Instant) {
+        for delivery in self.partitions.values_mut() {
+            if std::mem::take(&mut delivery.is_refused)
+                && let Stage::Sending(from) = &mut delivery.stage
+            {
+                *from = now;
+            }
+        }
+    }
+
     /// Returns the responses that have arrived since the last call.
     pub(in crate::requests::groups) fn take_responses(&mut self, now: Instant) -> Responses {
         let mut responses = Responses::new();
@@ -124,6 +148,7 @@ impl Deliveries {
         self.partitions.retain(|partition, delivery| {
             let Stage::Responded(result) = delivery.stage else { return true };
             responses.push((*partition, delivery.change, result));
+            delivery.is_refused = result == Err(ErrorCode::GroupMaxSizeReached);
             delivery.stage = match result {
                 Err(ErrorCode::FencedStateEpoch) => Stage::Fenced,
                 _ => Stage::Sending(now + FULL_PARTITION_PAUSE),
