@@ -1,7 +1,9 @@
 //! The health of the brokers and of the controller quorum, for `tidelog cluster` and the console.
 
 use tidelog_client::call::{self, Call, Cluster, Features, Nodes, Output, Quorum};
-use tidelog_client::{Broker, Failure, Moves, NodeDescription, Operation, Outcome, Partition, QuorumMember, Topic};
+use tidelog_client::{
+    Broker, Failure, Moves, NodeDescription, Operation, Outcome, Partition, PartitionMove, QuorumMember, Topic,
+};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -46,18 +48,19 @@ pub fn may_have_new_replicas(topics: &[Topic]) -> bool {
     partition_counts(topics).1 > 0
 }
 
-/// Returns the brokers that a running move adds to a partition.
-fn new_replicas<'a>(moves: &'a Moves, topic: &str, partition: i32) -> &'a [i32] {
+fn find_move<'a>(moves: &'a Moves, topic: &str, partition: i32) -> Option<&'a PartitionMove> {
     let found = moves.running.binary_search_by(|it| (it.topic.as_str(), it.partition).cmp(&(topic, partition)));
-    found.map_or(&[][..], |at| &moves.running[at].adding)
+    found.ok().map(|at| &moves.running[at])
 }
 
-/// Leaves out the replicas that a move is still filling, so that they do not count as out of sync.
+/// Leaves out the replicas that a move is still filling or no longer needs, so that they do not count as out of sync.
 pub fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
     for topic in topics {
         for Partition { partition, replicas, in_sync, .. } in &mut topic.partitions {
-            let adding = new_replicas(moves, &topic.name, *partition);
-            replicas.retain(|broker| in_sync.contains(broker) || !adding.contains(broker));
+            let Some(running) = find_move(moves, &topic.name, *partition) else { continue };
+            let has_arrived = running.target.iter().all(|broker| in_sync.contains(broker));
+            let hidden = if has_arrived { &running.removing } else { &running.adding };
+            replicas.retain(|broker| in_sync.contains(broker) || !hidden.contains(broker));
         }
     }
 }
@@ -152,7 +155,7 @@ impl ClusterState {
         }
         let is_usable = |it: &&NodeDescription| it.is_broker() && it.is_running && !it.is_draining && !it.is_disk_full;
         // The new replica of a move is in sync before the old one is removed.
-        let adding = new_replicas(&self.moves, topic, partition.partition);
+        let adding = find_move(&self.moves, topic, partition.partition).map_or(&[][..], |running| &running.adding);
         let is_target = |it: &NodeDescription| adding.contains(&it.id) || !partition.in_sync.contains(&it.id);
         let has_target = self.nodes.iter().filter(is_usable).any(is_target);
         (!has_target).then_some("needs another running broker with free disk space")

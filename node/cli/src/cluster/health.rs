@@ -14,6 +14,9 @@ use crate::output;
 use tidelog_service::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts};
 
 const CHECK_PAUSE: Duration = Duration::from_millis(250);
+/// How long a problem must last. A planned change, such as a decommission, passes through short elections, and the
+/// responses of one check can come from before and after one of its steps.
+const PROBLEM_GRACE: Duration = Duration::from_secs(3);
 /// The most partitions that a problem names.
 const PARTITIONS_SHOWN: usize = 10;
 
@@ -24,10 +27,16 @@ struct Health {
 
 pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
     let deadline = Instant::now() + Duration::from_secs(client.timeout.into());
+    let mut first_problem = None;
     loop {
         // Each check connects anew, because the cluster may still be starting.
         let health = check(client);
-        if !wait || Instant::now() >= deadline || health.as_ref().is_ok_and(|health| health.problems.is_empty()) {
+        let is_final = match &health {
+            Ok(health) if health.problems.is_empty() => true,
+            Ok(_) => !wait && first_problem.get_or_insert_with(Instant::now).elapsed() >= PROBLEM_GRACE,
+            Err(_) => !wait,
+        };
+        if is_final || Instant::now() >= deadline {
             if let Err(CommandError::Failed(message)) = &health
                 && client.json
             {
