@@ -32,6 +32,7 @@ mod quota;
 mod replay;
 mod rest_proxy;
 mod rest_service;
+mod risks;
 mod schema;
 mod services;
 mod signals;

@@ -20,6 +20,7 @@ use super::error::{CommandError, Failures};
 use super::names::{MoreTopics, TopicFlag};
 use super::output::{self, Rows, or_dash};
 use super::produce::{self, ProduceArgs};
+use super::risks::warn_of_two_replicas;
 use super::values;
 use delete_records::Before;
 pub use describe::TopicFilters;
@@ -174,7 +175,9 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
                     let call = call::create_topic(&name, partitions, replication_factor, configs.clone());
                     failures.report(create(&mut driver, &name, call, if_not_exists, client.json).await)?;
                 }
-                failures.finish()
+                failures.finish()?;
+                warn_of_two_replicas(replication_factor.try_into().unwrap_or(0));
+                Ok(())
             })
         }
         TopicCommand::List { client } => {

@@ -72,6 +72,14 @@ fn founder_leaves_and_cannot_return() {
     nodes.expect_status(2, "  voter", 2);
     nodes.run(2, "topic create single --replication-factor 1").unwrap();
     nodes.expect_status(2, "topics with one replica: single", 1);
+    nodes.run(2, "topic create pair _schemas --replication-factor 2").unwrap();
+    let health = nodes.run(2, "cluster health --wait").unwrap();
+    assert!(health.contains("warning: topics with one replica: single"), "{health}");
+    assert!(health.contains("two replicas, which tolerate no failure: _schemas, pair"), "{health}");
+    let lowered =
+        nodes.fixture.command(&format!("partition move pair --to 2 --wait -b {}", nodes.addresses[2][0])).output();
+    let warning = String::from_utf8_lossy(&lowered.stderr);
+    assert!(lowered.status.success() && warning.contains("replication factor of pair from 2 to 1"), "{lowered:?}");
     let error = nodes.join(1, 2, "").ready().err().expect("the directory was removed");
     assert!(error.contains("was removed from the cluster"), "{error}");
 

@@ -8,6 +8,7 @@ use tidelog_core::client::Partition;
 
 use super::damage::Damage;
 use super::fetch_state;
+use super::members::replica_warnings;
 use crate::client::{ClientArgs, print_json};
 use crate::error::CommandError;
 use crate::output;
@@ -40,7 +41,13 @@ pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
             if let Err(CommandError::Failed(message)) = &health
                 && client.json
             {
-                let value = json!({"healthy": false, "problems": [message], "brokers": null, "partitions": null});
+                let value = json!({
+                    "healthy": false,
+                    "problems": [message],
+                    "warnings": [],
+                    "brokers": null,
+                    "partitions": null,
+                });
                 let mut out = output::stdout();
                 print_json(&mut out, &value)?;
                 out.flush()?;
@@ -67,11 +74,13 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
     let (partitions, under_replicated, offline) = partition_counts(&state.topics);
     let brokers = state.brokers.len();
     let up = state.brokers.iter().filter(|broker| broker.state == "up").count();
+    let warnings = replica_warnings(state);
     let mut out = output::stdout();
     if json {
         let value = json!({
             "healthy": problems.is_empty(),
             "problems": problems,
+            "warnings": warnings,
             "brokers": {"total": brokers, "up": up},
             "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
         });
@@ -84,6 +93,9 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
             partitions - offline
         )?;
         problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
+        for warning in &warnings {
+            writeln!(out, "  warning: {warning}; run `tidelog partition move TOPIC --replication-factor 3`")?;
+        }
     }
     out.flush()?;
     if problems.is_empty() { Ok(()) } else { Err(CommandError::Reported) }

@@ -11,10 +11,11 @@ use tidelog_text::escape;
 use crate::client::{print_json, request};
 use crate::error::CommandError;
 use crate::output;
+use crate::risks::confirm;
 use tidelog_service::client::Driver;
 use tidelog_service::cluster_status::{ClusterState, awaits_admission};
 
-/// The most topics with one replica that the text names.
+/// The most topics that a warning names.
 const TOPICS_SHOWN: usize = 10;
 
 /// Looks up a member. This also keeps tidelog's requests from a broker that would misread them.
@@ -76,6 +77,10 @@ pub(super) async fn set_voter(driver: &mut Driver, node: NodeId, voter: bool, js
     let Some(member) = member else {
         return Err(CommandError::Failed(format!("could not {action}: it has not finished joining; try again")));
     };
+    let others = quorum.members.iter().filter(|it| it.voter && it.node != id).count();
+    if member.voter && !voter && (1..3).contains(&others) {
+        confirm(&format!("without node {node}, the controller has {others} voter(s) and tolerates no failure"), json)?;
+    }
     if member.voter != voter {
         let operation = if voter { NodeOperation::Promote } else { NodeOperation::Demote };
         change(driver, &action, operation(node, member.directory)).await?;
@@ -126,16 +131,26 @@ pub(super) fn write_risks(out: &mut impl Write, state: &ClusterState) -> io::Res
             writeln!(out, "the decommission of node {} waits for {obstacle}", node.id)?;
         }
     }
-    let topics = state.single_replica_topics();
-    if !topics.is_empty() {
+    replica_warnings(state).iter().try_for_each(|warning| writeln!(out, "{}", escape(warning)))
+}
+
+/// Names the topics that tolerate no failure, in a cluster of several brokers.
+pub(super) fn replica_warnings(state: &ClusterState) -> Vec<String> {
+    let pairs = state.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.replicas.len() == 2));
+    let pairs = pairs.map(|topic| topic.name.as_str()).collect();
+    let kinds = [("one replica", state.single_replica_topics()), ("two replicas, which tolerate no failure", pairs)];
+    let mut warnings = Vec::new();
+    for (kind, mut topics) in kinds.into_iter().filter(|(_, topics)| !topics.is_empty()) {
+        // Services keep their state in topics such as `_schemas`, which an operator may not know of.
+        topics.sort_by_key(|name| !name.starts_with('_'));
         let names = topics[..topics.len().min(TOPICS_SHOWN)].join(", ");
         let more = match topics.len().saturating_sub(TOPICS_SHOWN) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        writeln!(out, "topics with one replica: {}{more}", escape(&names))?;
+        warnings.push(format!("topics with {kind}: {names}{more}"));
     }
-    Ok(())
+    warnings
 }
 
 /// Writes the number of voters, if it differs from the wanted one in a cluster that has other members.

@@ -17,6 +17,7 @@ use super::client::lookup::{TopicPartition, find_topic};
 use super::client::{ClientArgs, print_json, request};
 use super::error::CommandError;
 use super::output;
+use super::risks::warn_of_two_replicas;
 use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog partition`.
@@ -146,7 +147,9 @@ pub(super) fn run(args: PartitionArgs) -> Result<(), CommandError> {
         PartitionCommand::Move { selection, to, replication_factor, wait, client } => {
             client.run(client.config(), async |mut driver| {
                 let partitions = selection.list(&mut driver).await?;
+                moves::confirm_fewer_replicas(&mut driver, &selection, &to, client.json).await?;
                 start_moves(&mut driver, partitions, (&to, replication_factor), client.json).await?;
+                warn_of_two_replicas(replication_factor.map_or(to.len(), |factor| factor.unsigned_abs().into()));
                 if !wait {
                     return Ok(());
                 }

@@ -13,6 +13,7 @@ use crate::client::lookup::find_topic;
 use crate::client::{print_json, request};
 use crate::error::CommandError;
 use crate::output::{self, Rows, or_dash};
+use crate::risks::confirm;
 use tidelog_service::client::Driver;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -70,6 +71,35 @@ pub(super) async fn list(driver: &mut Driver, selection: &Selection, json: bool)
     }
     rows.print(&mut out)?;
     Ok(out.flush()?)
+}
+
+/// Asks for confirmation if a move to the brokers `to` lowers the replication factor of a selected partition.
+pub(super) async fn confirm_fewer_replicas(
+    driver: &mut Driver,
+    selection: &Selection,
+    to: &[i32],
+    json: bool,
+) -> Result<(), CommandError> {
+    let Some(name) = &selection.topic else { return Ok(()) };
+    let mut partitions = find_topic(driver, name).await?.partitions;
+    partitions.retain(|it| selection.contains(name, it.partition) && it.replicas.len() > to.len());
+    if to.is_empty() || partitions.is_empty() {
+        return Ok(());
+    }
+    // During a move, a partition lists both its old and its new replicas.
+    let running = driver.request(call::list_moves()).await.unwrap_or_default().running;
+    let factors = partitions.iter().map(|partition| {
+        let running = running.iter().find(|it| it.topic == *name && it.partition == partition.partition);
+        running.map_or(partition.replicas.len(), |running| running.target.len())
+    });
+    let Some(factor) = factors.max().filter(|factor| *factor > to.len()) else { return Ok(()) };
+    let risk = format!(
+        "--to {} lowers the replication factor of {name} from {factor} to {} and deletes the other replicas; to keep \
+         it, list {factor} brokers",
+        brokers(to),
+        to.len()
+    );
+    confirm(&risk, json)
 }
 
 /// Waits until no selected partition is moving, and warns once of each reason for a stall.

@@ -117,6 +117,13 @@ impl KafkaSettings {
     /// Warns if consumer groups or transactions would wait forever for brokers that do not exist.
     #[doc(hidden)]
     pub fn warn_of_missing_replicas(&self, options: &Options, peers: &PeerSettings) {
+        for key in ["default.replication.factor", OFFSETS_REPLICAS, TRANSACTION_REPLICAS] {
+            if self.number(key) == Some(2) {
+                warn!(
+                    "{key}=2 tolerates no failure, because a partition needs a majority of its replicas: set it to 3"
+                );
+            }
+        }
         // The voter list of such a node does not show how many brokers there are.
         if peers.joins(options) || !peers.role.is_broker() {
             return;
