@@ -85,5 +85,6 @@ fn describe(member: &DescribeClusterMember) -> NodeDescription {
         is_draining: member.is_draining,
         is_disk_full: member.is_disk_full,
         draining_replicas: usize::try_from(member.draining_replicas).unwrap_or(0),
+        problem: (!member.problem.is_empty()).then(|| member.problem.clone()),
     }
 }

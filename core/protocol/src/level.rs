@@ -146,7 +146,7 @@ impl FeatureLevel {
             },
             10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.formats() },
             11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.formats() },
-            12 => Formats { envelope: 14, formation: 14, ..Self::SHARE_GROUPS.formats() },
+            12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -4,6 +4,7 @@ mod balancer;
 mod faults;
 mod forgotten;
 mod formats;
+mod outdated;
 mod recovery;
 mod requests;
 mod support;

@@ -2712,6 +2712,7 @@ impl Draw for DescribeClusterMember {
         this.is_draining = d.draw();
         this.is_disk_full = d.draw();
         this.draining_replicas = d.draw();
+        this.problem = d.draw();
         this
     }
 }

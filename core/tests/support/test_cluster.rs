@@ -55,6 +55,8 @@ pub(crate) struct TestCluster {
     pub(crate) log: Vec<String>,
     pub(crate) watch: Option<Watch>,
     pub(crate) largest_envelope: usize,
+    /// Added to the seeds of the brokers that start.
+    pub(crate) first_seed: u64,
     /// The client name of each connection, for tests with several clients.
     pub(crate) names: BTreeMap<ConnId, String>,
     /// Connections that their broker has stopped reading.
@@ -123,6 +125,7 @@ impl TestCluster {
             log: Vec::new(),
             watch: None,
             largest_envelope: 0,
+            first_seed: 0,
             names: BTreeMap::new(),
             muted: BTreeSet::new(),
             slow: |_| false,
@@ -184,7 +187,7 @@ impl TestCluster {
     }
 
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
-        let boot = Boot { counter: boots, seed: u64::from(node.0) * 1_000 + boots };
+        let boot = Boot { counter: boots, seed: self.first_seed + u64::from(node.0) * 1_000 + boots };
         let broker = Broker::with_options(self.config(node), self.options.clone(), boot);
         let test_node = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
         self.nodes.insert(node, test_node);

@@ -71,6 +71,9 @@ impl Broker {
 
     /// Sends this broker's registration, unless the metadata image already has it.
     pub(super) fn register(&mut self) {
+        if self.cluster.outdated.cause.is_some() {
+            return;
+        }
         self.register_profile();
         if self.awaits_controller_role() {
             return;

@@ -11,6 +11,7 @@ use crate::event::Event;
 use crate::id::{NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
+use crate::peer::members::MembersStatus;
 use crate::peer::{BrokerStatus, Envelope};
 use crate::time::Duration;
 
@@ -35,6 +36,17 @@ impl Broker {
         }
     }
 
+    /// Returns the part about the members in the next status for `to`, if the feature level has one.
+    pub(super) fn members_status(&mut self, to: NodeId) -> Option<&mut MembersStatus> {
+        let own = self.own_status();
+        let envelope = self.cluster.envelope(&self.config, to);
+        // The envelope may have been started earlier in this step, before the level was raised.
+        if envelope.level < FeatureLevel::MEMBER_GOSSIP {
+            return None;
+        }
+        Some(&mut envelope.status.get_or_insert_with(|| Box::new(own)).members)
+    }
+
     /// Counts the time since the previous step towards the silence of the other brokers. A pause of this process does
     /// not count, because their messages may be waiting unread.
     pub(super) fn count_silence(&mut self, gap: Duration) {
@@ -54,7 +66,8 @@ impl Broker {
         self.cluster.report_high_watermarks(&self.replicas, &self.config);
         self.cluster.report_deletions(&self.replicas, &self.config);
         self.gossip_moves(status.disk_full);
-        self.gossip_addresses();
+        self.review_outdated(out);
+        self.gossip_report();
         self.cluster.preferred.update(now, &self.replicas);
         let settings = (&self.config, &self.options);
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {

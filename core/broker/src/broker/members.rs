@@ -11,10 +11,12 @@ use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::formation::Membership;
 use crate::halt::Halt;
-use crate::id::{ClusterId, DirectoryId, NodeId, RaftGroupId};
+use crate::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term};
 use crate::kafka::{ApiKey, ErrorCode};
 use crate::level::FeatureLevel;
 use crate::membership::{MembershipChange, Profile, removal_message};
+use crate::peer::members::Sender;
+use crate::requests::view::View;
 use crate::security::AuditRecord;
 use crate::time::Duration;
 
@@ -26,7 +28,7 @@ impl Broker {
         self.options.membership.peer_address.is_some()
     }
 
-    fn send_members_command(&mut self, request: MembersRequest) {
+    pub(super) fn send_members_command(&mut self, request: MembersRequest) {
         self.send_command(Command::Members(MembersCommand(request)).encode());
     }
 
@@ -82,9 +84,9 @@ impl Broker {
         }
     }
 
-    /// Adds the addresses of unregistered nodes to the statuses of this gossip round. Such a node may have moved, and
-    /// may reach only one member. That member passes its address on, so that the others connect to it.
-    pub(super) fn gossip_addresses(&mut self) {
+    /// Adds this node's report to the statuses of this gossip round. An unregistered node may have moved, and may reach
+    /// only one member. That member passes its address on, so that the others connect to it.
+    pub(super) fn gossip_report(&mut self) {
         if self.cluster.level() < FeatureLevel::MEMBER_GOSSIP {
             return;
         }
@@ -100,9 +102,20 @@ impl Broker {
             // The member in `--join` may be newer than the image.
             receivers.extend(self.cluster.formation().contacts());
         }
+        let outdated = &self.cluster.outdated;
+        let sender = Sender {
+            directory: self.config.directory,
+            nonce: self.nonce(),
+            addresses,
+            problem: self.view().problem(node).unwrap_or_default(),
+            is_outdated: outdated.cause.is_some(),
+        };
+        let terms_min: Vec<_> = outdated.contradicted.iter().map(|group| (*group, Term(u64::MAX))).collect();
         for to in receivers {
-            self.cluster.envelope(&self.config, to).status.get_or_insert_default().members.addresses =
-                addresses.clone();
+            if let Some(members) = self.members_status(to) {
+                members.sender = Some(sender.clone());
+                members.terms_min.extend(&terms_min);
+            }
         }
     }
 

@@ -53,6 +53,7 @@
 //! - `members` handles joins, removals and the choice of voters, and `controller_recovery` the loss of their majority.
 //! - `gossip` exchanges leaders, ISRs and statuses with the other brokers.
 //! - `moves` advances the moves of replicas, reports on them and runs the balancer.
+//! - `outdated` detects retired directories, older copies and logs that contradict each other.
 //! - `readiness` decides whether the broker is ready.
 //! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
 //! - `storage` owns the journal and tracks disk operations.
@@ -70,6 +71,7 @@ mod gossip;
 mod members;
 mod metrics;
 mod moves;
+mod outdated;
 mod readiness;
 mod reconcile;
 mod recovery;

@@ -5,6 +5,7 @@ use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::RaftGroupId;
 use crate::raft::RaftGroup;
+use crate::requests::view::View;
 
 /// The number of partitions that a warning names.
 const NAMED_PARTITIONS_MAX: usize = 10;
@@ -18,6 +19,10 @@ impl Broker {
             }
             return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
         }
+        let view = self.view();
+        if let Some(problem) = view.problem(self.config.node) {
+            return format!("an operator: {problem}");
+        }
         if self.replicas.image().is_none() {
             return "the controller".into();
         }
@@ -27,11 +32,7 @@ impl Broker {
         if self.replicas.suspended.awaits_renewal() {
             return "new replica ids, because the journal was damaged".into();
         }
-        // The reason is shown without a login, so it must not reveal the names of topics that ACLs protect.
-        let name_of = |group| match self.options.security.authorizer && group != RaftGroupId::CONTROLLER {
-            true => "a partition".to_owned(),
-            false => self.replicas.name_of(group),
-        };
+        let name_of = |group| view.public_name(group);
         let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node) && !self.is_lost(*group);
         // Until this replica is a voter, the quorum still depends on the replica that it replaces.
         let outside = self.replicas.iter().find(|(group, replica)| !replica.raft.votes() && here(group));

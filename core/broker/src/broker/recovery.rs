@@ -265,6 +265,9 @@ impl Broker {
             return self.begin_controller_recovery(step, out);
         }
         self.phase = Phase::Running;
+        if let Some(controller) = self.replicas.get(RaftGroupId::CONTROLLER) {
+            self.cluster.outdated.first_end = (controller.raft.replica(), controller.raft.last());
+        }
         // If the disk is still full, the running broker reports it again.
         self.storage.full = None;
         self.next_tick = self.now.mono + self.config.settings.tick;

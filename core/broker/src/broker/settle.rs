@@ -526,7 +526,7 @@ impl Broker {
             Ok(false) => return,
             Err(warning) => return out.event(Event::Note(warning)),
         }
-        if !matches!(self.phase, Phase::Running) {
+        if !matches!(self.phase, Phase::Running) || !self.screen_envelope(from, &envelope, out) {
             return;
         }
         self.receive_gossip(from, &envelope.leading, envelope.status.as_deref());

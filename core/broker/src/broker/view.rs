@@ -54,6 +54,16 @@ impl BrokerView<'_> {
     }
 }
 
+impl BrokerView<'_> {
+    /// Names a Raft group in a text that is shown without a login, which must not reveal topics that ACLs protect.
+    pub(super) fn public_name(&self, group: RaftGroupId) -> String {
+        match self.options.security.authorizer && group != RaftGroupId::CONTROLLER {
+            true => "a partition".to_owned(),
+            false => self.replicas.name_of(group),
+        }
+    }
+}
+
 impl View for BrokerView<'_> {
     fn image(&self) -> Option<&Image> {
         self.replicas.image()
@@ -119,7 +129,11 @@ impl View for BrokerView<'_> {
             config: replica.config,
             term: raft.term(),
             leading: raft.leading(),
-            serving_term: raft.serves_in().ok_or_else(|| replica.not_serving_error()),
+            serving_term: match raft.serves_in() {
+                Some(term) if self.cluster.outdated.may_serve(group, term) => Ok(term),
+                Some(_) => Err(ErrorCode::NotLeaderOrFollower),
+                None => Err(replica.not_serving_error()),
+            },
             in_sync: 1 + raft.in_sync_followers().count(),
             log_start: log.log_start(),
             next_offset: log.next_offset(),
@@ -213,6 +227,14 @@ impl View for BrokerView<'_> {
 
     fn wanted_voters(&self) -> usize {
         self.image().map_or(0, |image| members::wanted_voters(image, self.cluster.bootstrap().members.len()))
+    }
+
+    fn problem(&self, node: NodeId) -> Option<String> {
+        if node == self.config.node {
+            return self.cluster.outdated.problem(node, |group| self.public_name(group));
+        }
+        let report = self.cluster.peers.report(node, self.options.broker_session_timeout)?;
+        (!report.problem.is_empty()).then(|| report.problem.clone())
     }
 
     fn has_full_disk(&self, node: NodeId) -> bool {

@@ -12,6 +12,7 @@ pub(crate) mod members;
 #[cfg(test)]
 mod model_tests;
 pub(crate) mod moves;
+pub(crate) mod outdated;
 pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
 mod voters;
@@ -50,6 +51,7 @@ pub(crate) struct Cluster {
     pub(crate) peers: Peers,
     pub(crate) fencing: Fencing,
     pub(crate) members: MemberTracker,
+    pub(crate) outdated: outdated::Outdated,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
     pub(crate) moves: moves::Moves,

@@ -7,7 +7,7 @@ use crate::collections::VecMap;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::membership::PeerAddress;
 use crate::peer::BrokerStatus;
-use crate::peer::members::MembersStatus;
+use crate::peer::members::Sender;
 use crate::time::{Duration, Instant};
 
 #[derive(Default, Debug)]
@@ -24,8 +24,8 @@ struct Peer {
     high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
     /// Its latest [`BrokerStatus::controller_log_ends`].
     controller_log_ends: Vec<(ReplicaId, Index)>,
-    /// The part of its latest gossip round that concerns the members.
-    members: MembersStatus,
+    /// Its latest report about itself, with the value of `Peers::listening` at that time.
+    report: Option<(Sender, Duration)>,
 }
 
 /// The observed state of the other brokers.
@@ -44,19 +44,27 @@ impl Peers {
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
             peer.controller_log_ends.clone_from(&status.controller_log_ends);
-            if status.lists_all_leaders || status.members != MembersStatus::default() {
-                peer.members.clone_from(&status.members);
-            }
             if status.high_watermarks.is_some() {
                 peer.high_watermarks.clone_from(&status.high_watermarks);
             }
         }
     }
 
+    /// Records what `node` reports about itself. That alone does not count as contact.
+    pub(crate) fn reported(&mut self, node: NodeId, report: Sender) {
+        self.peers.get_or_default(node).report = Some((report, self.listening));
+    }
+
+    /// Returns the report of `node`, unless it is older than `timeout`.
+    pub(crate) fn report(&self, node: NodeId, timeout: Duration) -> Option<&Sender> {
+        let (report, at) = self.peers.get(&node)?.report.as_ref()?;
+        (self.listening.0 - at.0 < timeout.0).then_some(report)
+    }
+
     /// Records that the connection from `node` closed.
     pub(crate) fn lost(&mut self, node: NodeId) {
         let peer = self.peers.get_or_default(node);
-        (peer.lost, peer.disk_full) = (true, false);
+        (peer.lost, peer.disk_full, peer.report) = (true, false, None);
     }
 
     /// Drops the state of a node that has left the cluster.
@@ -101,10 +109,10 @@ impl Peers {
         self.peers.get(&node).is_some_and(|peer| !peer.lost && self.silence(peer) < timeout && peer.stopping.is_none())
     }
 
-    /// Returns the addresses of unregistered nodes that the brokers which are up have sent, each with its sender.
+    /// Returns the addresses of unregistered nodes in the current reports, each with its sender.
     pub(crate) fn addresses(&self, timeout: Duration) -> impl Iterator<Item = (NodeId, &(NodeId, PeerAddress))> {
-        let up = self.peers.iter().filter(move |(node, _)| self.is_up(**node, timeout));
-        up.flat_map(|(sender, peer)| peer.members.addresses.iter().map(|address| (*sender, address)))
+        let reports = self.peers.keys().filter_map(move |node| Some((*node, self.report(*node, timeout)?)));
+        reports.flat_map(|(sender, report)| report.addresses.iter().map(move |address| (sender, address)))
     }
 
     /// Returns the highest high watermark of a partition in the brokers' latest reports.

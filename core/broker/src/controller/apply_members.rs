@@ -8,7 +8,8 @@ use super::members::{DrainAction, MembersCommand, MembersRequest, REMOVED_DIRECT
 use crate::collections::SharedSort;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::kafka::ErrorCode;
-use crate::membership::{Application, MEMBERS_MAX, MembershipChange, Profile, WANTED_VOTERS_MAX};
+use crate::level::FeatureLevel;
+use crate::membership::{Application, MEMBERS_MAX, MembershipChange, Profile, Start, WANTED_VOTERS_MAX};
 use crate::security::state::BrokerListeners;
 
 fn invalid<T>(message: String) -> Result<T, Rejection> {
@@ -22,6 +23,10 @@ impl Image {
             MembersRequest::Register { node, directory, boot, profile } => {
                 self.register_profile(node, directory, boot, profile)
             }
+            MembersRequest::Start { node, boot, start } => {
+                self.store_start(node, boot, start);
+                Ok(MembershipChange::Unchanged)
+            }
             MembersRequest::SetVoters { expected, voters } => self.set_voters(&expected, voters),
             MembersRequest::SetVoter { node, directory, voter, .. } => self.set_voter(node, directory, voter),
             MembersRequest::Drain { node, action, .. } => self.drain(node, action),
@@ -32,8 +37,10 @@ impl Image {
     /// Returns whether this part of the state agrees with the rest of the image.
     pub(super) fn has_consistent_members(&self) -> bool {
         let state = &self.members;
-        let mut nodes = state.profiles.keys().chain(&state.joined).chain(&state.draining);
-        nodes.all(|node| self.controllers.contains_key(node)) && state.uncertain_below <= self.next_controller
+        let mut nodes = state.profiles.keys().chain(state.starts.keys()).chain(&state.joined).chain(&state.draining);
+        nodes.all(|node| self.controllers.contains_key(node))
+            && state.uncertain_below <= self.next_controller
+            && (state.starts.is_empty() || self.level >= FeatureLevel::MEMBER_GOSSIP)
     }
 
     fn has_member(&self, node: NodeId, directory: DirectoryId) -> bool {
@@ -103,6 +110,15 @@ impl Image {
         self.members.joined.insert(node);
         self.store_profile(node, application.profile);
         Ok(MembershipChange::Joined { node, directory })
+    }
+
+    /// Ignores a late command of an earlier incarnation.
+    fn store_start(&mut self, node: NodeId, boot: u64, start: Start) {
+        let is_current = self.brokers.get(&node).is_some_and(|broker| broker.boot == boot)
+            && self.controllers.get(&node).is_some_and(|member| member.replica == start.replica);
+        if is_current && self.level >= FeatureLevel::MEMBER_GOSSIP {
+            self.members.starts.insert(node, start);
+        }
     }
 
     fn store_profile(&mut self, node: NodeId, profile: Profile) {
@@ -267,6 +283,7 @@ impl Image {
         self.broker_configs.remove(&Some(node));
         let state = &mut self.members;
         state.profiles.remove(&node);
+        state.starts.remove(&node);
         state.joined.remove(&node);
         state.draining.remove(&node);
         state.removed.extend(retired.into_iter().chain([directory]).map(|directory| (node, directory)));

@@ -383,6 +383,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::Members(MembersCommand(members::MembersRequest::Start { .. })) => 9,
             Self::AlterGroupConfigs(_) => 8,
             Self::Members(_) | Self::Moves(_) => 7,
             Self::AlterSecurity(_) | Self::RegisterListeners(_) => 6,

@@ -2,12 +2,17 @@
 
 use super::image::Image;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
-use crate::membership::{NodeRole, Profile};
+use crate::membership::{NodeRole, Profile, Start};
 
 impl Image {
     /// Returns the registered settings of a member, or `None` if it has the default ones.
     pub(crate) fn profile(&self, node: NodeId) -> Option<&Profile> {
         self.members.profiles.get(&node)
+    }
+
+    /// Returns the latest restart that a member has reported.
+    pub(crate) fn start_of(&self, node: NodeId) -> Option<Start> {
+        self.members.starts.get(&node).copied()
     }
 
     /// Returns what a member does in the cluster.

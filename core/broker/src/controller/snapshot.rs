@@ -4,6 +4,7 @@
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
 //! feature level and topic kinds. Version 4 added fencing and dynamic broker configs. Version 5 added listeners, ACLs,
 //! SCRAM credentials and quotas. Version 6 added the state of members and moves. Version 7 added group configs.
+//! Version 8 added the starts of members.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 

@@ -148,6 +148,17 @@ pub(crate) struct Profile {
     pub(crate) voters: Option<u16>,
 }
 
+/// States that an incarnation of a member has stored the controller's log up to `index`. A data directory that starts
+/// with less is an older copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Start {
+    /// Differs between incarnations, even if a copy of the data directory repeats the boot counter.
+    pub(crate) nonce: u64,
+    /// The member's controller replica.
+    pub(crate) replica: ReplicaId,
+    pub(crate) index: Index,
+}
+
 /// The properties of a new node that the cluster checks before it lets the node join. Only the broker builds it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Application {

@@ -1,7 +1,7 @@
 //! The protobuf messages of the membership types. Field tags must never be reused.
 
-use super::{Application, NodeRole, PeerAddress, Profile, WANTED_VOTERS_MAX};
-use crate::id::ReplicaId;
+use super::{Application, NodeRole, PeerAddress, Profile, Start, WANTED_VOTERS_MAX};
+use crate::id::{Index, ReplicaId};
 
 /// The longest host name (RFC 1035) or listener name.
 const NAME_BYTES_MAX: usize = 255;
@@ -48,6 +48,26 @@ impl ProfileRecord {
         let has_address = !self.host.is_empty() || self.port > 0;
         let address = if has_address { Some(parse_address(self.host, self.port)?) } else { None };
         Some(Profile { role, address, voters: parse_voters(self.voters)? })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct StartRecord {
+    #[prost(fixed64, tag = "1")]
+    nonce: u64,
+    #[prost(uint64, tag = "2")]
+    replica: u64,
+    #[prost(uint64, tag = "3")]
+    index: u64,
+}
+
+impl StartRecord {
+    pub(crate) fn new(start: &Start) -> Self {
+        Self { nonce: start.nonce, replica: start.replica.0, index: start.index.0 }
+    }
+
+    pub(crate) fn parse(self) -> Start {
+        Start { nonce: self.nonce, replica: ReplicaId(self.replica), index: Index(self.index) }
     }
 }
 

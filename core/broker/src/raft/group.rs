@@ -5,6 +5,7 @@
 
 mod catch_up;
 mod check;
+mod conflicts;
 mod disk;
 mod in_sync;
 mod member_state;
@@ -36,6 +37,7 @@ use crate::limits::LAST_RESORT_ELECTIONS;
 use crate::mutants::Mutant;
 use crate::rng::mix;
 
+pub(crate) use self::conflicts::Conflict;
 pub(super) use self::disk::entry_digest;
 pub(crate) use self::moves::{MoveGoal, MoveStep};
 

@@ -79,8 +79,11 @@ impl Window {
         if index == self.base.0 {
             return Some(self.base.1);
         }
-        let position = index.0.checked_sub(self.base.0.0 + 1)?;
-        self.entries.get(usize::try_from(position).ok()?).map(|entry| Term(entry.term))
+        self.entry(index).map(|entry| Term(entry.term))
+    }
+
+    pub(super) fn entry(&self, index: Index) -> Option<&Entry> {
+        self.entries.get(usize::try_from(index.0.checked_sub(self.base.0.0 + 1)?).ok()?)
     }
 
     pub(super) fn entries_after(&self, after: Index) -> impl Iterator<Item = &Entry> {

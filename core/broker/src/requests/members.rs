@@ -253,6 +253,7 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
             it.is_running = image.brokers().get(&node).is_some_and(|it| it.boot > 0) && !cx.view.is_offline(node);
             it.is_draining = image.is_draining(node);
             it.is_disk_full = cx.view.has_full_disk(node);
+            it.problem = cx.view.problem(node).unwrap_or_default();
             it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
         })
     };

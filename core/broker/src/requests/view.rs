@@ -163,6 +163,9 @@ pub(crate) trait View {
     /// The number of voters that the controller should have, given enough members.
     fn wanted_voters(&self) -> usize;
 
+    /// Why a node needs an operator, according to its own report.
+    fn problem(&self, node: NodeId) -> Option<String>;
+
     /// Whether a broker last reported that it has no disk space for more records.
     fn has_full_disk(&self, node: NodeId) -> bool;
 

@@ -41,6 +41,8 @@ pub struct NodeDescription {
     pub is_disk_full: bool,
     /// The number of replicas that must still move away, if it is being decommissioned.
     pub draining_replicas: usize,
+    /// Why it needs an operator, such as an outdated data directory, and the way out.
+    pub problem: Option<String>,
 }
 
 impl NodeDescription {

@@ -102,6 +102,7 @@ pub(super) fn to_json(state: &ClusterState) -> Value {
             "draining": node.is_draining,
             "draining_replicas": node.draining_replicas,
             "waiting_for": state.drain_obstacle(node),
+            "problem": node.problem,
         })
     });
     nodes.collect()
@@ -124,9 +125,10 @@ pub(super) fn write_controllers(out: &mut impl Write, state: &ClusterState) -> i
     Ok(())
 }
 
-/// Writes the progress of each decommission, and the topics that the loss of one broker would lose.
+/// Writes the problems of nodes, the progress of each decommission, and the topics that the loss of one broker would lose.
 pub(super) fn write_risks(out: &mut impl Write, state: &ClusterState) -> io::Result<()> {
     for node in &state.nodes {
+        node.problem.iter().try_for_each(|problem| writeln!(out, "{}", escape(problem)))?;
         if let Some(obstacle) = state.drain_obstacle(node) {
             writeln!(out, "the decommission of node {} waits for {obstacle}", node.id)?;
         }

@@ -110,6 +110,9 @@ fn notices(cluster: &ClusterState) -> Markup {
         @if leader.is_none() {
             p.notice.error { strong { "No quorum: " } (no_leader_hint(members).unwrap_or_else(|lost| lost)) "." }
         }
+        @for problem in cluster.nodes.iter().filter_map(|node| node.problem.as_deref()) {
+            p.notice.error { strong { "Outdated data: " } (escape(problem)) "." }
+        }
         @for node in members.iter().filter(|member| awaits_admission(member)).map(|member| member.node) {
             (warning(&format!("Broker {node} has an empty disk. To admit it, run `tidelog cluster admit {node}`.")))
         }
@@ -125,6 +128,7 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damage: &Damage) 
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
     let (tone, health) = match cluster.leader {
         None => ("error", "No quorum"),
+        Some(_) if cluster.nodes.iter().any(|node| node.problem.is_some()) => ("error", "Outdated data"),
         Some(_) if offline > 0 => ("error", "Partly offline"),
         Some(_) if damaged.iter().any(|it| !it.is_repairable()) => ("error", "Damaged"),
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),

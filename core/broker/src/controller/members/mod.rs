@@ -11,18 +11,20 @@ use super::digest::Digest;
 use super::origin::Origin;
 use crate::collections::VecMap;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
-use crate::membership::{Application, MembershipChange, Profile};
+use crate::membership::{Application, MembershipChange, Profile, Start};
 
 /// The most data directories of removed nodes that the image remembers.
 pub(super) const REMOVED_DIRECTORIES_MAX: usize = 1_000;
 
 /// The membership state in the metadata image, besides the members' replica ids and registrations.
 ///
-/// Invariant: every node in `profiles`, `joined` and `draining` is a member of the controller's Raft group.
+/// Invariant: every node in `profiles`, `starts`, `joined` and `draining` is a member of the controller's Raft group.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct MembersState {
     /// Omits the members that have the default profile.
     pub(super) profiles: VecMap<NodeId, Profile>,
+    /// The latest restart of each member. Requires feature level 12.
+    pub(super) starts: VecMap<NodeId, Start>,
     /// The members that did not found the cluster.
     pub(super) joined: BTreeSet<NodeId>,
     /// The members that are being decommissioned.
@@ -47,6 +49,8 @@ pub(crate) enum MembersRequest {
     Join { node: NodeId, directory: DirectoryId, application: Application },
     /// Stores the settings of a member's incarnation.
     Register { node: NodeId, directory: DirectoryId, boot: u64, profile: Profile },
+    /// Stores how far a member's registered incarnation has stored the controller's log.
+    Start { node: NodeId, boot: u64, start: Start },
     /// Replaces the voters, if they are still `expected`. Only the controller leader proposes it.
     SetVoters { expected: Vec<NodeId>, voters: Vec<NodeId> },
     /// Promotes or demotes a member for an operator.
@@ -81,6 +85,7 @@ impl MembersCommand {
             MembersRequest::SetVoter { origin, .. } | MembersRequest::Drain { origin, .. } => Some(origin),
             MembersRequest::Join { .. }
             | MembersRequest::Register { .. }
+            | MembersRequest::Start { .. }
             | MembersRequest::SetVoters { .. }
             | MembersRequest::Remove { .. } => None,
         }

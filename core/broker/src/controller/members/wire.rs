@@ -8,11 +8,11 @@ use super::{DrainAction, MembersCommand, MembersRequest, MembersState, REMOVED_D
 use crate::collections::CollectTree;
 use crate::controller::origin::OriginRecord;
 use crate::id::{DirectoryId, NodeId, ReplicaId};
-use crate::membership::wire::{ApplicationRecord, ProfileRecord, parse_voters};
+use crate::membership::wire::{ApplicationRecord, ProfileRecord, StartRecord, parse_voters};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::controller) struct CommandRecord {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     kind: Option<Kind>,
 }
 
@@ -30,6 +30,18 @@ enum Kind {
     Drain(Drain),
     #[prost(message, tag = "6")]
     Remove(Member),
+    #[prost(message, tag = "7")]
+    Start(Start),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Start {
+    #[prost(uint32, tag = "1")]
+    node: u32,
+    #[prost(uint64, tag = "2")]
+    boot: u64,
+    #[prost(message, optional, tag = "3")]
+    start: Option<StartRecord>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -124,6 +136,9 @@ impl CommandRecord {
                 boot: *boot,
                 profile: Some(ProfileRecord::new(profile)),
             }),
+            MembersRequest::Start { node, boot, start } => {
+                Kind::Start(Start { node: node.0, boot: *boot, start: Some(StartRecord::new(start)) })
+            }
             MembersRequest::SetVoters { expected, voters } => {
                 Kind::SetVoters(SetVoters { expected: raw_nodes(expected), voters: raw_nodes(voters) })
             }
@@ -150,6 +165,9 @@ impl CommandRecord {
             Kind::Register(register) => {
                 let (node, directory) = register.member?.parse()?;
                 MembersRequest::Register { node, directory, boot: register.boot, profile: register.profile?.parse()? }
+            }
+            Kind::Start(Start { node, boot, start }) => {
+                MembersRequest::Start { node: parse_node(node)?, boot, start: start?.parse() }
             }
             Kind::SetVoters(set) => {
                 MembersRequest::SetVoters { expected: parse_nodes(set.expected)?, voters: parse_nodes(set.voters)? }
@@ -185,6 +203,9 @@ pub(in crate::controller) struct StateRecord {
     chosen_voters: Option<u32>,
     #[prost(uint64, tag = "6")]
     uncertain_below: u64,
+    /// Since image version 8.
+    #[prost(btree_map = "uint32, message", tag = "7")]
+    starts: BTreeMap<u32, StartRecord>,
 }
 
 impl StateRecord {
@@ -197,6 +218,7 @@ impl StateRecord {
             removed: state.removed.iter().map(|(node, directory)| Member::new(*node, *directory)).collect(),
             chosen_voters: state.chosen_voters.map(u32::from),
             uncertain_below: state.uncertain_below.0,
+            starts: state.starts.iter().map(|(node, start)| (node.0, StartRecord::new(start))).collect_map(),
         })
     }
 
@@ -206,7 +228,9 @@ impl StateRecord {
             return None;
         }
         let profiles = self.profiles.into_iter().map(|(node, profile)| Some((parse_node(node)?, profile.parse()?)));
+        let starts = self.starts.into_iter().map(|(node, start)| Some((parse_node(node)?, start.parse())));
         Some(MembersState {
+            starts: starts.collect::<Option<_>>()?,
             profiles: profiles.collect::<Option<_>>()?,
             joined: parse_nodes(self.joined)?,
             draining: parse_nodes(self.draining)?,

@@ -145,6 +145,8 @@ impl RaftGroup {
             };
             if raft.kind == MessageKind::Heartbeat {
                 raft.index = self.heartbeat_commit();
+            } else if raft.kind == MessageKind::Append && self.raw.store().term_at(raft.index) == Some(raft.log_term) {
+                raft.reject_hint = self.digest_at(raft.index);
             }
             if let Some(node) = node_of(to) {
                 output.messages.push((node, self.addressed(to, raft)));

@@ -134,6 +134,10 @@ impl View for FakeView {
         1
     }
 
+    fn problem(&self, _: NodeId) -> Option<String> {
+        None
+    }
+
     fn has_full_disk(&self, _: NodeId) -> bool {
         false
     }

@@ -329,6 +329,8 @@ pub struct DescribeClusterMember {
     pub is_disk_full: bool,
     /// The number of replicas that must still move away, if the node is being decommissioned.
     pub draining_replicas: i32,
+    /// Why the node needs an operator, or an empty string.
+    pub problem: String,
 }
 
 impl Wire for DescribeClusterMember {
@@ -341,11 +343,15 @@ impl Wire for DescribeClusterMember {
         w.put(&self.is_draining);
         w.put(&self.is_disk_full);
         w.put(&self.draining_replicas);
-        w.no_tags();
+        w.tags(|tags| {
+            if !self.problem.is_empty() {
+                tags.put(0, &self.problem);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self {
+        let mut this = Self {
             node_id: r.get()?,
             roles: r.get()?,
             rack: r.get()?,
@@ -354,8 +360,15 @@ impl Wire for DescribeClusterMember {
             is_draining: r.get()?,
             is_disk_full: r.get()?,
             draining_replicas: r.get()?,
+            problem: String::new(),
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            match tag {
+                0 => this.problem = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 }

@@ -1,0 +1,87 @@
+//! A broker's knowledge that its own state is outdated, after an operator's mistake or a forced recovery.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+use crate::membership::Start;
+use crate::time::{Duration, Instant};
+
+/// The most partitions for which other brokers can set a minimum term.
+const TERMS_MIN_MAX: usize = 100_000;
+/// The most contradicted Raft groups that a message names.
+const NAMED_MAX: usize = 5;
+
+/// Why a data directory must not be used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    /// `tidelog cluster admit` has replaced it.
+    Retired,
+    /// It lacks entries that it has acknowledged.
+    OlderCopy,
+}
+
+#[derive(Default, Debug)]
+pub(crate) struct Outdated {
+    /// Once this is set, all replicas are stopped, and no file is deleted.
+    pub(crate) cause: Option<Cause>,
+    /// The Raft groups whose local replica is stopped because its log contradicts the leader's.
+    pub(crate) contradicted: BTreeSet<RaftGroupId>,
+    /// The controller replica with which this incarnation started, and its last index at that time.
+    pub(crate) first_end: (ReplicaId, Index),
+    /// The terms below which partitions must not be served, each with the time at which a broker last reported it.
+    terms_min: BTreeMap<RaftGroupId, (Term, Instant)>,
+}
+
+impl Outdated {
+    /// Returns whether another incarnation has stored more than the one with `nonce` found on its disk.
+    pub(crate) fn is_older_than(&self, start: Start, nonce: u64) -> bool {
+        let (replica, last) = self.first_end;
+        start.nonce != nonce && start.replica == replica && start.index > last
+    }
+
+    /// Records a minimum term, and returns whether it is new.
+    pub(crate) fn require_term(&mut self, group: RaftGroupId, term: Term, now: Instant) -> bool {
+        let is_new = !self.terms_min.contains_key(&group);
+        if is_new && self.terms_min.len() >= TERMS_MIN_MAX {
+            return false;
+        }
+        self.terms_min.insert(group, (term, now));
+        is_new
+    }
+
+    /// Drops the minimum terms that no broker has repeated within `timeout`.
+    pub(crate) fn expire_terms(&mut self, now: Instant, timeout: Duration) {
+        self.terms_min.retain(|_, (_, at)| now.since(*at) < timeout);
+    }
+
+    pub(crate) fn may_serve(&self, group: RaftGroupId, term: Term) -> bool {
+        self.terms_min.get(&group).is_none_or(|(min, _)| term >= *min)
+    }
+
+    /// Describes why `node` needs an operator, and the way out.
+    pub(crate) fn problem(&self, node: NodeId, name_of: impl Fn(RaftGroupId) -> String) -> Option<String> {
+        if let Some(cause) = self.cause {
+            let cause = match cause {
+                Cause::Retired => "was replaced by another one",
+                Cause::OlderCopy => "is an older copy, which lacks entries that the node has acknowledged",
+            };
+            return Some(format!(
+                "the data directory of node {node} {cause}, so the node has stopped its replicas: start it on its \
+                 current directory, or on an empty one and run `tidelog cluster admit {node}`"
+            ));
+        }
+        let mut names: Vec<String> = self.contradicted.iter().take(NAMED_MAX).map(|group| name_of(*group)).collect();
+        let more = self.contradicted.len() - names.len();
+        names.extend((more > 0).then(|| format!("{more} more")));
+        (!names.is_empty()).then(|| {
+            format!(
+                "node {node} and the leader have committed different entries in {}, as happens after a node has started \
+                 on an older copy of its data directory. Both versions are kept, and such a partition is not served \
+                 while node {node} runs. To keep the leader's version, stop node {node}, save its directory, start it \
+                 on an empty one and run `tidelog cluster admit {node}`. To keep this node's, see \"Older copies\" in \
+                 docs/operate/operations.md",
+                names.join(", ")
+            )
+        })
+    }
+}

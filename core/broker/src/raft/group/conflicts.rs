@@ -1,0 +1,64 @@
+//! Detects messages that are impossible unless some replica has forgotten entries that it acknowledged.
+//!
+//! Raft assumes that an index and a term identify an entry. A replica from an older copy of a data directory can help to
+//! elect a second leader in a term, so an append also carries a digest of the entry that it follows. The digest travels
+//! in `reject_hint`, which appends do not use otherwise. Zero means that it is unknown.
+
+use super::{RaftGroup, entry_digest};
+use crate::id::{Index, NodeId, Term};
+use crate::peer::{GroupMessage, MessageKind};
+
+/// What a message proves about this replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Conflict {
+    /// It lacks entries that it has acknowledged.
+    Forgotten,
+    /// It has an entry that the leader must have too, but the leader has another.
+    Contradicted,
+}
+
+/// Fits a digest into an index field.
+fn shortened(context: &[u8], data: &[u8]) -> Index {
+    Index(entry_digest(context, data) >> 32)
+}
+
+impl RaftGroup {
+    /// Returns the digest of the entry at `index`, or zero if it is not in memory.
+    pub(super) fn digest_at(&self, index: Index) -> Index {
+        self.raw.store().entry(index).map_or(Index(0), |entry| shortened(&entry.context, &entry.data))
+    }
+
+    pub(crate) fn conflict(&self, node: NodeId, message: &GroupMessage) -> Option<Conflict> {
+        let GroupMessage { group, from, to, raft } = message;
+        let is_member = self.addresses.contains_key(from) && self.validate_sender(node, *group, *from, *to).is_ok();
+        if !is_member || raft.term < self.term() || self.frozen || self.stopped {
+            return None;
+        }
+        match raft.kind {
+            // A heartbeat's commit index never exceeds the index that this replica has acknowledged.
+            MessageKind::Heartbeat if raft.commit > self.last() => Some(Conflict::Forgotten),
+            MessageKind::Append if raft.index <= self.last() => {
+                let known = raft.entries.iter().zip((raft.index.0 + 1..=self.last().0).map(Index));
+                let mut known = known.map(|(entry, index)| (index, entry.term, shortened(&entry.context, &entry.data)));
+                let differs = self.contradicts(raft.index, raft.log_term, raft.reject_hint)
+                    || known.any(|(index, term, digest)| self.contradicts(index, term, digest));
+                differs.then_some(Conflict::Contradicted)
+            }
+            _ => None,
+        }
+    }
+
+    /// Compares this log with an entry of the leader.
+    fn contradicts(&self, index: Index, term: Term, digest: Index) -> bool {
+        let log = self.raw.store();
+        match log.term_at(index) {
+            Some(own) if own == term => {
+                let own = self.digest_at(index);
+                own != digest && own != Index(0) && digest != Index(0)
+            }
+            Some(_) => index <= self.applied,
+            // Terms never fall along a log, and all entries up to the base are committed.
+            None => index < log.base().0 && term > log.base().1,
+        }
+    }
+}
