@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::rng::mix;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty), $prefix:literal) => {
         $(#[$doc])*
@@ -156,6 +158,19 @@ impl FileId {
         assert!(boot < 1 << FILE_BOOT_BITS, "boot counter exhausted");
         assert!(sequence < 1 << FILE_SEQUENCE_BITS, "file numbers exhausted");
         Self(((kind as u64) << 56) | (boot << FILE_SEQUENCE_BITS) | sequence)
+    }
+
+    /// Returns the file for the records of a replica that the forced recovery in `term` has replaced. It has the boot
+    /// counter 0, which no incarnation has.
+    #[doc(hidden)]
+    pub fn set_aside(group: RaftGroupId, term: Term) -> Self {
+        Self::new(FileKind::Segment, 0, mix(mix(group.0) ^ term.0) >> (64 - FILE_SEQUENCE_BITS))
+    }
+
+    /// Returns whether the id is from [`FileId::set_aside`]. Such a file belongs to the operator.
+    #[doc(hidden)]
+    pub fn is_set_aside(self) -> bool {
+        self.kind() == FileKind::Segment && FileIds::new(0).has_minted(self)
     }
 
     /// Returns the number used in stored formats. [`FileId::from_raw`] is the inverse.

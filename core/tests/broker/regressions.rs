@@ -357,7 +357,7 @@ fn ends_with(spoils: fn(&mut Envelope)) -> String {
     cluster.pass(Duration::from_secs(10));
     let leader = cluster.leader();
     let conn = cluster.open(leader, 2);
-    cluster.spoils = spoils;
+    (cluster.spoils, cluster.hides_digests) = (spoils, true);
     assert_eq!(cluster.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
     assert_eq!(cluster.create(leader, conn, ("u", 1, 2), &[]), 0);
     cluster.pass(Duration::from_secs(1));

@@ -8,9 +8,11 @@ use tidelog_core::kafka::messages::{
     DescribeQuorumRequest, DescribeQuorumTopic, InitProducerIdRequest,
 };
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
+use crate::support::members::founded;
 use crate::support::peers::{others, strict, topic};
 use crate::support::test_cluster::TestCluster;
 
@@ -256,8 +258,8 @@ fn what_is_asked_about_another_quorum_is_refused() {
 /// An operator puts the old disk back before the new one has caught up: its replicas are still members, and hear that they are to go.
 #[test]
 fn a_disk_that_was_replaced_ends_its_broker() {
-    let mut cluster = TestCluster::new(3);
-    cluster.ready();
+    // From the next level on, the other brokers stop it before it learns of the admission from its log.
+    let mut cluster = founded(3, |cluster| cluster.newest.extend(NODES.map(|node| (node, FeatureLevel::SHARE_GROUPS))));
     let controller = controller(&cluster);
     let node = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
     let old = cluster.stop(node);

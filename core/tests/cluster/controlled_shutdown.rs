@@ -122,6 +122,7 @@ fn a_broker_that_cannot_go_on_while_it_hands_over_ends_for_that_reason() {
     cluster.ready();
     let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&cluster, group)));
     let (name, leader) = leaders.find(|(_, leader)| *leader != stopping).expect("they are spread");
+    cluster.hides_digests = true;
     cluster.spoils = |envelope| {
         envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
         let entries = envelope.messages.iter_mut().flat_map(|message| &mut message.raft.entries);

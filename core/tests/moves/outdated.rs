@@ -2,6 +2,7 @@
 
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_core::kafka::batch::{Check, views};
 
 use super::recovery::{RECOVER, RESTART_EMPTY};
 use super::support::{Fixture, assert_error};
@@ -170,5 +171,12 @@ fn given_up_brokers_stop_serving_when_any_broker_knows_of_the_recovery() {
     assert_eq!(fixture.try_write(leader), ErrorCode::NotLeaderOrFollower);
     others.for_each(|(node, copy)| fixture.start_on(node, copy));
     fixture.assert_ends_on(&[4, 5, 1]);
-    assert_eq!(said(&fixture.cluster, NodeId(leader), "deleting the replica of t-0 with end offset 3"), 1);
+    fixture.cluster.restart(NodeId(leader));
+    fixture.pass(1_000);
+    let files = &fixture.cluster.nodes[&NodeId(leader)].disk.files;
+    let (id, file) = files.iter().find(|(id, _)| id.is_set_aside()).expect("a file has the records");
+    assert_eq!(said(&fixture.cluster, NodeId(leader), &format!("accepted later, which are now in the file {id}")), 1);
+    let batches = views(file.durable.clone().into(), Check::Crc).map(Result::unwrap);
+    let values: Vec<_> = batches.flat_map(|it| it.records().unwrap()).map(|it| it.value.unwrap()).collect();
+    assert_eq!(values, ["late"]);
 }

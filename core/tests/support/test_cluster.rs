@@ -11,14 +11,14 @@ use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{
-    ClusterId, ConnId, DirectoryId, FileId, FileKind, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
+    ClusterId, ConnId, DirectoryId, FileId, FileKind, Index, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
 };
 use tidelog_core::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_request, decode_response, encode_request,
 };
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{BadEnvelope, Envelope, SnapshotMessage};
+use tidelog_core::peer::{BadEnvelope, Envelope, MessageKind, SnapshotMessage};
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 use tidelog_testkit::size;
 
@@ -55,6 +55,8 @@ pub(crate) struct TestCluster {
     pub(crate) log: Vec<String>,
     pub(crate) watch: Option<Watch>,
     pub(crate) largest_envelope: usize,
+    /// Keeps followers from noticing that `spoils` has changed their entries.
+    pub(crate) hides_digests: bool,
     /// Added to the seeds of the brokers that start.
     pub(crate) first_seed: u64,
     /// The client name of each connection, for tests with several clients.
@@ -125,6 +127,7 @@ impl TestCluster {
             log: Vec::new(),
             watch: None,
             largest_envelope: 0,
+            hides_digests: false,
             first_seed: 0,
             names: BTreeMap::new(),
             muted: BTreeSet::new(),
@@ -303,6 +306,10 @@ impl TestCluster {
                 };
                 self.copies.extend(envelope.copies.iter().map(|copy| (self.now.mono, node, to, copy.clone())));
                 (self.spoils)(&mut envelope);
+                if self.hides_digests {
+                    let appends = envelope.messages.iter_mut().filter(|it| it.raft.kind == MessageKind::Append);
+                    appends.for_each(|append| append.raft.reject_hint = Index(0));
+                }
                 let cut = self.cut_off.contains(&node) || self.cut_off.contains(&to);
                 if cut || (self.loses)(node, to, &envelope) {
                     return;
@@ -427,7 +434,9 @@ impl TestCluster {
             .inspect()
             .audit(|file| test_node.disk.files.get(&file).map(|file| Bytes::copy_from_slice(file)));
         let known = |file: &FileId| {
-            matches!(file.kind(), FileKind::Journal | FileKind::Formation) || audit.files.contains(file)
+            matches!(file.kind(), FileKind::Journal | FileKind::Formation)
+                || file.is_set_aside()
+                || audit.files.contains(file)
         };
         let stray: Vec<_> = test_node.disk.files.keys().filter(|file| !known(file)).collect();
         assert!(stray.is_empty(), "{stray:?}");

@@ -106,6 +106,7 @@ fn a_version_without_consumer_groups_stops_at_an_entry_of_theirs() {
     let conn = cluster.open(ONE, 1);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, 2), &[]), 0);
     cluster.pass(Duration::from_secs(1));
+    cluster.hides_digests = true;
     cluster.spoils = |envelope| {
         for entry in entries(envelope) {
             // Its kind is that of changes of groups; there are none, in their first version.
@@ -133,6 +134,7 @@ fn how_far_a_log_is_to_be_compacted_only_grows_and_never_beyond_its_end() {
         let leader = cluster.leader();
         let conn = cluster.open(leader, 2);
         assert_eq!(cluster.produce(leader, conn, "t", batch(None, &["a", "b"], cluster.now.wall.0)).error_code, 0);
+        cluster.hides_digests = true;
         // On their way batches become entries that say how far to compact: as far as the byte that their record ends with.
         cluster.spoils = |envelope| {
             for entry in entries(envelope) {

@@ -342,7 +342,7 @@ impl Broker {
 
     /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
-        if self.registered() && self.unregistered_profile().is_none() {
+        if self.registered() && self.unregistered_profile().is_none() && self.unreported_start().is_none() {
             let due = self.cluster.commands.check_tick(self.now.mono);
             assert!(
                 sent.iter().map(|it| it.commands.len()).sum::<usize>() <= due,

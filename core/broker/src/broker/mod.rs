@@ -56,6 +56,7 @@
 //! - `outdated` detects retired directories, older copies and logs that contradict each other.
 //! - `readiness` decides whether the broker is ready.
 //! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
+//! - `set_aside` keeps the records that a replica accepted after a forced recovery had replaced it.
 //! - `storage` owns the journal and tracks disk operations.
 //! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
 //!   ([`Inspection`]).
@@ -77,6 +78,7 @@ mod reconcile;
 mod recovery;
 mod security;
 mod serve;
+mod set_aside;
 mod settle;
 mod status;
 mod storage;
@@ -172,6 +174,7 @@ pub struct Broker {
     disk_space: Option<DiskSpace>,
     /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
+    set_aside: Option<set_aside::SetAside>,
     /// Background jobs in flight. Jobs are never cancelled.
     jobs: BTreeMap<JobId, JobOwner>,
     /// Whether producing connections are muted because the disk or a follower lags.
@@ -227,6 +230,7 @@ impl Broker {
             credentials: Arc::default(),
             disk_space: None,
             reads: BTreeMap::new(),
+            set_aside: None,
             jobs: BTreeMap::new(),
             throttling: false,
             next_tick: zero,
@@ -367,6 +371,7 @@ impl Broker {
             Owner::Journal(tag) => self.journal_done(tag, result, out),
             Owner::Group(group, part, tag) => self.group_done(group, part, tag, result, out),
             Owner::Reclaimer => self.replicas.reclaimer.done(result, out),
+            Owner::SetAside => self.set_aside_done(result, out),
             Owner::Cleanup => {
                 if let Err(error) = result
                     && error != DiskError::Missing

@@ -60,10 +60,14 @@ impl Broker {
     fn knowledge_of(&self, from: NodeId, envelope: &Envelope) -> MembersStatus {
         let mut known = MembersStatus::default();
         let Some(image) = self.replicas.image() else { return known };
-        if let Some(sender) = envelope.status.as_ref().and_then(|status| status.members.sender.as_ref()) {
+        let status = envelope.status.as_ref();
+        if let Some(sender) = status.and_then(|status| status.members.sender.as_ref()) {
             let is_retired = image.brokers().get(&from).is_some_and(|broker| broker.has_retired(sender.directory));
             known.retired = is_retired.then_some(sender.directory);
             known.start = image.start_of(from).filter(|start| start.nonce != sender.nonce && !sender.is_outdated);
+        } else if status.is_some_and(|status| status.lists_all_leaders) {
+            // Its directory is from before feature level 12.
+            known.start = image.start_of(from);
         }
         for (group, term) in &envelope.leading {
             known
@@ -114,13 +118,21 @@ impl Broker {
         {
             return self.stop_replicas(Cause::OlderCopy, out);
         }
-        // No copy is older than the first incarnation, and only another member can notice one.
-        let is_useful = self.boot.counter > 1 && image.controllers().len() > 1;
-        let is_due = image.level() >= FeatureLevel::MEMBER_GOSSIP && stored.is_none_or(|it| it.nonce != self.nonce());
-        if is_useful && is_due && self.registered() && raft.persisted() >= image.applied() && !raft.is_stopped() {
-            let start = Start { nonce: self.nonce(), replica: raft.replica(), index: image.applied() };
+        if let Some(start) = self.unreported_start().filter(|start| raft.persisted() >= start.index) {
             self.send_members_command(MembersRequest::Start { node, boot: self.boot.counter, start });
         }
+    }
+
+    /// Returns this incarnation's start, if it has registered and the image lacks it.
+    pub(super) fn unreported_start(&self) -> Option<Start> {
+        let (node, nonce) = (self.config.node, self.nonce());
+        let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::MEMBER_GOSSIP)?;
+        let raft = &self.replicas.get(RaftGroupId::CONTROLLER)?.raft;
+        // No directory is older than a node's first incarnation, and only another member can notice one.
+        let has_predecessor = self.boot.counter > 1 || !image.brokers().get(&node)?.retired.is_empty();
+        let is_useful = has_predecessor && image.controllers().len() > 1 && !raft.is_stopped();
+        let is_due = is_useful && self.registered() && image.start_of(node).is_none_or(|start| start.nonce != nonce);
+        is_due.then(|| Start { nonce, replica: raft.replica(), index: image.applied() })
     }
 
     fn stop_replicas(&mut self, cause: Cause, out: &mut Effects) {

@@ -77,9 +77,13 @@ impl Broker {
         }
         stopped.into_iter().for_each(|group| self.replicas.stop(group));
         recoveries.into_iter().for_each(|(group, recovery)| self.replicas.recover_from(group, recovery));
-        for group in removed.iter().copied().take(count) {
+        let mut is_unfinished = removed.len() > count;
+        for group in removed.into_iter().take(count) {
+            if !self.set_aside(group, out) {
+                is_unfinished = true;
+                continue;
+            }
             let (replica, term) = self.replicas.get(group).map(|it| (it.raft.replica(), it.raft.term())).unzip();
-            self.warn_of_replaced_replica(group, out);
             self.cluster.leaders.expire_before(group, term.unwrap_or_default());
             out.event(Event::Placement(PlacementEvent::Deleted { group, replica }));
             self.remove_group(group, out);
@@ -94,21 +98,7 @@ impl Broker {
         }
         let Some(image) = self.replicas.image() else { return false };
         let returns = |group| image.partition_of(group).is_some_and(|(.., it)| image.replica_on(it, node).is_some());
-        removed.len() > count || self.replicas.retiring().any(returns)
-    }
-
-    /// Logs the deletion of a replica from before a forced recovery, which may hold acknowledged records.
-    fn warn_of_replaced_replica(&self, group: RaftGroupId, out: &mut Effects) {
-        let recovery = self.replicas.image().and_then(|image| image.last_recovery(group));
-        let Some((recovery, local)) = recovery.zip(self.replicas.get(group)) else { return };
-        if local.raft.term() < recovery.term && local.machine.log.next_offset() > local.machine.log.log_start() {
-            out.event(Event::Note(format!(
-                "deleting the replica of {} with end offset {}, which a forced recovery has replaced: any of its records \
-                 that the recovered replica lacks are lost",
-                self.replicas.name_of(group),
-                local.machine.log.next_offset()
-            )));
-        }
+        is_unfinished || self.replicas.retiring().any(returns)
     }
 
     /// Returns what this broker must do with a partition.

@@ -35,7 +35,7 @@ impl Broker {
         };
         self.replicas.reclaimer.listed = Some(files.iter().copied().filter(|(file, _)| file.is_bulk()).collect_map());
         let mut formation = Vec::new();
-        for (file, len) in files {
+        for (file, len) in files.into_iter().filter(|(file, _)| !file.is_set_aside()) {
             match file.kind() {
                 FileKind::Formation => formation.push((file, len)),
                 FileKind::Journal => self.storage.journals.push((file, len)),

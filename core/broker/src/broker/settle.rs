@@ -345,6 +345,8 @@ impl Broker {
                 log::Done::Read(read, result) => {
                     if let Some(waiter) = self.reads.remove(&(group, read)) {
                         self.resume(waiter, requests::Outcome::ReadDone(read, result.map(Into::into)), out);
+                    } else {
+                        self.set_aside_read(group, read, result);
                     }
                 }
                 log::Done::ReadCommitted(read, result) => {

@@ -27,6 +27,8 @@ pub(super) enum Owner {
     Cleanup,
     /// The removal of a bulk file or of ranges in it.
     Reclaimer,
+    /// The copy of the records of a replica that a forced recovery has replaced.
+    SetAside,
 }
 
 /// Owns the journal and tracks disk operations. Each operation has one owner and completes once.

@@ -36,6 +36,7 @@ impl Inspection<'_> {
             Owner::Listing => (None, "recovery"),
             Owner::Formation(_) => (None, "the cluster membership"),
             Owner::Journal(_) => (None, "the journal"),
+            Owner::SetAside => (None, "setting records aside"),
             Owner::Cleanup => (None, "cleanup"),
             Owner::Reclaimer => (None, "freeing bulk files"),
             Owner::Group(group, Part::Download, _) => (Some(group), "a snapshot download"),

@@ -35,8 +35,8 @@ pub(crate) struct Outdated {
 impl Outdated {
     /// Returns whether another incarnation has stored more than the one with `nonce` found on its disk.
     pub(crate) fn is_older_than(&self, start: Start, nonce: u64) -> bool {
-        let (replica, last) = self.first_end;
-        start.nonce != nonce && start.replica == replica && start.index > last
+        // Replica ids only grow.
+        start.nonce != nonce && (start.replica, start.index) > self.first_end
     }
 
     /// Records a minimum term, and returns whether it is new.

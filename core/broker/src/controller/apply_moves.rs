@@ -30,6 +30,13 @@ fn outdated() -> Rejection {
     Rejection::new(ErrorCode::ReassignmentInProgress, "The partition's replicas have just changed. Try again.")
 }
 
+impl Recovery {
+    /// Returns the highest term that the remaining replicas knew.
+    pub(crate) fn survivor_term(self) -> Term {
+        Term(self.term.0.saturating_sub(RECOVERY_TERMS_SKIPPED))
+    }
+}
+
 impl Image {
     pub(super) fn apply_moves(&mut self, index: Index, command: MovesCommand) -> Result<MovesApplied, Rejection> {
         let results = command.changes.into_iter().map(|(group, change)| (group, self.change(index, group, change)));

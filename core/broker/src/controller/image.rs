@@ -38,7 +38,7 @@ pub struct BrokerInfo {
     /// The boot counter stored in that directory.
     pub boot: u64,
     /// The broker's previous directories, oldest first. A registration from one of them is stale.
-    pub(super) retired: Vec<DirectoryId>,
+    pub(crate) retired: Vec<DirectoryId>,
     /// The most recently applied commands of this incarnation.
     pub(super) window: OriginWindow,
     /// Whether the controller considers the broker down.

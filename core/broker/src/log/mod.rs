@@ -82,6 +82,7 @@ pub use op::SnapshotReadId;
 pub use pins::PinnedSnapshot;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub use read::Read;
+pub(crate) use read_committed::end_offset;
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 
 // Former names, kept for compatibility.

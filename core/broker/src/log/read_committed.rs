@@ -105,7 +105,7 @@ impl Log {
 }
 
 /// Returns the offset after the last batch, if there is one. A batch may span slices, but its header does not.
-fn end_offset(slices: &[Bytes]) -> Option<Offset> {
+pub(crate) fn end_offset(slices: &[Bytes]) -> Option<Offset> {
     let (mut end, mut at) = (None, 0);
     for slice in slices {
         while at < slice.len() {

@@ -102,7 +102,7 @@ pub(super) fn inbound(
 
 /// Rejects a message that is unsafe to pass to raft-rs. `last` is this replica's last log index, and `leading` is its
 /// term if it is the leader.
-fn validate_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> Result<(), Refused> {
+pub(super) fn validate_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> Result<(), Refused> {
     let &RaftMessage { kind, term, index, commit, reject, reject_hint, .. } = message;
     // The limit is half of the epoch range, which leaves headroom for later elections.
     if term.0 == 0 || term.0 > TERM_MAX {

@@ -7,6 +7,7 @@
 use super::{RaftGroup, entry_digest};
 use crate::id::{Index, NodeId, Term};
 use crate::peer::{GroupMessage, MessageKind};
+use crate::raft::adapter::{Refused, validate_message};
 
 /// What a message proves about this replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,15 +35,18 @@ impl RaftGroup {
         if !is_member || raft.term < self.term() || self.frozen || self.stopped {
             return None;
         }
+        let validity = || validate_message(raft, self.last(), self.is_elected().then(|| self.term()));
         match raft.kind {
             // A heartbeat's commit index never exceeds the index that this replica has acknowledged.
-            MessageKind::Heartbeat if raft.commit > self.last() => Some(Conflict::Forgotten),
+            MessageKind::Heartbeat if raft.commit > self.last() => {
+                (validity() == Err(Refused::BeyondLog)).then_some(Conflict::Forgotten)
+            }
             MessageKind::Append if raft.index <= self.last() => {
                 let known = raft.entries.iter().zip((raft.index.0 + 1..=self.last().0).map(Index));
                 let mut known = known.map(|(entry, index)| (index, entry.term, shortened(&entry.context, &entry.data)));
                 let differs = self.contradicts(raft.index, raft.log_term, raft.reject_hint)
                     || known.any(|(index, term, digest)| self.contradicts(index, term, digest));
-                differs.then_some(Conflict::Contradicted)
+                (differs && validity().is_ok()).then_some(Conflict::Contradicted)
             }
             _ => None,
         }
