@@ -280,11 +280,19 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
     {
         return Err(CommandError::Failed(format!("cannot admit broker {node}: {error}")));
     }
-    let operation = Operation::Admit { node, directory: pending.directory };
-    driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;
     let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
     let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));
     let lost: Vec<&str> = lost.map(|topic| topic.name.as_str()).collect();
+    if !lost.is_empty() {
+        let risk = format!(
+            "the former data directory of broker {node} can never be used again, and these topics have partitions that \
+             cannot be rebuilt without it: {}",
+            lost.join(", ")
+        );
+        crate::risks::confirm(&risk, json)?;
+    }
+    let operation = Operation::Admit { node, directory: pending.directory };
+    driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;
     let mut out = output::stdout();
     if json {
         let directory = pending.directory.to_string();

@@ -9,6 +9,7 @@ use crate::output;
 
 /// On a terminal, fails unless the user accepts the risk. A script gets a warning, and continues.
 pub(crate) fn confirm(risk: &str, json: bool) -> Result<(), CommandError> {
+    let risk = tidelog_text::escape(risk);
     if json || !(io::stdin().is_terminal() && io::stderr().is_terminal() && output::is_terminal()) {
         warn!("{risk}");
         return Ok(());
@@ -27,4 +28,12 @@ pub(crate) fn warn_of_two_replicas(replicas: usize) {
     if replicas == 2 {
         warn!("two replicas tolerate no failure, because a partition needs a majority of its replicas: use three");
     }
+}
+
+/// Warns that a move of partitions with one replica passes through two voters.
+pub(crate) fn warn_of_single_replica() {
+    warn!(
+        "a partition with one replica has two voters during its move: if either broker fails then, it is offline until \
+         that broker returns or you run `tidelog partition recover`"
+    );
 }

@@ -11,7 +11,7 @@ use tidelog_text::escape;
 use crate::client::{print_json, request};
 use crate::error::CommandError;
 use crate::output;
-use crate::risks::confirm;
+use crate::risks::{confirm, warn_of_single_replica};
 use tidelog_service::client::Driver;
 use tidelog_service::cluster_status::{ClusterState, awaits_admission};
 
@@ -47,7 +47,10 @@ fn print(json: bool, value: &Value, text: &str) -> Result<(), CommandError> {
 
 pub(super) async fn decommission(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), CommandError> {
     let action = format!("decommission node {node}");
-    find(driver, &action, node).await?;
+    let leaving = find(driver, &action, node).await?;
+    if !leaving.is_draining {
+        confirm_decommission(&super::fetch_state(driver).await?, leaving.id, json)?;
+    }
     change(driver, &action, NodeOperation::Decommission(node)).await?;
     let text = format!(
         "node {node} is being decommissioned: once its replicas and its vote have moved, it is removed and stops\n\
@@ -55,6 +58,24 @@ pub(super) async fn decommission(driver: &mut Driver, node: NodeId, json: bool) 
          its certificate stays valid: with TLS between brokers, remove its principal from the other nodes afterwards"
     );
     print(json, &json!({"node": node.0, "draining": true}), &text)
+}
+
+/// Reports the Raft groups that have fewer than three voters during or after a decommission.
+fn confirm_decommission(state: &ClusterState, node: i32, json: bool) -> Result<(), CommandError> {
+    let mut partitions = state.topics.iter().flat_map(|topic| &topic.partitions);
+    if partitions.any(|partition| partition.replicas == [node]) {
+        warn_of_single_replica();
+    }
+    let may_vote = |it: &&NodeDescription| it.roles.contains("controller") || state.is_voter(it.id);
+    let others = state.nodes.iter().filter(may_vote).filter(|it| it.id != node && !it.is_draining).count();
+    if !state.is_voter(node) || !(1..3).contains(&others) {
+        return Ok(());
+    }
+    let risk = format!(
+        "without node {node}, only {others} node(s) can vote in the controller, which then tolerates no failure; add a \
+         node first to avoid that"
+    );
+    confirm(&risk, json)
 }
 
 pub(super) async fn cancel_decommission(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), CommandError> {

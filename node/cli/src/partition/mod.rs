@@ -147,9 +147,10 @@ pub(super) fn run(args: PartitionArgs) -> Result<(), CommandError> {
         PartitionCommand::Move { selection, to, replication_factor, wait, client } => {
             client.run(client.config(), async |mut driver| {
                 let partitions = selection.list(&mut driver).await?;
-                moves::confirm_fewer_replicas(&mut driver, &selection, &to, client.json).await?;
+                let wanted = replication_factor.map_or(to.len(), |factor| factor.unsigned_abs().into());
+                moves::confirm_risks(&mut driver, &selection, wanted, client.json).await?;
                 start_moves(&mut driver, partitions, (&to, replication_factor), client.json).await?;
-                warn_of_two_replicas(replication_factor.map_or(to.len(), |factor| factor.unsigned_abs().into()));
+                warn_of_two_replicas(wanted);
                 if !wait {
                     return Ok(());
                 }

@@ -13,7 +13,7 @@ use crate::client::lookup::find_topic;
 use crate::client::{print_json, request};
 use crate::error::CommandError;
 use crate::output::{self, Rows, or_dash};
-use crate::risks::confirm;
+use crate::risks::{confirm, warn_of_single_replica};
 use tidelog_service::client::Driver;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -73,17 +73,20 @@ pub(super) async fn list(driver: &mut Driver, selection: &Selection, json: bool)
     Ok(out.flush()?)
 }
 
-/// Asks for confirmation if a move to the brokers `to` lowers the replication factor of a selected partition.
-pub(super) async fn confirm_fewer_replicas(
+/// Reports a move to `wanted` replicas that starts from a single one, and asks before it lowers a replication factor.
+pub(super) async fn confirm_risks(
     driver: &mut Driver,
     selection: &Selection,
-    to: &[i32],
+    wanted: usize,
     json: bool,
 ) -> Result<(), CommandError> {
     let Some(name) = &selection.topic else { return Ok(()) };
     let mut partitions = find_topic(driver, name).await?.partitions;
-    partitions.retain(|it| selection.contains(name, it.partition) && it.replicas.len() > to.len());
-    if to.is_empty() || partitions.is_empty() {
+    partitions.retain(|it| selection.contains(name, it.partition));
+    if partitions.iter().any(|partition| partition.replicas.len() == 1) {
+        warn_of_single_replica();
+    }
+    if wanted == 0 || partitions.iter().all(|partition| partition.replicas.len() <= wanted) {
         return Ok(());
     }
     // During a move, a partition lists both its old and its new replicas.
@@ -92,12 +95,10 @@ pub(super) async fn confirm_fewer_replicas(
         let running = running.iter().find(|it| it.topic == *name && it.partition == partition.partition);
         running.map_or(partition.replicas.len(), |running| running.target.len())
     });
-    let Some(factor) = factors.max().filter(|factor| *factor > to.len()) else { return Ok(()) };
+    let Some(factor) = factors.max().filter(|factor| *factor > wanted) else { return Ok(()) };
     let risk = format!(
-        "--to {} lowers the replication factor of {name} from {factor} to {} and deletes the other replicas; to keep \
-         it, list {factor} brokers",
-        brokers(to),
-        to.len()
+        "this lowers the replication factor of {name} from {factor} to {wanted} and deletes the other replicas; to keep \
+         it, list {factor} brokers in --to"
     );
     confirm(&risk, json)
 }
