@@ -51,6 +51,11 @@ impl Nemesis {
         Self { transitions, counts: BTreeMap::new(), strikes_before: BTreeMap::new(), killed_leaders: BTreeSet::new() }
     }
 
+    /// Continues with another plan after [`Self::heal`], and keeps the counts.
+    pub(crate) fn replace_plan(&mut self, plan: &[Step]) {
+        self.transitions = Self::new(plan).transitions;
+    }
+
     /// Returns when the next fault starts or ends, or `None` if the plan is complete.
     pub fn next(&self) -> Option<Duration> {
         self.transitions.last().map(|transition| transition.at)

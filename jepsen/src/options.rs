@@ -54,6 +54,9 @@ pub struct Options {
     /// Join and decommission nodes, and move partitions, during the other faults; needs --nodes 3 or more
     #[arg(long)]
     pub membership: bool,
+    /// Start nodes on older and on retired data directories, between the other faults; needs --nodes 3 or more
+    #[arg(long, conflicts_with_all = ["membership", "lying_disks"])]
+    pub mistakes: bool,
     /// Create the topic with this many partitions
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,6 +23,7 @@ use crate::leaders::LeaderFinder;
 use crate::load::{ProducerKind, produce};
 use crate::members::{MEMBERS, Members};
 use crate::nemesis::Nemesis;
+use crate::operator::mistakes::Round;
 use crate::operator::{self, Operator};
 use crate::options::Options;
 use crate::out;
@@ -31,6 +33,7 @@ use crate::probe::probe;
 use crate::python::Python;
 use crate::read;
 use crate::record::Recorder;
+use crate::rng::Rng;
 pub use crate::stopped::Stopped;
 use crate::stopped::failed;
 use crate::table::Table;
@@ -38,6 +41,8 @@ use crate::transactions::{self, Transactions};
 use crate::verdict::Report;
 
 const TICK: Duration = Duration::from_millis(10);
+/// How long the other faults last before each round of `--mistakes`.
+const BETWEEN_MISTAKES: Duration = Duration::from_secs(20);
 /// The process ids of the clients in the history.
 const ADMIN: u64 = 1;
 const PRODUCERS: [(u64, ProducerKind); 3] =
@@ -87,7 +92,20 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
-    faults.inject(options.time, &mut cluster, &mut disks, &check_abort, &log)?;
+    let started = Instant::now();
+    for round in 0.. {
+        let time = if options.mistakes { BETWEEN_MISTAKES } else { options.time };
+        faults.inject((seed.wrapping_add(round), time), &mut cluster, &mut disks, &check_abort, &log)?;
+        let node = Rng::new(seed, &format!("mistake {round}")).below(options.nodes.into()) as u32 + 1;
+        let mistakes = Round { cluster: &mut cluster, binary: &binary, node, patience: options.patience, log: &log };
+        match options.mistakes.then(|| mistakes.run()) {
+            Some(Ok(())) if started.elapsed() < options.time => continue,
+            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => stuck.push(error.to_string()),
+            Some(Err(error)) => return Err(failed("cannot exchange a data directory")(error)),
+            Some(Ok(())) | None => {}
+        }
+        break;
+    }
     stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
     if let Some(operator) = &mut faults.operator {
         stuck.extend(operator.finish(&mut cluster, &check_abort, &log)?);
@@ -124,8 +142,9 @@ fn spares(options: &Options) -> u32 {
 }
 
 fn prepare_cluster(options: &Options, binary: &Path, directory: &Path) -> Result<Cluster, Stopped> {
-    if options.membership && options.nodes < operator::REPLICAS {
-        return Err(format!("--membership needs --nodes {} or more", operator::REPLICAS).into());
+    if (options.membership || options.mistakes) && options.nodes < operator::REPLICAS {
+        let flag = if options.mistakes { "--mistakes" } else { "--membership" };
+        return Err(format!("{flag} needs --nodes {} or more", operator::REPLICAS).into());
     }
     let mut cluster = Cluster::prepare_with_spares(binary, options.nodes, spares(options), directory)
         .map_err(failed("cannot prepare the cluster"))?;
@@ -197,6 +216,8 @@ fn context(options: &Options, seed: u64, python: Python, java: Option<Java>, boo
 /// The sources of a run's faults.
 struct Faults {
     nemesis: Nemesis,
+    extent: Extent,
+    kinds: BTreeSet<Kind>,
     leaders: LeaderFinder,
     operator: Option<Operator>,
 }
@@ -212,21 +233,24 @@ impl Faults {
         let nodes = options.nodes + spares(options);
         let extent = Extent { nodes, partitions: options.partitions, groups: options.groups };
         Ok(Self {
-            nemesis: Nemesis::new(&plan::draw(context.seed, options.time, extent, kinds)),
+            nemesis: Nemesis::new(&[]),
+            extent,
+            kinds: kinds.clone(),
             leaders: LeaderFinder::start(context)?,
             operator: options.membership.then(|| Operator::new(context, binary, cluster)).transpose()?,
         })
     }
 
-    /// Executes the fault plan for `time`, then ends all faults.
+    /// Executes the fault plan of `seed` for `time`, then ends all faults.
     fn inject(
         &mut self,
-        time: Duration,
+        (seed, time): (u64, Duration),
         cluster: &mut Cluster,
         disks: &mut Disks,
         check_abort: &dyn Fn() -> Result<(), Stopped>,
         log: &dyn Fn(String),
     ) -> Result<(), Stopped> {
+        self.nemesis.replace_plan(&plan::draw(seed, time, self.extent, &self.kinds));
         let started = Instant::now();
         while started.elapsed() < time {
             check_abort()?;
@@ -500,9 +524,14 @@ fn binary(options: &Options) -> Result<PathBuf, String> {
 
 fn kinds(options: &Options) -> Result<BTreeSet<Kind>, String> {
     let possible = |kind: &Kind| options.nodes > 1 || !kind.needs_links();
+    // A mounted data directory cannot be exchanged.
+    let excluded = options.mistakes.then_some(Kind::Power);
     let Some(requested) = &options.nemesis else {
-        return Ok(Kind::ALL.into_iter().filter(possible).collect());
+        return Ok(Kind::ALL.into_iter().filter(|kind| possible(kind) && Some(*kind) != excluded).collect());
     };
+    if excluded.is_some_and(|kind| requested.contains(&kind)) {
+        return Err("--mistakes cannot be combined with nemesis power".to_owned());
+    }
     match requested.iter().find(|kind| !possible(kind)) {
         Some(kind) => Err(format!("nemesis {} needs --nodes 2 or more", kind.name())),
         None => Ok(requested.iter().copied().collect()),

@@ -25,6 +25,7 @@ pub(super) enum Request {
     Status,
     Topics,
     Sizes,
+    Admit(NodeId),
     Decommission(NodeId),
     CancelDecommission(NodeId),
     /// Moves one partition of a topic, or all of them.
@@ -49,6 +50,7 @@ impl fmt::Display for Request {
             Self::Status => write!(f, "cluster status"),
             Self::Topics => write!(f, "topic describe"),
             Self::Sizes => write!(f, "topic describe --sizes"),
+            Self::Admit(node) => write!(f, "cluster admit {node}"),
             Self::Decommission(node) => write!(f, "cluster decommission {node}"),
             Self::CancelDecommission(node) => write!(f, "cluster decommission {node} --cancel"),
             Self::Move { topic, partition, to } => {

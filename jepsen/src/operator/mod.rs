@@ -12,6 +12,7 @@
 
 mod cli;
 mod members;
+pub(crate) mod mistakes;
 mod placement;
 mod status;
 
