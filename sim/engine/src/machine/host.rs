@@ -28,6 +28,14 @@ use crate::scenario::{LastingFaultKind, Scenario};
 /// How many times slower an overloaded machine is.
 const OVERLOAD: u64 = 15;
 
+/// A copy of a member's disk between two incarnations.
+#[derive(Debug)]
+pub(crate) struct FormerDisk {
+    pub(crate) disk: Disk,
+    pub(crate) directory: DirectoryId,
+    pub(crate) boots: u64,
+}
+
 /// One machine.
 #[derive(Debug)]
 pub(crate) struct Host {
@@ -38,6 +46,8 @@ pub(crate) struct Host {
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
+    /// For the robustness tests.
+    pub(crate) former_disk: Option<FormerDisk>,
     /// The size of the disk, if it has one.
     pub(crate) volume: Option<Volume>,
     /// The number of times that the process was started. Identifies the current incarnation.
@@ -265,6 +275,7 @@ impl Host {
             supported_level: FeatureLevel::FIRST,
             incarnation: 0,
             boots: 0,
+            former_disk: None,
             wiped: 0,
             member: false,
             process: None,

@@ -3,4 +3,5 @@
 pub(crate) mod clock;
 pub mod disk;
 pub(crate) mod host;
+pub(crate) mod offline;
 pub(crate) mod volume;

@@ -118,7 +118,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
         "sql-row-missing sql-row-unexpected sql-row-repeated sql-row-wrong sql-key-spread sql-error-missing \
          sql-error-unexpected sql-pull-wrong sql-pull-unauthorized sql-failed",
     ),
-    ("recoveries", "unreported-loss recovery-failed"),
+    ("recoveries", "unreported-loss recovery-failed outdated-unnoticed wrongly-outdated"),
     ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited runaway"),
     (

@@ -31,6 +31,8 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ("replica-deleted-early", None, "The partition could lose its majority, and with it acknowledged records."),
     ("unreported-loss", None, "An operator would accept a smaller loss than the recovery causes."),
     ("recovery-failed", None, "A cluster that has lost its controller's majority could never change again."),
+    ("outdated-unnoticed", None, "The broker could acknowledge records that the cluster then loses."),
+    ("wrongly-outdated", None, "A healthy broker stops its replicas, and an operator would empty its disk."),
     ("wrong-voters", None, "The partition would depend on brokers that no tool lists as its replicas."),
     (
         "finished-early voter-removed under-replicated",

@@ -40,9 +40,6 @@ const FLAWS: &[Flaw<RaftMessage>] = &[
     ("entries in a heartbeat", |it| it.kind = MessageKind::Heartbeat),
     ("a context in an append", |it| it.context = GARBAGE),
     ("a context in a vote", |it| (it.kind, it.context, it.entries) = (MessageKind::Vote, GARBAGE, Vec::new())),
-    ("a commit index beyond the log", |it| {
-        (it.kind, it.commit, it.entries) = (MessageKind::Heartbeat, it.index.next(), Vec::new())
-    }),
     ("a log term at index 0", |it| it.index = Index(0)),
     ("no log term for the preceding entry", |it| it.log_term = Term(0)),
     ("an entry with term 0", |it| (it.index, it.log_term, it.entries[0].term) = (Index(0), Term(0), Term(0))),

@@ -1,8 +1,9 @@
-//! Tests that run at the end of a simulation and give a broker damaged files or malformed messages.
+//! Tests that run at the end of a simulation and give a broker damaged or outdated files, or malformed messages.
 
 pub(crate) mod corrupt_messages;
 pub(crate) mod forged_envelopes;
 pub(crate) mod formats;
+pub(crate) mod outdated;
 pub(crate) mod recovery;
 
 /// A failed robustness test. `stimulus` and `observed` complete the sentence "Broker 1 ...".

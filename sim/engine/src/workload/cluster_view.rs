@@ -20,6 +20,8 @@ pub(crate) struct SharedScaling {
     pub(crate) unsettled: Option<String>,
     /// When the operator gave up two brokers, until it has recovered their partition or one of them returns.
     pub(crate) given_up_at: Option<u64>,
+    /// The contents of the files in which brokers have set records aside.
+    pub(crate) set_aside: std::collections::BTreeSet<bytes::Bytes>,
     /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.
     pub(crate) orders: VecDeque<(Option<usize>, Operation)>,
     /// In the lab: why the cluster refused the call of a fault.

@@ -163,6 +163,9 @@ impl World {
             });
             self.cluster.machines.quorums.on_event(&self.cluster.machines.hosts[broker_index as usize], &event);
             self.react_to_event(broker_index, &event);
+            if matches!(event, Event::Note(_)) {
+                self.cluster.check_is_current(broker_index);
+            }
             self.perturbations.on_event(&mut self.cluster, broker_index, &event);
             if let Some(process) = &self.cluster.machines[broker_index].process {
                 let disk = &self.cluster.machines[broker_index].disk;

@@ -1,8 +1,9 @@
-//! Runs the destructive tests on one broker: [`crate::robustness::recovery`], [`crate::robustness::formats`] and
-//! [`crate::robustness::forged_envelopes`]. They come after all other checks, because the run cannot continue
-//! afterwards.
+//! Runs the destructive tests on one broker: [`crate::robustness::recovery`], [`crate::robustness::formats`],
+//! [`crate::robustness::outdated`] and [`crate::robustness::forged_envelopes`]. They come after all other checks, because
+//! the run cannot continue afterwards.
 
 use tidelog_core::broker::Status;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Fact};
 
@@ -10,7 +11,7 @@ use super::World;
 use super::cluster::Cluster;
 use super::loops::{Actor, Cause};
 use crate::random::streams;
-use crate::robustness::{TestFailure, forged_envelopes, recovery};
+use crate::robustness::{TestFailure, forged_envelopes, outdated, recovery};
 use crate::scenario::SECOND;
 
 impl World {
@@ -43,6 +44,19 @@ impl World {
                 samples.add_disk(&host.disk);
             }
             results.push(("misread", samples.check(image, &mut Rng::stream(rt.scenario.seed, &[streams::FORMATS]))));
+        }
+        if let Some(former) = machines[broker_index].former_disk.take()
+            && let Some(other) = other.filter(|_| machines.level >= FeatureLevel::MEMBER_GOSSIP)
+            && let Ok([host, witness]) =
+                machines.hosts.get_disjoint_mut([node.0, other.node.0].map(|it| it as usize - 1))
+            && let Some(witness) = &mut witness.process
+        {
+            let now = witness.clock.read(rt.now);
+            let result = outdated::check(host, former, (&mut witness.broker, now));
+            if matches!(result, Ok(true)) {
+                rt.tally.mark("former_disk_started");
+            }
+            results.push(("outdated-unnoticed", result.map(drop)));
         }
         if let (Some(process), Some(other)) = (&mut machines.hosts[broker_index as usize].process, other) {
             rt.tally.mark("messages_forged");

@@ -212,6 +212,11 @@ fn length(bytes: &[Bytes]) -> u64 {
 }
 
 impl Disk {
+    /// Copies the files.
+    pub(crate) fn copy(&self) -> Self {
+        Self { files: self.files.clone(), ..Self::default() }
+    }
+
     /// Starts an operation. Panics on misuse.
     pub fn issue(&mut self, op: OpId, command: DiskCommand) {
         assert!(self.used_ops.insert(op.0), "disk misuse: operation {op:?} was used before");

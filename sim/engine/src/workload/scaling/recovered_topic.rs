@@ -1,10 +1,12 @@
 //! Writes to a partition that the operator recovers from a replica that lags, and checks what is lost.
 //!
 //! The operator first runs the recovery as a dry run, as the manual says. An acknowledged record may be missing at the
-//! end only if it was sent before the brokers were given up, and lies beyond the end that the command reported.
+//! end only if it was sent before the brokers were given up, and lies beyond the end that the command reported. A
+//! later one must be in a file that a broker has set aside.
 
 use tidelog_core::client::{CallId, Config, Election, Failure, Operation, Outcome, PartitionOperation, Record};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::time::Duration;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
@@ -72,6 +74,12 @@ impl Writer {
             }
             if self.reported.iter().any(|(end, given_up_at)| offset >= *end && sent_at <= *given_up_at) {
                 cx.shared.count_work("reported_loss_checked", 1);
+                continue;
+            }
+            let batches = cx.shared.scaling.set_aside.iter().flat_map(|file| views(file.clone(), Check::Crc).flatten());
+            let mut kept = batches.flat_map(|batch| batch.records().unwrap_or_default());
+            if kept.any(|record| record.value.as_deref() == Some(sent_at.to_string().as_bytes())) {
+                cx.shared.count_work("records_set_aside", 1);
                 continue;
             }
             let record = format!("offset {offset} of {RECOVERED_TOPIC}-0");

@@ -116,7 +116,9 @@ pub(crate) fn audit_idle(rt: &Runtime, machines: &Machines, oracles: &mut Oracle
             report_disk_usage(&mut oracles.findings, rt.now, node, problem);
         }
         let known = |file: &FileId| match file.kind() {
-            FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
+            FileKind::Segment | FileKind::SegmentIndex | FileKind::State => {
+                audit.files.contains(file) || file.is_set_aside()
+            }
             FileKind::Journal | FileKind::Formation => true,
         };
         let orphan =

@@ -8,6 +8,7 @@ use tidelog_properties::{Details, Fact};
 
 use super::Cluster;
 use crate::disturbances::Disturbance;
+use crate::machine::host::FormerDisk;
 use crate::scenario::SECOND;
 use crate::world::SimEvent;
 use crate::world::checks::audit::check_space;
@@ -24,6 +25,23 @@ impl Cluster {
             .fact(self.machines.start_fact(broker_index))
             .fact(Fact::broker(self.rt.now, node, format!("halts: {why}")));
         self.oracles.findings.invariant("restart", node, message, details);
+    }
+
+    /// Checks that a broker does not take its disk for outdated. Only the robustness tests use such a disk.
+    pub(crate) fn check_is_current(&mut self, broker_index: u32) {
+        let reason = self.machines[broker_index].process.as_ref().and_then(|process| process.broker.waiting_for());
+        if let Some(reason) = reason.filter(|reason| reason.starts_with("an operator")) {
+            let node = NodeId(broker_index + 1);
+            let details = Details::new("the broker runs its replicas", "it stops them")
+                .fact(self.machines.start_fact(broker_index))
+                .fact(Fact::broker(self.rt.now, node, "stops replicas"));
+            self.oracles.findings.invariant(
+                "wrongly-outdated",
+                node,
+                format!("Broker {node} waits for {reason}."),
+                details,
+            );
+        }
     }
 
     pub(crate) fn boot(&mut self, broker_index: u32, incarnation: u64) {
@@ -99,6 +117,11 @@ impl Cluster {
             false => host.disk.kill(&mut rng),
         };
         host.crash_rng = rng;
+        // Each power of two replaces the copy, so that it is of any age.
+        if self.rt.scenario.drills && host.member && !host.corrupted && host.incarnation.is_power_of_two() {
+            let (disk, directory) = (host.disk.copy(), host.config.directory);
+            host.former_disk = Some(FormerDisk { disk, directory, boots: host.boots });
+        }
         let incarnation = host.incarnation;
         for count in [damage.unsynced, damage.lost, damage.in_flight] {
             self.rt.digest.word(count);

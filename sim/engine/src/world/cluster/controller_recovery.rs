@@ -1,9 +1,7 @@
 //! Follows the manual's recovery of a controller that has lost its majority: the operator stops all nodes, runs `tidelog
 //! cluster recover` on their disks, and starts them again.
 
-use std::collections::VecDeque;
-
-use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::effect::Effect;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, Term, TopicId};
 use tidelog_core::membership::ControllerRecovery;
@@ -12,6 +10,7 @@ use tidelog_properties::{Details, Fact};
 
 use super::Cluster;
 use crate::machine::host::Host;
+use crate::machine::offline::Offline;
 use crate::scenario::SECOND;
 use crate::world::SimEvent;
 
@@ -83,30 +82,11 @@ fn run_command(host: &mut Host, now: u64, step: ControllerRecovery, steps: u64) 
     host.boot(now);
     host.options.membership.recovery = None;
     let mut process = host.process.take()?;
-    let mut inputs = VecDeque::new();
-    let mut out = Effects::default();
-    let mut halt = None;
-    for millis in 0..steps {
-        let input = inputs.pop_front().unwrap_or(Input::Wake);
-        process.broker.step(process.clock.read(now + millis * 1_000), input, &mut out);
-        for effect in out.effects.drain(..) {
-            match effect {
-                Effect::Disk { op, command } => {
-                    host.disk.issue(op, command);
-                    inputs.extend(host.disk.finish(op).map(|result| Input::DiskDone { op, result }));
-                }
-                Effect::Compute { job, job_input } => {
-                    inputs.push_back(Input::Computed { job, output: job_input.run() })
-                }
-                Effect::Halt(reason) => halt = Some(reason),
-                _ => {}
-            }
-        }
-        out.clear();
-        if halt.is_some() {
-            break;
-        }
-    }
+    let mut offline = Offline::default();
+    let halt = (0..steps).find_map(|millis| {
+        let effects = offline.step(&mut process.broker, process.clock.read(now + millis * 1_000), &mut host.disk);
+        effects.into_iter().find_map(|effect| if let Effect::Halt(reason) = effect { Some(reason) } else { None })
+    });
     if halt != Some(Halt::Stopped) {
         host.disk.power_loss(&mut host.crash_rng);
         return None;

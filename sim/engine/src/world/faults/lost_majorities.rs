@@ -1,11 +1,13 @@
 //! Takes away the majority of a Raft group, after its survivor has fallen behind, and has the operator recover it.
 //!
-//! - Two brokers of [`RECOVERED_TOPIC`] stay down, and its workload recovers the partition. They return one at a time.
+//! - Two brokers of [`RECOVERED_TOPIC`] stay down, and its workload recovers the partition. They return in any
+//!   order, sometimes cut off from the other brokers.
 //! - Most separate controllers lose their disks. The node that the operator chooses may have missed moves.
 
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::rng::Rng;
 
+use crate::network::{CLIENTS, only};
 use crate::scenario::SECOND;
 use crate::workload::topic_names::RECOVERED_TOPIC;
 use crate::world::cluster::Cluster;
@@ -22,7 +24,7 @@ const LEADERLESS_POLLS: u32 = 3;
 enum Step {
     GiveUp { group: RaftGroupId, brokers: [u32; 2] },
     RestartFirst([u32; 2]),
-    RestartSecond([u32; 2]),
+    RestartSecond(u32),
     LoseControllers,
 }
 
@@ -31,6 +33,7 @@ pub(super) struct LostMajorities {
     /// The next step, and its earliest time.
     next: Option<(Step, u64)>,
     leaderless_polls: u32,
+    has_given_up: bool,
     /// Whether the next recovery of the controller chooses a node that is behind.
     forgets: bool,
 }
@@ -79,24 +82,24 @@ impl LostMajorities {
         match self.next.take_if(|(_, at)| *at <= now).map(|(step, _)| step) {
             Some(Step::GiveUp { group, brokers }) => {
                 give_up(cluster, group, brokers);
+                self.has_given_up = true;
                 let session_timeout = cluster.machines[0].options.broker_session_timeout.0;
                 self.next = Some((Step::RestartFirst(brokers), now + session_timeout + rng.below(3 * SECOND)));
             }
             Some(Step::RestartFirst(brokers)) => {
                 cluster.clients.shared.scaling.given_up_at = None;
-                restart(cluster, brokers[0]);
-                self.next = Some((Step::RestartSecond(brokers), now));
-            }
-            // Together the two could elect a leader before they learn of the recovery.
-            Some(step @ Step::RestartSecond([first, second])) => {
-                if cluster.machines[first].process.as_ref().is_some_and(|process| process.broker.has_caught_up()) {
-                    restart(cluster, second);
-                } else {
-                    self.next = Some((step, now));
+                if rng.per_mille(500) {
+                    isolate(cluster, brokers, rng.between(SECOND, 5 * SECOND));
                 }
+                restart(cluster, brokers[0]);
+                self.next = Some((Step::RestartSecond(brokers[1]), now + rng.below(3) * SECOND / 2));
             }
+            Some(Step::RestartSecond(broker_index)) => restart(cluster, broker_index),
             Some(Step::LoseControllers) => self.forgets |= lose_controllers(cluster, rng),
             None => {}
+        }
+        if self.has_given_up {
+            collect_set_aside(cluster);
         }
         self.recover_controller_if_lost(cluster, rng);
     }
@@ -124,6 +127,27 @@ fn give_up(cluster: &mut Cluster, group: RaftGroupId, brokers: [u32; 2]) {
         cluster.oracles.notify(now, NodeId(broker_index + 1), |oracle, cx| oracle.on_loss_accepted(cx, group));
     }
     cluster.clients.shared.scaling.given_up_at = Some(now);
+}
+
+/// Cuts two brokers off from the others, so that they can elect a leader before they learn of the recovery.
+fn isolate(cluster: &mut Cluster, [first, second]: [u32; 2], lasts: u64) {
+    let Cluster { rt, network, .. } = cluster;
+    let (fault, pair) = (network.new_fault_id(), only(first) | only(second));
+    let others = (only(CLIENTS) - 1) & !pair;
+    network.net.cut(fault, pair, others);
+    network.net.cut(fault, others, pair);
+    rt.queue.push(rt.now + lasts, SimEvent::EndFault { id: fault });
+    let text =
+        format!("fault: brokers {} and {} reach only each other for {} ms", first + 1, second + 1, lasts / 1_000);
+    rt.add_lasting_fault(first, text, lasts);
+}
+
+/// Shows the workload the files in which brokers have set records aside.
+fn collect_set_aside(cluster: &mut Cluster) {
+    for disk in cluster.machines.hosts.iter().map(|host| &host.disk) {
+        let files = disk.files().filter(|file| file.is_set_aside()).filter_map(|file| disk.content(file));
+        cluster.clients.shared.scaling.set_aside.extend(files);
+    }
 }
 
 fn restart(cluster: &mut Cluster, broker_index: u32) {
