@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::event::Event;
+use tidelog_core::event::{Event, PlacementEvent};
 use tidelog_core::id::{Index, NodeId, RaftGroupId};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_properties::{Details, Subject};
@@ -67,6 +67,10 @@ impl Oracle for MinInsyncOracle {
                 let known = partition.replicas.get(&cx.node);
                 let prompt = known.filter(|(durable, _)| *durable < index && !partition.is_behind(*durable, cx.now));
                 partition.replicas.insert(cx.node, (index, prompt.map_or(cx.now, |(_, since)| *since)));
+            }
+            // A forced recovery replaces all other replicas.
+            Event::Placement(PlacementEvent::Restarted { group, .. }) => {
+                self.partitions.entry(group).and_modify(|partition| partition.replicas.clear());
             }
             _ => {}
         }

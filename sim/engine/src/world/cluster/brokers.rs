@@ -157,7 +157,12 @@ impl Cluster {
         let Self { rt, machines, network, oracles, .. } = self;
         machines.replaced_disks.push((machines[broker_index].config.directory, rt.now));
         machines[broker_index].wipe();
-        oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_wipe(cx));
+        // The manual requires the address that the cluster knows.
+        let node = NodeId(broker_index + 1);
+        let known = network.addresses.as_ref().and_then(|addresses| addresses.registered(node));
+        let address = &mut machines[broker_index].options.membership.peer_address;
+        *address = known.or(address.take());
+        oracles.notify(rt.now, node, |oracle, cx| oracle.on_wipe(cx));
         network.delayed.redeliver_from_old_disk(rt, broker_index);
     }
 

@@ -57,6 +57,13 @@ impl Addresses {
         is_known
     }
 
+    /// Returns the address of `node` in the tables of the others, unless they disagree.
+    pub(crate) fn registered(&self, node: NodeId) -> Option<PeerAddress> {
+        let mut listed = self.tables.values().filter_map(|table| table.members.as_ref()?.get(&node)?.address.as_ref());
+        let first = listed.next()?;
+        listed.all(|other| other == first).then(|| first.clone())
+    }
+
     /// Whether the table of `node` has the current address of `other`.
     pub(crate) fn is_listed(&self, node: NodeId, other: &Host) -> bool {
         let entry = self.tables.get(&node).and_then(|table| table.members.as_ref()?.get(&other.config.node));
