@@ -167,7 +167,11 @@ impl FileId {
         Self::new(FileKind::Segment, 0, mix(mix(group.0) ^ term.0) >> (64 - FILE_SEQUENCE_BITS))
     }
 
-    /// Returns whether the id is from [`FileId::set_aside`]. Such a file belongs to the operator.
+    /// An empty file whose presence marks a data directory as an older copy.
+    #[doc(hidden)]
+    pub const OLDER_COPY: Self = Self((FileKind::Segment as u64) << 56);
+
+    /// Returns whether the id is [`FileId::OLDER_COPY`] or from [`FileId::set_aside`]. Such a file belongs to the operator.
     #[doc(hidden)]
     pub fn is_set_aside(self) -> bool {
         self.kind() == FileKind::Segment && FileIds::new(0).has_minted(self)

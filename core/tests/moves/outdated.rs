@@ -110,6 +110,9 @@ fn snapshot_of_a_running_broker_is_noticed_from_the_leaders_heartbeat() {
     fixture.start_on(3, copy);
     fixture.assert_reports(3, "is an older copy");
     fixture.write(1);
+    let stopped = [1, 2, 3].map(|node| (node, fixture.kill(node)));
+    stopped.into_iter().for_each(|(node, copy)| fixture.start_on(node, copy));
+    fixture.assert_reports(3, "is an older copy");
 }
 
 #[test]
@@ -141,7 +144,7 @@ fn contradicting_logs_are_kept_and_not_served_until_one_is_stopped() {
         fixture.start_on(3, copy);
         assert_eq!(fixture.cluster.append("t", "after the restore"), 1);
         fixture.start_on(1, one);
-        fixture.assert_reports(1, "have committed different entries in");
+        fixture.assert_reports(1, "has committed other entries than the leader");
         assert!(fixture.waits_for(1).contains("t-0"), "{}", fixture.waits_for(1));
         assert_eq!(fixture.replica(1).unwrap().next_offset.0, 4);
         let leader = fixture.cluster.topic_leader("t").0;
@@ -150,6 +153,22 @@ fn contradicting_logs_are_kept_and_not_served_until_one_is_stopped() {
         fixture.pass(4_000);
         assert_eq!(fixture.cluster.append("t", "after the choice"), 2);
     }
+}
+
+#[test]
+fn leader_that_lacks_committed_records_does_not_serve_in_silence() {
+    let mut fixture = Fixture::new(3, &[2, 1, 3], 1);
+    let copy = fixture.copy_running(3);
+    let two = fixture.kill(2);
+    fixture.write(3);
+    fixture.pass(500);
+    let [one, _] = [1, 3].map(|node| fixture.kill(node));
+    fixture.start_on(2, two);
+    fixture.start_on(3, copy);
+    fixture.cluster.topic_leader("t");
+    fixture.start_on(1, one);
+    let is_restored = |it: &Fixture| it.replica(2).unwrap().next_offset.0 == 4;
+    fixture.until("the records are restored or reported", |it| is_restored(it) || it.waits_for(1).contains("t-0"));
 }
 
 #[test]

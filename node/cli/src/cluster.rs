@@ -283,11 +283,17 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
     let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
     let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));
     let lost: Vec<&str> = lost.map(|topic| topic.name.as_str()).collect();
-    if !lost.is_empty() {
+    let lacks_majority = |it: &Partition| {
+        let others = it.in_sync.iter().filter(|other| **other != pending.node).count();
+        it.replicas.contains(&pending.node) && others * 2 <= it.replicas.len()
+    };
+    let at_risk = state.topics.iter().filter(|topic| topic.partitions.iter().any(lacks_majority));
+    let at_risk: Vec<&str> = at_risk.map(|topic| topic.name.as_str()).collect();
+    if !at_risk.is_empty() {
         let risk = format!(
-            "the former data directory of broker {node} can never be used again, and these topics have partitions that \
-             cannot be rebuilt without it: {}",
-            lost.join(", ")
+            "the former data directory of broker {node} can never be used again, and these topics have partitions \
+             without a majority in sync on other brokers: {}",
+            at_risk.join(", ")
         );
         crate::risks::confirm(&risk, json)?;
     }

@@ -31,9 +31,10 @@ pub(crate) fn warn_of_two_replicas(replicas: usize) {
 }
 
 /// Warns that a move of partitions with one replica passes through two voters.
-pub(crate) fn warn_of_single_replica() {
+pub(crate) fn warn_of_single_replica(topics: &str) {
     warn!(
-        "a partition with one replica has two voters during its move: if either broker fails then, it is offline until \
-         that broker returns or you run `tidelog partition recover`"
+        "{}: a partition with one replica moves only while both of its brokers run; if either fails, the partition is \
+         offline until that broker returns or you run `tidelog partition recover`",
+        tidelog_text::escape(topics)
     );
 }

@@ -4,16 +4,19 @@
 //! receiver draws the conclusion itself, so a delayed message cannot stop a healthy broker.
 
 use super::Broker;
+use super::storage::Owner;
 use crate::cluster::outdated::Cause;
 use crate::controller::members::MembersRequest;
+use crate::disk::DiskCommand;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{NodeId, RaftGroupId, Term};
+use crate::id::{FileId, NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::membership::Start;
 use crate::peer::Envelope;
 use crate::peer::members::MembersStatus;
 use crate::raft::Conflict;
+use crate::replica::Replica;
 use crate::rng::mix;
 
 impl Broker {
@@ -49,6 +52,13 @@ impl Broker {
                     self.replicas.stop(message.group);
                     self.cluster.outdated.contradicted.insert(message.group);
                     self.report_problem(out);
+                }
+                Some(Conflict::FollowerAhead) => {
+                    let name = self.replicas.name_of(message.group);
+                    out.event(Event::Note(format!(
+                        "stepping down as leader of {name}: node {from} has committed more"
+                    )));
+                    self.replicas.touch(message.group).into_iter().for_each(|replica| replica.raft.step_down());
                 }
                 None => {}
             }
@@ -89,7 +99,7 @@ impl Broker {
             if is_local && self.cluster.outdated.require_term(*group, *term, self.now.mono) {
                 self.requests.changed = true;
                 let reason = match *term {
-                    Term(u64::MAX) => "its committed log contradicts the leader's: see `tidelog cluster status`",
+                    Term(u64::MAX) => "it has committed other entries: see `tidelog cluster status`",
                     _ => "a forced recovery has replaced the replica on this broker",
                 };
                 let name = self.replicas.name_of(*group);
@@ -118,7 +128,7 @@ impl Broker {
         {
             return self.stop_replicas(Cause::OlderCopy, out);
         }
-        if let Some(start) = self.unreported_start().filter(|start| raft.persisted() >= start.index) {
+        if let Some(start) = self.unreported_start().filter(|start| raft.persisted() >= start.entry.1) {
             self.send_members_command(MembersRequest::Start { node, boot: self.boot.counter, start });
         }
     }
@@ -127,17 +137,21 @@ impl Broker {
     pub(super) fn unreported_start(&self) -> Option<Start> {
         let (node, nonce) = (self.config.node, self.nonce());
         let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::MEMBER_GOSSIP)?;
-        let raft = &self.replicas.get(RaftGroupId::CONTROLLER)?.raft;
+        let Replica { raft, machine, .. } = self.replicas.get(RaftGroupId::CONTROLLER)?;
         // No directory is older than a node's first incarnation, and only another member can notice one.
         let has_predecessor = self.boot.counter > 1 || !image.brokers().get(&node)?.retired.is_empty();
         let is_useful = has_predecessor && image.controllers().len() > 1 && !raft.is_stopped();
         let is_due = is_useful && self.registered() && image.start_of(node).is_none_or(|start| start.nonce != nonce);
-        is_due.then(|| Start { nonce, replica: raft.replica(), index: image.applied() })
+        is_due.then(|| Start { nonce, replica: raft.replica(), entry: (machine.applied_term, machine.applied) })
     }
 
-    fn stop_replicas(&mut self, cause: Cause, out: &mut Effects) {
+    pub(super) fn stop_replicas(&mut self, cause: Cause, out: &mut Effects) {
         if self.cluster.outdated.cause.is_some() {
             return;
+        }
+        // The broker that has the evidence may restart before this one does.
+        if cause == Cause::OlderCopy {
+            self.disk(Owner::Cleanup, DiskCommand::Allocate { file: FileId::OLDER_COPY, len: 0 }, out);
         }
         self.cluster.outdated.cause = Some(cause);
         let groups: Vec<RaftGroupId> = self.replicas.iter().map(|(group, _)| group).collect();

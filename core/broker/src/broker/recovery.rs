@@ -5,6 +5,7 @@
 
 use super::storage::Owner;
 use super::{Broker, Phase};
+use crate::cluster::outdated::Cause;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
 use crate::controller::command::{Command, RenewController};
@@ -15,7 +16,7 @@ use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::formation::{BootstrapRecord, Report, Role};
 use crate::halt::Halt;
-use crate::id::{FileKind, ProducerId, RaftGroupId, ReplicaId};
+use crate::id::{FileId, FileKind, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
 use crate::peer::Envelope;
 use crate::replica::Assignment;
@@ -34,6 +35,7 @@ impl Broker {
             }
         };
         self.replicas.reclaimer.listed = Some(files.iter().copied().filter(|(file, _)| file.is_bulk()).collect_map());
+        self.cluster.outdated.is_marked = files.iter().any(|(file, _)| *file == FileId::OLDER_COPY);
         let mut formation = Vec::new();
         for (file, len) in files.into_iter().filter(|(file, _)| !file.is_set_aside()) {
             match file.kind() {
@@ -266,13 +268,16 @@ impl Broker {
         }
         self.phase = Phase::Running;
         if let Some(controller) = self.replicas.get(RaftGroupId::CONTROLLER) {
-            self.cluster.outdated.first_end = (controller.raft.replica(), controller.raft.last());
+            self.cluster.outdated.first_end = (controller.raft.replica(), controller.raft.last_entry());
         }
         // If the disk is still full, the running broker reports it again.
         self.storage.full = None;
         self.next_tick = self.now.mono + self.config.settings.tick;
         self.next_journal_check = self.now.mono + self.config.settings.journal_look_every;
         self.reconcile_up_to(usize::MAX, out);
+        if self.cluster.outdated.is_marked {
+            self.stop_replicas(Cause::OlderCopy, out);
+        }
         out.event(Event::Started);
     }
 

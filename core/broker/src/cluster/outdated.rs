@@ -9,7 +9,7 @@ use crate::time::{Duration, Instant};
 /// The most partitions for which other brokers can set a minimum term.
 const TERMS_MIN_MAX: usize = 100_000;
 /// The most contradicted Raft groups that a message names.
-const NAMED_MAX: usize = 5;
+const NAMED_MAX: usize = 10;
 
 /// Why a data directory must not be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,10 +24,12 @@ pub(crate) enum Cause {
 pub(crate) struct Outdated {
     /// Once this is set, all replicas are stopped, and no file is deleted.
     pub(crate) cause: Option<Cause>,
+    /// Whether an earlier incarnation has found the directory to be an older copy.
+    pub(crate) is_marked: bool,
     /// The Raft groups whose local replica is stopped because its log contradicts the leader's.
     pub(crate) contradicted: BTreeSet<RaftGroupId>,
-    /// The controller replica with which this incarnation started, and its last index at that time.
-    pub(crate) first_end: (ReplicaId, Index),
+    /// The controller replica with which this incarnation started, and its last entry at that time.
+    pub(crate) first_end: (ReplicaId, (Term, Index)),
     /// The terms below which partitions must not be served, each with the time at which a broker last reported it.
     terms_min: BTreeMap<RaftGroupId, (Term, Instant)>,
 }
@@ -36,7 +38,7 @@ impl Outdated {
     /// Returns whether another incarnation has stored more than the one with `nonce` found on its disk.
     pub(crate) fn is_older_than(&self, start: Start, nonce: u64) -> bool {
         // Replica ids only grow.
-        start.nonce != nonce && (start.replica, start.index) > self.first_end
+        start.nonce != nonce && (start.replica, start.entry) > self.first_end
     }
 
     /// Records a minimum term, and returns whether it is new.
@@ -75,12 +77,10 @@ impl Outdated {
         names.extend((more > 0).then(|| format!("{more} more")));
         (!names.is_empty()).then(|| {
             format!(
-                "node {node} and the leader have committed different entries in {}, as happens after a node has started \
-                 on an older copy of its data directory. Both versions are kept, and such a partition is not served \
-                 while node {node} runs. To keep the leader's version, stop node {node}, save its directory, start it \
-                 on an empty one and run `tidelog cluster admit {node}`. To keep this node's, see \"Older copies\" in \
-                 docs/operate/operations.md",
-                names.join(", ")
+                "node {node} has committed other entries than the leader of {}. Both versions are kept, and such a \
+                 partition refuses clients while node {node} runs: stop it, and choose one as \"Older copies\" in the \
+                 manual describes. `tidelog cluster admit {node}` on an empty directory keeps the leader's",
+                names.join(" and of ")
             )
         })
     }

@@ -148,7 +148,7 @@ pub(crate) struct Profile {
     pub(crate) voters: Option<u16>,
 }
 
-/// States that an incarnation of a member has stored the controller's log up to `index`. A data directory that starts
+/// States that an incarnation of a member has stored the controller's log up to `entry`. A data directory that starts
 /// with less is an older copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Start {
@@ -156,7 +156,8 @@ pub(crate) struct Start {
     pub(crate) nonce: u64,
     /// The member's controller replica.
     pub(crate) replica: ReplicaId,
-    pub(crate) index: Index,
+    /// The term and the index of a committed entry.
+    pub(crate) entry: (Term, Index),
 }
 
 /// The properties of a new node that the cluster checks before it lets the node join. Only the broker builds it.

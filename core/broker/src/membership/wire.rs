@@ -1,7 +1,7 @@
 //! The protobuf messages of the membership types. Field tags must never be reused.
 
 use super::{Application, NodeRole, PeerAddress, Profile, Start, WANTED_VOTERS_MAX};
-use crate::id::{Index, ReplicaId};
+use crate::id::{Index, ReplicaId, Term};
 
 /// The longest host name (RFC 1035) or listener name.
 const NAME_BYTES_MAX: usize = 255;
@@ -58,16 +58,19 @@ pub(crate) struct StartRecord {
     #[prost(uint64, tag = "2")]
     replica: u64,
     #[prost(uint64, tag = "3")]
+    term: u64,
+    #[prost(uint64, tag = "4")]
     index: u64,
 }
 
 impl StartRecord {
     pub(crate) fn new(start: &Start) -> Self {
-        Self { nonce: start.nonce, replica: start.replica.0, index: start.index.0 }
+        let (term, index) = start.entry;
+        Self { nonce: start.nonce, replica: start.replica.0, term: term.0, index: index.0 }
     }
 
     pub(crate) fn parse(self) -> Start {
-        Start { nonce: self.nonce, replica: ReplicaId(self.replica), index: Index(self.index) }
+        Start { nonce: self.nonce, replica: ReplicaId(self.replica), entry: (Term(self.term), Index(self.index)) }
     }
 }
 

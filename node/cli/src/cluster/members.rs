@@ -62,9 +62,10 @@ pub(super) async fn decommission(driver: &mut Driver, node: NodeId, json: bool) 
 
 /// Reports the Raft groups that have fewer than three voters during or after a decommission.
 fn confirm_decommission(state: &ClusterState, node: i32, json: bool) -> Result<(), CommandError> {
-    let mut partitions = state.topics.iter().flat_map(|topic| &topic.partitions);
-    if partitions.any(|partition| partition.replicas == [node]) {
-        warn_of_single_replica();
+    let single = state.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.replicas == [node]));
+    let single: Vec<&str> = single.map(|topic| topic.name.as_str()).take(TOPICS_SHOWN).collect();
+    if !single.is_empty() {
+        warn_of_single_replica(&single.join(", "));
     }
     let may_vote = |it: &&NodeDescription| it.roles.contains("controller") || state.is_voter(it.id);
     let others = state.nodes.iter().filter(may_vote).filter(|it| it.id != node && !it.is_draining).count();

@@ -148,7 +148,7 @@ pub(super) fn run(args: PartitionArgs) -> Result<(), CommandError> {
             client.run(client.config(), async |mut driver| {
                 let partitions = selection.list(&mut driver).await?;
                 let wanted = replication_factor.map_or(to.len(), |factor| factor.unsigned_abs().into());
-                moves::confirm_risks(&mut driver, &selection, wanted, client.json).await?;
+                moves::confirm_risks(&mut driver, &selection, (&to, wanted), client.json).await?;
                 start_moves(&mut driver, partitions, (&to, replication_factor), client.json).await?;
                 warn_of_two_replicas(wanted);
                 if !wait {

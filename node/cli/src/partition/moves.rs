@@ -77,14 +77,15 @@ pub(super) async fn list(driver: &mut Driver, selection: &Selection, json: bool)
 pub(super) async fn confirm_risks(
     driver: &mut Driver,
     selection: &Selection,
-    wanted: usize,
+    (to, wanted): (&[i32], usize),
     json: bool,
 ) -> Result<(), CommandError> {
     let Some(name) = &selection.topic else { return Ok(()) };
     let mut partitions = find_topic(driver, name).await?.partitions;
     partitions.retain(|it| selection.contains(name, it.partition));
-    if partitions.iter().any(|partition| partition.replicas.len() == 1) {
-        warn_of_single_replica();
+    let stays = |replicas: &[i32]| wanted == 1 && (to.is_empty() || to == replicas);
+    if partitions.iter().any(|partition| partition.replicas.len() == 1 && !stays(&partition.replicas)) {
+        warn_of_single_replica(name);
     }
     if wanted == 0 || partitions.iter().all(|partition| partition.replicas.len() <= wanted) {
         return Ok(());
@@ -96,10 +97,13 @@ pub(super) async fn confirm_risks(
         running.map_or(partition.replicas.len(), |running| running.target.len())
     });
     let Some(factor) = factors.max().filter(|factor| *factor > wanted) else { return Ok(()) };
-    let risk = format!(
-        "this lowers the replication factor of {name} from {factor} to {wanted} and deletes the other replicas; to keep \
-         it, list {factor} brokers in --to"
-    );
+    let mut risk = format!("this lowers the replication factor of {name} from {factor} to {wanted}");
+    if wanted < 3 {
+        risk.push_str(", which tolerates no failure");
+    }
+    if !to.is_empty() {
+        risk.push_str(&format!("; to keep it, list {factor} brokers in --to"));
+    }
     confirm(&risk, json)
 }
 

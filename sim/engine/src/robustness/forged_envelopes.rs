@@ -54,7 +54,6 @@ const FLAWS_FOR_LEADERS: &[Flaw<RaftMessage>] = &[
     ("an append in the term that it leads", |_| ()),
     ("a heartbeat in the term that it leads", |it| it.kind = MessageKind::Heartbeat),
     ("a leadership transfer in the term that it leads", |it| it.kind = MessageKind::TimeoutNow),
-    ("an append response beyond its log", |it| (it.kind, it.index) = (MessageKind::AppendResponse, it.index.next())),
 ];
 
 const MISADDRESSED: &[Flaw<Envelope>] = &[

@@ -16,6 +16,8 @@ pub(crate) enum Conflict {
     Forgotten,
     /// It has an entry that the leader must have too, but the leader has another.
     Contradicted,
+    /// It leads, but lacks entries that a follower has committed. The next term either restores or contradicts them.
+    FollowerAhead,
 }
 
 /// Fits a digest into an index field.
@@ -40,6 +42,9 @@ impl RaftGroup {
             // A heartbeat's commit index never exceeds the index that this replica has acknowledged.
             MessageKind::Heartbeat if raft.commit > self.last() => {
                 (validity() == Err(Refused::BeyondLog)).then_some(Conflict::Forgotten)
+            }
+            MessageKind::AppendResponse if raft.index > self.last() => {
+                (validity() == Err(Refused::BeyondLog)).then_some(Conflict::FollowerAhead)
             }
             MessageKind::Append if raft.index <= self.last() => {
                 let known = raft.entries.iter().zip((raft.index.0 + 1..=self.last().0).map(Index));

@@ -117,10 +117,15 @@ impl RaftGroup {
     /// Takes this replica out of its Raft group for good. It keeps its log, but ignores ticks and messages.
     pub(crate) fn stop(&mut self) {
         if !std::mem::replace(&mut self.stopped, true) && !self.frozen {
-            let term = self.raw.raft.term;
-            self.raw.raft.become_follower(term, INVALID_ID);
-            self.set_timeout();
+            self.step_down();
         }
+    }
+
+    /// Becomes a follower without a leader.
+    pub(crate) fn step_down(&mut self) {
+        let term = self.raw.raft.term;
+        self.raw.raft.become_follower(term, INVALID_ID);
+        self.set_timeout();
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

@@ -89,7 +89,11 @@ impl LostMajorities {
             Some(Step::RestartFirst(brokers)) => {
                 cluster.clients.shared.scaling.given_up_at = None;
                 if rng.per_mille(500) {
-                    isolate(cluster, brokers, rng.between(SECOND, 5 * SECOND));
+                    isolate(
+                        cluster,
+                        brokers,
+                        rng.between(SECOND, 5 * SECOND).min(cluster.rt.scenario.chaos.saturating_sub(now)),
+                    );
                 }
                 restart(cluster, brokers[0]);
                 self.next = Some((Step::RestartSecond(brokers[1]), now + rng.below(3) * SECOND / 2));
@@ -131,12 +135,18 @@ fn give_up(cluster: &mut Cluster, group: RaftGroupId, brokers: [u32; 2]) {
 
 /// Cuts two brokers off from the others, so that they can elect a leader before they learn of the recovery.
 fn isolate(cluster: &mut Cluster, [first, second]: [u32; 2], lasts: u64) {
-    let Cluster { rt, network, .. } = cluster;
-    let (fault, pair) = (network.new_fault_id(), only(first) | only(second));
-    let others = (only(CLIENTS) - 1) & !pair;
-    network.net.cut(fault, pair, others);
-    network.net.cut(fault, others, pair);
-    rt.queue.push(rt.now + lasts, SimEvent::EndFault { id: fault });
+    let Cluster { rt, network, clients, .. } = cluster;
+    let (fault, mut side) = (network.new_fault_id(), only(first) | only(second));
+    let others = (only(CLIENTS) - 1) & !side;
+    // The writer restarts on their side, and so forgets the new leader.
+    if let Some(writer) = clients.all.iter().position(|it| it.program.label() == format!("writer of {RECOVERED_TOPIC}"))
+    {
+        clients.kill(rt, network, writer as u32, SECOND / 2);
+        side |= only(CLIENTS + writer as u32);
+    }
+    network.net.cut(fault, side, others);
+    network.net.cut(fault, others, side);
+    network.end_fault_after(rt, fault, lasts);
     let text =
         format!("fault: brokers {} and {} reach only each other for {} ms", first + 1, second + 1, lasts / 1_000);
     rt.add_lasting_fault(first, text, lasts);
