@@ -5,6 +5,7 @@ mod faults;
 mod forgotten;
 mod formats;
 mod outdated;
+mod full_disks;
 mod recovery;
 mod requests;
 mod support;

@@ -391,6 +391,7 @@ impl Broker {
             self.with_replicas(out, Replicas::release_journal);
         }
         self.replicas.serve_pulls();
+        self.take_messages();
         self.replicas.limit_follower_lag(&self.config.settings, out);
         self.replicas.trim_windows(&self.config);
         if let Some(command) = self.replicas.reclaim_command(self.config.settings.sector_bytes, out) {

@@ -312,15 +312,7 @@ impl Log {
             }
         }
         let blob = capture.state.encode();
-        let first_base = capture.state.segments.front().map_or(capture.state.next_offset, |first| first.base);
-        let manifest = Manifest {
-            state: ids.mint(FileKind::State),
-            state_len: blob.len() as u64,
-            state_crc: crc32c::crc32c(&blob),
-            next_offset: capture.state.next_offset,
-            log_start: capture.state.log_start,
-            removed_below: if first_base > capture.state.log_start { first_base } else { Offset(0) },
-        };
+        let manifest = capture.state.manifest(ids.mint(FileKind::State), &blob);
         let appended_bytes = capture.appended_bytes;
         let pending = Recorded::new(manifest, &capture.state);
         self.checkpoint = Checkpoint::Storing { step: Store::Allocate, blob, pending, appended_bytes };
@@ -393,7 +385,7 @@ impl Log {
 
 /// Copies a segment's metadata for a checkpoint. The active segment's indexes are stored in the state blob, so they are
 /// copied. Those of a sealed segment will be in its index file.
-fn captured(segment: &Segment) -> Segment {
+pub(super) fn captured(segment: &Segment) -> Segment {
     let index = match &segment.index {
         Index::Memory(_) if segment.sealed => Index::Memory(Vec::new()),
         index @ (Index::Memory(_) | Index::File(_)) => index.clone(),

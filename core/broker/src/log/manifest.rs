@@ -326,6 +326,19 @@ impl State {
         record.encode_to_vec().into()
     }
 
+    /// Returns the manifest for `blob`, which is this state's encoding, in `file`.
+    pub(super) fn manifest(&self, file: FileId, blob: &[u8]) -> Manifest {
+        let first_base = self.segments.front().map_or(self.next_offset, |first| first.base);
+        Manifest {
+            state: file,
+            state_len: blob.len() as u64,
+            state_crc: crc32c::crc32c(blob),
+            next_offset: self.next_offset,
+            log_start: self.log_start,
+            removed_below: if first_base > self.log_start { first_base } else { Offset(0) },
+        }
+    }
+
     /// Decodes a state blob and validates it against its manifest.
     pub(super) fn decode(bytes: Bytes, manifest: &Manifest) -> Result<Self, &'static str> {
         if bytes.len() as u64 != manifest.state_len || crc32c::crc32c(&bytes) != manifest.state_crc {

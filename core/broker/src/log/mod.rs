@@ -53,6 +53,7 @@ mod gaps_tests;
 mod install;
 mod manifest;
 mod mapped_reads;
+mod memory_snapshot;
 mod op;
 mod pins;
 mod plan;

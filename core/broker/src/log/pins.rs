@@ -3,10 +3,11 @@
 //! A pinned file is not removed until [`Log::unpin_snapshot`], even if retention or compaction drops it from the log.
 //! The caller tracks the followers and their timeouts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::memory_snapshot::Unwritten;
 use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::ReadError;
 use super::{Done, Log, Manifest};
@@ -20,13 +21,15 @@ use crate::mutants::Mutant;
 pub struct PinnedSnapshot {
     /// The manifest of the pinned checkpoint.
     pub manifest: Manifest,
-    files: BTreeSet<FileId>,
+    pub(super) files: BTreeSet<FileId>,
+    /// The parts that are served from memory. A recorded checkpoint has none.
+    pub(super) unwritten: BTreeMap<FileId, Unwritten>,
 }
 
 impl PinnedSnapshot {
     /// Returns whether `file` belongs to the snapshot.
     pub fn has(&self, file: FileId) -> bool {
-        self.files.contains(&file)
+        self.files.contains(&file) || self.unwritten.contains_key(&file)
     }
 }
 
@@ -46,7 +49,7 @@ impl Log {
         let manifest = recorded.manifest.clone();
         let files = recorded.files().chain([manifest.state]).collect_set();
         self.pin(&files);
-        Some(PinnedSnapshot { manifest, files })
+        Some(PinnedSnapshot { manifest, files, unwritten: BTreeMap::new() })
     }
 
     /// Releases the files of a pinned snapshot.
@@ -145,7 +148,7 @@ impl Log {
 impl PinnedSnapshot {
     /// Asserts the snapshot's invariants and adds its files to `pinned`.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
-        assert!(self.files.contains(&self.manifest.state), "a pinned snapshot includes its state blob");
+        assert!(self.has(self.manifest.state), "a pinned snapshot includes its state blob");
         pinned.extend(&self.files);
     }
 }

@@ -169,7 +169,7 @@ impl Window {
 
     /// Returns the latest checkpoint if it can be offered to `to`: the entries after it must be in memory, and its
     /// configuration must include `to`.
-    fn offerable(&self, to: u64) -> Option<&(Index, Term, ConfState)> {
+    pub(super) fn offerable(&self, to: u64) -> Option<&(Index, Term, ConfState)> {
         self.checkpoint.as_ref().filter(|(index, _, conf)| {
             let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
             *index >= self.base.0 && index.0 > 0 && members.any(|member| *member == to)

@@ -290,15 +290,20 @@ impl Replica {
         if self.checkpoint != Checkpoint::Idle || self.transfer.is_installing() || self.apply_is_blocked() {
             return;
         }
-        let ungated = self.mutants.planted(Mutant::FormatUngated);
-        let formats = if ungated { FeatureLevel::NEWEST } else { level }.formats();
-        // The state may need a newer format if the level was raised and this broker's image is behind.
-        let version = formats.checkpoint.max(self.machine.version_min());
+        let (version, log_version) = self.checkpoint_versions(level);
         self.checkpoint = Checkpoint::Writing { applied: (self.machine.applied, self.machine.applied_term), version };
         self.applied_bytes = 0;
         self.conf = self.raft.conf().clone();
         let state = self.machine.state(version);
-        self.machine.log.checkpoint(state, formats.log);
+        self.machine.log.checkpoint(state, log_version);
+    }
+
+    /// Returns the format versions of the state machine's state and of the log's state blob.
+    fn checkpoint_versions(&self, level: FeatureLevel) -> (u32, u32) {
+        let ungated = self.mutants.planted(Mutant::FormatUngated);
+        let formats = if ungated { FeatureLevel::NEWEST } else { level }.formats();
+        // The state may need a newer format if the level was raised and this broker's image is behind.
+        (formats.checkpoint.max(self.machine.version_min()), formats.log)
     }
 
     /// Returns whether a checkpoint would let the journal release files.

@@ -83,6 +83,8 @@ impl Replicas {
                 self.ticking.remove(&group);
                 continue;
             }
+            // This precedes the flush, after which the log no longer counts as full.
+            self.offer_snapshots_if_full(group, cx);
             let Some(replica) = self.running.get_mut(&group) else { continue };
             replica.raft.tick();
             replica.raft.tick_followers(silence_max, lag_max);

@@ -152,6 +152,17 @@ impl RaftGroup {
     pub fn lacks_checkpoint(&self) -> bool {
         self.leading() && self.raw.store().lacks_checkpoint()
     }
+
+    /// On a leader, returns the responsive members that need a snapshot and cannot use the latest checkpoint.
+    pub(crate) fn members_without_checkpoint(&self) -> Vec<(NodeId, ReplicaId)> {
+        let store = self.raw.store();
+        let waits = |(_, member): &(NodeId, ReplicaId)| {
+            let progress = self.raw.raft.prs().get(member.0);
+            let is_behind = progress.is_some_and(|it| it.recent_active && it.next_idx <= store.base().0.0);
+            self.leading() && is_behind && store.offerable(member.0).is_none()
+        };
+        self.conf.nodes.iter().copied().filter(waits).collect()
+    }
 }
 
 // Deprecated names, kept for compatibility.

@@ -25,8 +25,8 @@ impl Replica {
         let limit = config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         for (to, lease) in &transfer.leases {
             assert!(
-                lease.silent_ticks < limit && lease.index <= self.checkpoint_index,
-                "a lease is unexpired and covers a durable checkpoint"
+                lease.silent_ticks < limit && lease.index <= self.checkpoint_index.max(transfer.memory_index),
+                "a lease is unexpired and covers a durable checkpoint or a snapshot from memory"
             );
             assert_eq!(
                 transfer.lease_of(*to),

@@ -1,5 +1,6 @@
 //! Snapshot transfer, for followers that need entries that the leader no longer has in memory. A snapshot is the set of
-//! files of the leader's last checkpoint.
+//! files of the leader's last checkpoint. A leader that has no disk space for a checkpoint offers its current state
+//! instead, and serves the unwritten parts from memory.
 //!
 //! When Raft reports that a member needs a snapshot, the leader pins those files under a **lease** and offers them. The
 //! lease lasts as long as the follower keeps sending requests. The follower pulls the files piece by piece, syncs them,
@@ -37,6 +38,9 @@ pub(crate) use throttle::Throttles;
 #[derive(Debug, Default)]
 pub(crate) struct Transfer {
     leases: VecMap<ReplicaId, Lease>,
+    /// The index of the latest snapshot from memory. No older checkpoint is offered, because a follower ignores an offer
+    /// that is older than its download.
+    memory_index: Index,
     download: Option<Box<Download>>,
     installing: Option<Box<Installing>>,
 }

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::super::{Cx, Replicas};
+use super::super::{Cx, Replica, Replicas};
 use super::message;
 use super::throttle::CopyClass;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{FileId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use crate::id::{FileId, FileIds, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use crate::level::FeatureLevel;
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{PinnedSnapshot, SnapshotReadId};
 use crate::mutants::Mutant;
@@ -76,8 +77,41 @@ impl Pulls {
     }
 }
 
+impl Replica {
+    /// Pins the snapshot to offer, and returns it with its index, term and Raft configuration.
+    fn pin_snapshot(&mut self, level: FeatureLevel, ids: &mut FileIds) -> Option<(PinnedSnapshot, Index, Term, Conf)> {
+        if self.checkpoint_index >= self.transfer.memory_index {
+            let pinned = self.machine.log.pin_snapshot()?;
+            return Some((pinned, self.checkpoint_index, self.checkpoint_term, self.checkpoint_conf.clone()));
+        }
+        if self.apply_is_blocked() || self.transfer.is_installing() {
+            return None;
+        }
+        let (version, log_version) = self.checkpoint_versions(level);
+        let state = self.machine.state(version);
+        let pinned = self.machine.log.pin_current(state, log_version, ids)?;
+        self.transfer.memory_index = self.machine.applied;
+        Some((pinned, self.machine.applied, self.machine.applied_term, self.raft.conf().clone()))
+    }
+}
+
 impl Replicas {
-    /// Pins the last checkpoint for a member and offers it as a snapshot.
+    /// Offers a snapshot from memory to the members that wait for a checkpoint for which the disk has no space.
+    pub(crate) fn offer_snapshots_if_full(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+        let Some(replica) = self.running.get_mut(&group).filter(|replica| replica.machine.log.is_full()) else {
+            return;
+        };
+        let mut members = replica.raft.members_without_checkpoint();
+        members.retain(|(_, to)| !replica.transfer.leases.contains_key(to));
+        if !members.is_empty() {
+            replica.transfer.memory_index = replica.machine.applied;
+        }
+        for (node, to) in members {
+            self.offer_snapshot(group, node, to, false, cx);
+        }
+    }
+
+    /// Pins a snapshot for a member and offers it.
     pub(crate) fn offer_snapshot(
         &mut self,
         group: RaftGroupId,
@@ -87,15 +121,14 @@ impl Replicas {
         cx: &mut Cx<'_>,
     ) {
         self.end_lease(group, to);
+        let level = self.level();
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let Some(pinned) = replica.machine.log.pin_snapshot() else {
+        let Some((pinned, index, index_term, conf)) = replica.pin_snapshot(level, cx.files) else {
             if !repairs_files {
                 replica.raft.report_snapshot(to, false);
             }
             return;
         };
-        let (index, index_term, conf) =
-            (replica.checkpoint_index, replica.checkpoint_term, replica.checkpoint_conf.clone());
         let first_base = replica.machine.log.first_base();
         let outdated_since = None;
         let lease =
@@ -103,11 +136,7 @@ impl Replicas {
         replica.transfer.leases.insert(to, lease);
         // Even a quiescent leader needs ticks to repeat the offer and to expire the lease.
         self.ticking.insert(group);
-        let text = format!(
-            "offering broker {node} a snapshot of {} up to entry {}",
-            self.name_of(group),
-            self.running[&group].checkpoint_index
-        );
+        let text = format!("offering broker {node} a snapshot of {} up to entry {index}", self.name_of(group));
         cx.out.event(Event::Progress(text));
         self.offer(group, to);
     }
@@ -217,11 +246,15 @@ impl Replicas {
         while self.pulls.reading.len() < COPY_READS_MAX {
             let Some(pull) = self.pulls.waiting.pop_front() else { return };
             let Some(replica) = self.running.get_mut(&pull.group) else { continue };
-            let pinned = replica.transfer.leases.get(&pull.to).is_some_and(|lease| lease.pinned.has(pull.file));
-            if pinned {
+            let lease = replica.transfer.leases.get(&pull.to).filter(|lease| lease.pinned.has(pull.file));
+            let Some(lease) = lease else { continue };
+            let len = lease.pinned.len_on_disk(pull.file, pull.at, pull.len.into());
+            if len == 0 {
+                self.send_piece(pull, Bytes::new());
+            } else {
                 let copy = SnapshotReadId(self.pulls.next);
                 self.pulls.next += 1;
-                replica.machine.log.read_pinned(copy, pull.file, pull.at, u64::from(pull.len));
+                replica.machine.log.read_pinned(copy, pull.file, pull.at, len);
                 self.pulls.reading.insert(copy, pull);
                 self.disk_pending.insert(pull.group);
             }
@@ -230,10 +263,19 @@ impl Replicas {
 
     /// Sends a piece that was read. After a failed read nothing is sent, so the member retries or its lease expires.
     pub(crate) fn piece_read(&mut self, copy: SnapshotReadId, bytes: Option<Bytes>) {
-        let Some(pull) = self.pulls.reading.remove(&copy) else { return };
+        if let Some((pull, bytes)) = self.pulls.reading.remove(&copy).zip(bytes) {
+            self.send_piece(pull, bytes);
+        }
+    }
+
+    /// Sends a piece, given the part of it that was `read` from disk.
+    fn send_piece(&mut self, pull: Pull, read: Bytes) {
         let Some(replica) = self.running.get(&pull.group) else { return };
         let Some(lease) = replica.transfer.leases.get(&pull.to) else { return };
-        let Some(bytes) = bytes.filter(|bytes| bytes.len() == pull.len as usize) else { return };
+        let bytes = lease.pinned.complete_read(pull.file, pull.at, pull.len.into(), read);
+        if bytes.len() != pull.len as usize {
+            return;
+        }
         let body = SnapshotBody::Piece { file: pull.file.raw(), at: pull.at, bytes };
         let (node, message) = (lease.node, message(replica, pull.to, pull.index, body));
         self.send_snapshot_message(node, message);
