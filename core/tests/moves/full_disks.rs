@@ -2,9 +2,9 @@
 
 use tidelog_core::id::{FileKind, NodeId};
 
-use super::support::{Fixture, MANY, RECORD_BYTES, SEND_RATE};
+use super::support::{Fixture, MANY, RECORD_BYTES, SEND_RATE, freeze_replica};
 use crate::support::disk::MemoryDisk;
-use crate::support::requests::batch;
+use crate::support::requests::{batch, produce};
 
 fn disk(fixture: &mut Fixture, node: u32) -> &mut MemoryDisk {
     &mut fixture.cluster.nodes.get_mut(&NodeId(node)).expect("the broker is running").disk
@@ -131,4 +131,27 @@ fn move_off_a_full_disk_ends_if_space_is_freed_during_the_copy() {
     fixture.pass(1_000);
     fixture.configure(SEND_RATE, None);
     assert_freed(&mut fixture, &[2]);
+}
+
+#[test]
+fn move_names_the_full_disk_for_which_earlier_records_wait() {
+    // Otherwise the waiting records would arrive in one message with the configuration entry.
+    let mut fixture = Fixture::empty(3, |cluster| cluster.settings.append_bytes = 1);
+    fixture.create("t", &[&[2, 1]]);
+    fixture.create("u", &[&[1]]);
+    fixture.cluster.spoils = freeze_replica::<1>;
+    let conn = fixture.cluster.connect_to(NodeId(2));
+    fixture.cluster.send(NodeId(2), conn, 11, &produce("t", batch(None, &[&"x".repeat(100_000)], 1)));
+    fixture.pass(20);
+    // Another partition fills the disk before the batch arrives.
+    disk(&mut fixture, 1).full = true;
+    let conn = fixture.cluster.connect_to(NodeId(1));
+    fixture.cluster.produce(NodeId(1), conn, "u", batch(None, &["x"], 1));
+    fixture.set_free_space(1, 0);
+    fixture.cluster.spoils = |_| {};
+    fixture.move_to(&[2, 3]);
+    assert!(fixture.until_state("disk of broker 1 is full"));
+    disk(&mut fixture, 1).full = false;
+    fixture.set_free_space(1, 1 << 30);
+    fixture.until("the move ends", |it| !it.is_moving());
 }

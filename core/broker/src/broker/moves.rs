@@ -2,6 +2,7 @@
 
 use super::Broker;
 use crate::cluster::commands::Purpose;
+use crate::cluster::full_disk::majority_has_space;
 use crate::cluster::moves::Health;
 use crate::collections::CollectTree;
 use crate::controller::balance::Disk;
@@ -11,7 +12,7 @@ use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
-use crate::peer::moves::MovesStatus;
+use crate::peer::moves::{MoveState, MovesStatus};
 use crate::raft::MoveStep;
 use crate::time::Duration;
 
@@ -107,6 +108,9 @@ impl Broker {
         common.progress = moves.progress((node, now), &self.replicas, &health);
         common.copies = self.replicas.copy_reports();
         moves.balancer.report(&mut common);
+        for (group, progress) in &mut common.progress {
+            progress.state = self.blocking_full_disk(*group).map_or(progress.state, MoveState::DiskFull);
+        }
         self.cluster.moves.balancer.is_proposing |= self.submit_moves(changes, Purpose::Balance);
         let is_asking = |(_, status): (NodeId, &MovesStatus)| status.wants_usage || !status.inquiries.is_empty();
         if common == MovesStatus::default() && !self.cluster.moves.reports.iter().any(is_asking) {
@@ -123,6 +127,18 @@ impl Broker {
                 sent.moves = status;
             }
         }
+    }
+
+    /// Returns a follower whose full disk keeps a partition that this broker leads from committing. The entries of a move
+    /// then wait behind the records that the follower cannot store.
+    fn blocking_full_disk(&self, group: RaftGroupId) -> Option<NodeId> {
+        let raft = &self.replicas.get(group)?.raft;
+        let conf = raft.conf();
+        let is_stuck = |node: NodeId| self.cluster.peers.has_full_disk(node) && raft.is_lagging(node);
+        if majority_has_space(conf, is_stuck) {
+            return None;
+        }
+        conf.nodes.iter().find(|(node, replica)| conf.voters.contains(replica) && is_stuck(*node)).map(|it| it.0)
     }
 
     /// Adds to `status` what a broker has requested in `theirs`.
