@@ -88,7 +88,7 @@ impl FeatureLevel {
     /// The first level with share groups (KIP-932).
     #[doc(hidden)]
     pub const SHARE_GROUPS: Self = Self(11);
-    /// The first level at which nodes pass on what they know about other members.
+    /// The first level at which nodes pass on what they know about other members, and store the scrub's progress.
     #[doc(hidden)]
     pub const MEMBER_GOSSIP: Self = Self(12);
 

@@ -63,7 +63,7 @@ pub const COPIES_IN_MAX: usize = 8;
 pub const COPY_PIECE_BYTES_MAX: u32 = 4 * 1024 * 1024;
 /// The number of ticks without a response after which a chunk request or snapshot offer is resent.
 pub const COPY_RETRY_TICKS: u32 = 10;
-/// The number of segment bytes that a broker scrubs per tick to detect corruption.
+/// The number of segment bytes in one read of the scrub, and the number that it reads per tick by default.
 pub const SCRUB_BYTES: u64 = 256 * 1024;
 /// How many entries a replica that cannot apply them may buffer, as a multiple of the broker's memory budget for
 /// entries. Beyond that it drops new entries until a snapshot arrives.

@@ -9,6 +9,7 @@ mod heal;
 mod invalid_snapshot_messages;
 mod lend_files;
 mod rest;
+mod scrub;
 mod snapshot_transfer;
 pub(crate) mod support;
 mod take_files;

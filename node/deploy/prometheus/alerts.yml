@@ -82,6 +82,13 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} has {{ $value }} damaged partitions. Run `tidelog cluster status`.
 
+      - alert: TidelogScrubOverdue
+        expr: tidelog_scrub_age_seconds > 30 * 24 * 3600
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} has not completed a scrub for 30 days. Raise its rate.
+
       - alert: TidelogDiskSpaceLow
         expr: tidelog_disk_free_bytes / tidelog_disk_size_bytes < 0.15
         for: 5m

@@ -175,6 +175,22 @@ tests:
             exp_annotations: { summary: Broker a has 2 damaged partitions. Run `tidelog cluster status`. }
       - { alertname: TidelogDamagedPartitions, eval_time: 16m }
 
+  - name: the scrub of broker a takes more than 30 days, and that of broker b does not
+    interval: 1m
+    input_series:
+      - series: tidelog_scrub_age_seconds{job="tidelog",instance="a"}
+        values: 2592000+60x20 0x5
+      - series: tidelog_scrub_age_seconds{job="tidelog",instance="b"}
+        values: 86400+60x26
+    alert_rule_test:
+      - { alertname: TidelogScrubOverdue, eval_time: 10m }
+      - alertname: TidelogScrubOverdue
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Broker a has not completed a scrub for 30 days. Raise its rate. }
+      - { alertname: TidelogScrubOverdue, eval_time: 24m }
+
   - name: the disk of broker a is slow, and that of broker b is not
     interval: 1m
     input_series:

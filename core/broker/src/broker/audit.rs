@@ -19,7 +19,7 @@ use crate::kafka::messages::{MetadataRequest, MetadataResponse};
 use crate::limits::LEASE_ELECTIONS;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::share::{Operation, OperationKind};
-use crate::replica::Replica;
+use crate::replica::{ProgressFile, Replica};
 use crate::requests::view::{View, ViewRoutes};
 use crate::rng::mix;
 
@@ -241,6 +241,7 @@ impl<'a> Inspection<'a> {
     pub fn audit(self, content: impl Fn(FileId) -> Option<Bytes>) -> Audit {
         let mut files = self.broker.replicas.files();
         files.extend(self.broker.storage.journal.as_ref().and_then(Journal::reserve));
+        files.extend(self.broker.replicas.scrubber.file.exists().then(ProgressFile::id));
         if self.broker.replicas.keeps_unreferenced_files() {
             files.extend(self.broker.replicas.listed.keys().copied());
         }

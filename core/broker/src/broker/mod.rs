@@ -372,6 +372,7 @@ impl Broker {
             Owner::Group(group, part, tag) => self.group_done(group, part, tag, result, out),
             Owner::Reclaimer => self.replicas.reclaimer.done(result, out),
             Owner::SetAside => self.set_aside_done(result, out),
+            Owner::Scrubber => self.replicas.scrubber.file.done(result, out),
             Owner::Cleanup => {
                 if let Err(error) = result
                     && error != DiskError::Missing

@@ -19,7 +19,7 @@ use crate::halt::Halt;
 use crate::id::{FileId, FileKind, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
 use crate::peer::Envelope;
-use crate::replica::Assignment;
+use crate::replica::{Assignment, ProgressFile};
 
 /// Each kind of memory that recovery needs is limited to the budget for Raft entries divided by this number. The kinds
 /// are recovered entries, unwritten batches, and applied entries that are kept for followers.
@@ -41,6 +41,10 @@ impl Broker {
             match file.kind() {
                 FileKind::Formation => formation.push((file, len)),
                 FileKind::Journal => self.storage.journals.push((file, len)),
+                FileKind::State if file == ProgressFile::id() => {
+                    let command = self.replicas.scrubber.file.read();
+                    self.disk(Owner::Scrubber, command, out);
+                }
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => {
                     self.replicas.listed.insert(file, len);
                 }

@@ -79,7 +79,7 @@ impl Broker {
             if self.replicas.unreconciled {
                 self.reconcile(out);
             }
-            self.replicas.scrub_tick(&self.config);
+            self.scrub_tick(out);
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
@@ -147,6 +147,14 @@ impl Broker {
             || self.config.mutants.planted(Mutant::BulkUngated);
         self.storage.journal().allow_bulk_files(supported && !disk_full);
         self.with_replicas(out, Replicas::reclaim_tick);
+    }
+
+    fn scrub_tick(&mut self, out: &mut Effects) {
+        let time = self.clock.steady();
+        let has_space = !self.lacks_space() && !self.has_full_disk();
+        if let Some(command) = self.with_replicas(out, |replicas, cx| replicas.scrub_tick(time, has_space, cx)) {
+            self.disk(Owner::Scrubber, command, out);
+        }
     }
 
     /// Settles dirty replicas and resumes the requests that depend on them, until no work is left.

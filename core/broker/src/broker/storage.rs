@@ -29,6 +29,8 @@ pub(super) enum Owner {
     Reclaimer,
     /// The copy of the records of a replica that a forced recovery has replaced.
     SetAside,
+    /// The file with the scrub's progress.
+    Scrubber,
 }
 
 /// Owns the journal and tracks disk operations. Each operation has one owner and completes once.
@@ -150,7 +152,9 @@ impl Storage {
 
     /// For checks: whether an operation other than a journal or formation one is in flight.
     pub(super) fn has_file_io(&self) -> bool {
-        self.operations.values().any(|owner| matches!(owner, Owner::Group(..) | Owner::Cleanup | Owner::Reclaimer))
+        self.operations
+            .values()
+            .any(|owner| matches!(owner, Owner::Group(..) | Owner::Cleanup | Owner::Reclaimer | Owner::Scrubber))
     }
 
     /// Returns the ticket up to which the journal is durable.

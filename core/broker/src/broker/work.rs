@@ -39,6 +39,7 @@ impl Inspection<'_> {
             Owner::SetAside => (None, "setting records aside"),
             Owner::Cleanup => (None, "cleanup"),
             Owner::Reclaimer => (None, "freeing bulk files"),
+            Owner::Scrubber => (None, "the scrub's progress"),
             Owner::Group(group, Part::Download, _) => (Some(group), "a snapshot download"),
             Owner::Group(group, Part::Log, tag) => {
                 let running = self.broker.replicas.get(group);

@@ -29,6 +29,8 @@ struct ScrubTarget {
     file: FileId,
     len: u64,
     crc: u32,
+    /// The end offset of the file's segment.
+    end: Offset,
 }
 
 /// The files left to scrub, and the progress in the first of them.
@@ -167,9 +169,9 @@ impl Log {
     fn scrub_targets(&self) -> VecDeque<ScrubTarget> {
         let written = self.segments.iter().filter(|segment| segment.written == segment.len);
         let files = written.flat_map(|segment| {
-            let records = segment.file.map(|file| ScrubTarget { file, len: segment.len, crc: segment.crc });
-            let target =
-                |companion: &Companion| ScrubTarget { file: companion.file, len: companion.len, crc: companion.crc };
+            let end = segment.next;
+            let records = segment.file.map(|file| ScrubTarget { file, len: segment.len, crc: segment.crc, end });
+            let target = move |it: &Companion| ScrubTarget { file: it.file, len: it.len, crc: it.crc, end };
             records.into_iter().chain(segment.companions().map(target))
         });
         let (mut marked, others): (VecDeque<_>, VecDeque<_>) =
@@ -181,10 +183,30 @@ impl Log {
     /// Allows the scrub to read up to [`SCRUB_BYTES`] before the next call. Unused budget does not accumulate. Returns
     /// false once the scrub has finished.
     pub fn continue_scrub(&mut self) -> bool {
+        self.continue_scrub_by(SCRUB_BYTES)
+    }
+
+    /// Like [`Log::continue_scrub`], with a budget of `bytes`.
+    pub(crate) fn continue_scrub_by(&mut self, bytes: u64) -> bool {
         if let Some(scrub) = &mut self.scrub {
-            scrub.budget = SCRUB_BYTES;
+            scrub.budget = bytes;
         }
         self.scrub.is_some()
+    }
+
+    /// Returns the end offset of the first segment that the scrub has yet to finish, apart from marked files.
+    pub(crate) fn scrub_position(&self) -> Option<Offset> {
+        let mut remaining = self.scrub.as_ref()?.remaining.iter();
+        remaining.find(|target| !self.markers.marked.contains(&target.file)).map(|target| target.end)
+    }
+
+    /// Makes the scrub skip the segments before an earlier [`Log::scrub_position`], apart from marked files.
+    pub(crate) fn resume_scrub(&mut self, position: Offset) {
+        let Some(scrub) = &mut self.scrub else { return };
+        let started = scrub.remaining.front().copied().filter(|_| scrub.out || scrub.at > 0);
+        scrub
+            .remaining
+            .retain(|it| it.end >= position || self.markers.marked.contains(&it.file) || Some(*it) == started);
     }
 
     #[doc(hidden)]
@@ -211,7 +233,7 @@ impl Log {
             self.mapped_reads.cached.clear();
             return;
         };
-        let budget = if self.markers.marked.contains(&file) { SCRUB_BYTES } else { scrub.budget };
+        let budget = if self.markers.marked.contains(&file) { SCRUB_BYTES } else { scrub.budget.min(SCRUB_BYTES) };
         if budget == 0 {
             self.scrub = Some(scrub);
             return;
@@ -266,6 +288,5 @@ impl Log {
         let Some(scrub) = &self.scrub else { return };
         assert!(scheduled, "a running scrub is scheduled");
         assert!(scrub.out || scrub.budget == 0, "a scrub with budget has a read in flight");
-        assert!(scrub.budget <= SCRUB_BYTES, "the scrub budget is bounded");
     }
 }

@@ -13,8 +13,8 @@
 //! applying and downloads the difference. One checkpoint record then switches to the new files.
 //!
 //! [`crate::log`] detects damage: at startup, when it reads the state file and compares file lengths, and on every
-//! later read. Reads come from fetches and from the **scrub**, which reads every segment and index once after a start,
-//! and again when a follower could not use a snapshot.
+//! later read. Reads come from fetches and from the [scrub](super::scrub), which also checks a replica out of turn when
+//! a follower could not use its snapshot.
 //!
 //! A sole replica cannot be repaired. Clients of that partition get a storage error, and other partitions are
 //! unaffected. The operator can delete the records up to the end of the [`Damage`], or the topic.
@@ -28,7 +28,6 @@ use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
-use crate::mutants::Mutant;
 use crate::peer::{MessageKind, RaftMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::{Committed, Offered, Token};
 use crate::requests::view::Damage;
@@ -201,32 +200,6 @@ impl Replicas {
         let groups: Vec<RaftGroupId> = damaged.map(|replica| replica.raft.id()).collect();
         for group in groups {
             self.repair(group, cx);
-        }
-    }
-
-    /// Queues a scrub, which reads a replica's segments in the background to find damage before clients need the data.
-    pub(crate) fn scrub(&mut self, group: RaftGroupId) {
-        if let Some(replica) = self.running.get_mut(&group) {
-            replica.machine.log.begin_scrub();
-            self.scrubs.insert(group);
-        }
-    }
-
-    /// Scrubs a small part of one replica per tick, so that clients are not slowed down.
-    pub(crate) fn scrub_tick(&mut self, config: &Config) {
-        if config.mutants.planted(Mutant::ScrubStalls) {
-            return;
-        }
-        while let Some(group) = self.scrubs.first().copied() {
-            let idle = config.mutants.planted(Mutant::ScrubIdle);
-            if !idle && self.running.get_mut(&group).is_some_and(|replica| replica.machine.log.continue_scrub()) {
-                if config.mutants.planted(Mutant::ScrubOnce) {
-                    self.scrubs.remove(&group);
-                }
-                self.disk_pending.insert(group);
-                return;
-            }
-            self.scrubs.remove(&group);
         }
     }
 

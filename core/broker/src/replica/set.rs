@@ -17,6 +17,7 @@ use super::moves::LocalMoves;
 use super::quiescence::Quiescence;
 use super::reclaim::Reclaimer;
 use super::recovering::ReplayBacklog;
+use super::scrub::Scrubber;
 use super::suspended::Suspended;
 use super::tick_round::TickRound;
 use super::transfer::{Pulls, Throttles};
@@ -129,6 +130,7 @@ pub(crate) struct Replicas {
     pub(super) awaiting_journal: BTreeSet<RaftGroupId>,
     /// The replicas queued for a scrub. They are scrubbed one at a time.
     pub(super) scrubs: BTreeSet<RaftGroupId>,
+    pub(crate) scrubber: Scrubber,
     /// The replicas that are downloading a snapshot. Finished downloads are removed lazily.
     pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,

@@ -194,6 +194,17 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        name: "log.scrub.max.bytes.per.second",
+        default: Described("`5242880`"),
+        doc: "The most bytes per second that the [scrub](../operate/operations.md#the-scrub) reads to find damaged \
+              files. Kafka has no such setting.",
+        parser: Parser::BrokerInteger {
+            min: 65_536,
+            max: INT_MAX,
+            set: |options, n| options.scrub_bytes_per_second = Some(n as u64),
+        },
+    },
+    Setting {
         name: "auto.create.topics.enable",
         default: Literal("true"),
         doc: "Whether a producer's request for a missing topic creates it. Same as `--auto-create`.",

@@ -333,6 +333,12 @@ const STORAGE: &[Metric<Source>] = &[
         Source::Broker(|it| it.damaged),
     ),
     metric(
+        "tidelog_scrub_age_seconds",
+        Gauge,
+        "Time since the scrub last completed a pass over all segments and indexes, or since its first pass began.",
+        Source::Broker(|it| it.scrub_age.as_millis() / 1_000),
+    ),
+    metric(
         "tidelog_disk_sync_duration_seconds",
         Histogram,
         "Time to make data durable. The kind is journal for the write of a journal block, which producers wait for, \

@@ -101,7 +101,9 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
     }
     let has_defaults =
         options.membership == MembershipSettings::default() && options.follower_fetching && options.balancer.is_none();
-    let has_tuning = options.bulk_busy_batch_bytes_min.is_some() || options.defers_commit_notices;
+    let has_tuning = options.bulk_busy_batch_bytes_min.is_some()
+        || options.defers_commit_notices
+        || options.scrub_bytes_per_second.is_some();
     let has_group_settings = options.groups != GroupProtocolSettings::default() || has_tuning;
     if !has_defaults || has_group_settings {
         out.put_u64_le(options.bulk_batch_bytes_min.unwrap_or(0));
@@ -113,6 +115,9 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
             out.put_u8(options.bulk_busy_batch_bytes_min.is_some().into());
             out.put_u64_le(options.bulk_busy_batch_bytes_min.unwrap_or(0));
             out.put_u8(options.defers_commit_notices.into());
+        }
+        if let Some(rate) = options.scrub_bytes_per_second {
+            out.put_u64_le(rate);
         }
     } else if let Some(bytes) = options.bulk_batch_bytes_min {
         out.put_u64_le(bytes);
@@ -180,6 +185,7 @@ fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malfo
         options.bulk_busy_batch_bytes_min = r.bool()?.then_some(r.u64()?);
         options.defers_commit_notices = r.bool()?;
     }
+    options.scrub_bytes_per_second = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
     Ok(())
 }
 
@@ -370,6 +376,7 @@ mod tests {
             options.bulk_batch_bytes_min = bulk_batch_bytes_min;
             options.bulk_busy_batch_bytes_min = bulk_batch_bytes_min;
             options.defers_commit_notices = bulk_batch_bytes_min.is_some();
+            options.scrub_bytes_per_second = bulk_batch_bytes_min;
             options.follower_fetching = false;
             options.balancer = Some(false);
             options.membership.joins = true;

@@ -2,12 +2,12 @@
 //! completed, checkpoints only bytes that are synced, and serves no corrupt batch.
 
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileKind, OpId};
+use tidelog_core::id::OpId;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::{Details, Subject};
 
-use super::bulk_files::checkpoints::plain_segments;
+use super::bulk_files::checkpoints::{is_state_blob, plain_segments};
 use super::durability::Writes;
 use super::hooks::{Context, Emitted, Oracle, Responded};
 use crate::machine::host::Host;
@@ -51,7 +51,7 @@ impl Oracle for DisksOracle {
 
     fn on_disk_command(&mut self, cx: &mut Context<'_>, host: &Host, command: &DiskCommand) {
         let DiskCommand::Write { file, bytes, .. } = command else { return };
-        if file.kind() != FileKind::State {
+        if !is_state_blob(*file) {
             return;
         }
         for (segment, len) in plain_segments(&bytes.concat()) {

@@ -18,6 +18,7 @@ use crate::id::{Offset, RaftGroupId, TopicId};
 use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
 use crate::requests::view::View;
+use crate::time::Duration;
 use largest::Largest;
 
 /// A call of [`Broker::scan_metrics`] returns once it has read this many partitions, groups and offsets. It always
@@ -46,6 +47,8 @@ pub struct Metrics {
     pub offline: u64,
     /// The number of partitions whose replica on this broker is known to be damaged.
     pub damaged: u64,
+    /// The time since the scrub last completed a pass over all files, or since it began its first pass.
+    pub scrub_age: Duration,
     /// The latest disk space that the host reported.
     pub disk_space: Option<DiskSpace>,
     /// Whether the disk has no free space, or allocations have recently failed for lack of it.
@@ -190,6 +193,7 @@ impl Broker {
         metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);
         let controller = self.route(RaftGroupId::CONTROLLER).and_then(|it| self.cluster.moves.reports.of(it.node));
         metrics.is_balancer_blocked = controller.is_some_and(|status| status.is_balancer_blocked);
+        metrics.scrub_age = self.replicas.scrubber.age;
         metrics.disk_space = self.disk_space;
         metrics.is_disk_full = self.storage.full.is_some() || self.storage.alarm.is_on();
         metrics.traffic = self.traffic.total;

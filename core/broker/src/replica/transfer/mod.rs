@@ -167,7 +167,7 @@ impl Replicas {
                 if replica.transfer.leases.get(&from).is_some_and(|lease| lease.index == index) {
                     self.finish_transfer(group, from, false);
                     // The transfer may have failed because this replica's own files are damaged.
-                    self.scrub(group);
+                    self.scrub_first(group);
                 }
                 true
             }

@@ -3,7 +3,7 @@
 
 use prost::Message;
 use tidelog_core::disk::FileRange;
-use tidelog_core::id::FileId;
+use tidelog_core::id::{FileId, FileKind};
 
 use crate::machine::disk::Disk;
 
@@ -67,6 +67,11 @@ pub(super) fn mapped_segments(blob: &[u8]) -> impl Iterator<Item = (FileId, Segm
     let segments = StateBlob::decode(blob).expect("a broker writes valid state blobs").segments.into_iter();
     let mapped = segments.filter(|segment| segment.active_map.is_some() || segment.is_sealed());
     mapped.map(|segment| (FileId::from_raw(segment.file).expect("a stored segment has a file"), segment))
+}
+
+/// Returns whether a write to `file` is a state blob. The state file with boot counter 0 holds the scrub's progress.
+pub(in crate::oracle) fn is_state_blob(file: FileId) -> bool {
+    file.kind() == FileKind::State && file != FileId::new(FileKind::State, 0, 1)
 }
 
 /// Returns the file and the length of each of the other segments.

@@ -175,7 +175,7 @@ impl Oracle for BulkFilesOracle {
                 let len = bytes.iter().map(|slice| slice.len() as u64).sum();
                 observed.on_write(cx, host, FileRange::new(*file, *at, len));
             }
-            DiskCommand::Write { file, bytes, .. } if file.kind() == FileKind::State => {
+            DiskCommand::Write { file, bytes, .. } if checkpoints::is_state_blob(*file) => {
                 observed.on_checkpoint(cx, host, process.broker.inspect(), &bytes.concat());
             }
             DiskCommand::Discard { file, ranges } => observed.on_free(cx, host, *file, ranges),
