@@ -89,7 +89,7 @@ pub struct Options {
     pub balancer: Option<bool>,
     /// Settings of the consumer protocol (KIP-848) and of share groups.
     pub groups: GroupProtocolSettings,
-    /// The most bytes that the scrub reads per second. `None` means [`SCRUB_BYTES`](crate::limits::SCRUB_BYTES) per tick.
+    /// The most bytes that the scrub reads per second. `None` means [`crate::limits::SCRUB_BYTES`] per tick.
     pub scrub_bytes_per_second: Option<u64>,
     /// The work in one slice of a tick, of offset lookups or of config descriptions, in units of about half a
     /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a

@@ -129,8 +129,8 @@ impl Broker {
         }
     }
 
-    /// Returns a follower whose full disk keeps a partition that this broker leads from committing. The entries of a move
-    /// then wait behind the records that the follower cannot store.
+    /// Returns a follower whose full disk keeps a partition that this broker leads from committing. The entries of a
+    /// move then wait behind the records that the follower cannot store.
     fn blocking_full_disk(&self, group: RaftGroupId) -> Option<NodeId> {
         let raft = &self.replicas.get(group)?.raft;
         let conf = raft.conf();

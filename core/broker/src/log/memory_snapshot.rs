@@ -1,8 +1,8 @@
 //! A snapshot of a log that cannot write a checkpoint, because its disk is full.
 //!
-//! It has the same files as a checkpoint, so the receiver cannot tell the difference. The parts that are not on disk are
-//! served from memory: the state blob, the unwritten batches, and the indexes that have no file yet. The sender need not
-//! store or sync anything, because a snapshot holds only committed data and the receiver verifies and syncs its copy.
+//! It has the same files as a checkpoint, so the receiver cannot tell the difference. The parts that are not on disk
+//! are served from memory: the state blob, the unwritten batches, and the indexes that have no file yet. The sender
+//! need not store or sync anything, because the data is committed and the receiver verifies and syncs its copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,8 +52,8 @@ impl PinnedSnapshot {
 }
 
 impl Log {
-    /// Pins the log as it is now, without writing anything. `extra` and `version` are as in [`Log::checkpoint`]. Returns
-    /// `None` if the log is not usable.
+    /// Pins the log as it is now, without writing anything. `extra` and `version` are as in [`Log::checkpoint`].
+    /// Returns `None` if the log is not usable.
     pub(crate) fn pin_current(&mut self, extra: Bytes, version: u32, ids: &mut FileIds) -> Option<PinnedSnapshot> {
         if !self.is_usable() {
             return None;

@@ -38,8 +38,8 @@ pub(crate) use throttle::Throttles;
 #[derive(Debug, Default)]
 pub(crate) struct Transfer {
     leases: VecMap<ReplicaId, Lease>,
-    /// The index of the latest snapshot from memory. No older checkpoint is offered, because a follower ignores an offer
-    /// that is older than its download.
+    /// The index of the latest snapshot from memory. No older checkpoint is offered, because a follower ignores an
+    /// offer that is older than its download.
     memory_index: Index,
     download: Option<Box<Download>>,
     installing: Option<Box<Installing>>,
