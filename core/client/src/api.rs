@@ -243,12 +243,15 @@ pub struct GroupOffset {
     pub next: Offset,
     /// The text that the consumer has stored with the offset.
     pub metadata: Option<String>,
+    /// The leader epoch that the consumer has stored with the offset. [`Operation::AlterGroupOffsets`] ignores it, and
+    /// stores [`Client::leader_epoch`](crate::Client::leader_epoch).
+    pub leader_epoch: Option<i32>,
 }
 
 impl GroupOffset {
     /// Creates an offset without metadata.
     pub fn new(topic: String, partition: i32, next: Offset) -> Self {
-        Self { topic, partition, next, metadata: None }
+        Self { topic, partition, next, metadata: None, leader_epoch: None }
     }
 }
 

@@ -1,23 +1,25 @@
 //! The consumer's assigned partitions, positions and prefetched records.
 //!
 //! Each partition's records are returned once and in offset order. A position changes only when a poll passes it or the
-//! caller seeks, so an out-of-range offset is an error and never a silent reset. Group membership is in
-//! [`super::group`].
+//! caller seeks, so an out-of-range offset is an error and never a silent reset. So is a [`Truncation`], unless the
+//! consumer is set to continue after one. Group membership is in [`super::group`].
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::aborted::AbortedTransactions;
 use super::admin::AdminRequest;
 use super::api::{
-    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Outcome, Progress, RetriableError,
+    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, OffsetToCommit, Outcome, Progress,
+    RetriableError,
 };
 use super::calls::Owner;
 use super::decode::{Fetched, decode};
+use super::epochs::{LeaderEpochs, Truncation};
 use super::producer::{Completion, TopicPartition};
 use tidelog_protocol::collections::CollectTree;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
-use tidelog_protocol::kafka::messages::PartitionData;
+use tidelog_protocol::kafka::messages::{EpochEndOffset, PartitionData};
 use tidelog_protocol::time::{Duration, Instant};
 
 /// The position of a partition whose start offset is still being looked up.
@@ -38,10 +40,29 @@ struct PartitionState {
     last_stable: Option<Offset>,
     error: Option<Failure>,
     is_out_of_range: bool,
+    /// Set if that is because the log was truncated.
+    truncation: Option<Truncation>,
     in_flight: bool,
     retry_at: Instant,
     /// The broker and error of the last fetch, if it will be retried.
     last_error: Option<(i32, ErrorCode)>,
+}
+
+impl PartitionState {
+    /// Handles a response in which the epoch of the position ends at `end`.
+    fn on_diverged(&mut self, wanted: &FetchTarget, end: i64, retry_at: Instant) {
+        if wanted.offset <= end {
+            // The leader no longer lists an epoch without records, but nothing is lost.
+            self.retry_at = retry_at;
+            return;
+        }
+        let (topic, partition) = wanted.tp.clone();
+        let truncation = Truncation { topic, partition, position: Offset(wanted.offset), diverges_at: Offset(end) };
+        let message = format!("{truncation}; seek to offset {end}");
+        self.error = Some(Failure::definite(ErrorCode::OffsetOutOfRange, message));
+        self.is_out_of_range = true;
+        self.truncation = Some(truncation);
+    }
 }
 
 #[derive(Debug)]
@@ -79,6 +100,8 @@ pub(super) struct FetchTarget {
     pub(super) tp: TopicPartition,
     pub(super) incarnation: u64,
     pub(super) offset: i64,
+    /// The epoch of the leader that gets the fetch, or -1.
+    pub(super) leader_epoch: i32,
 }
 
 #[derive(Debug)]
@@ -94,6 +117,9 @@ pub(super) struct Consumer {
     /// The ListOffsets requests in flight, including those whose lookup was cancelled.
     lookup_requests: BTreeMap<u64, TopicPartition>,
     last_lookup_id: u64,
+    pub(super) epochs: LeaderEpochs,
+    /// The last truncation of each partition after which the consumer has continued, until the caller takes it.
+    pub(super) truncations: BTreeMap<TopicPartition, Truncation>,
 }
 
 impl Consumer {
@@ -108,6 +134,8 @@ impl Consumer {
             lookups: BTreeMap::new(),
             lookup_requests: BTreeMap::new(),
             last_lookup_id: 0,
+            epochs: LeaderEpochs::default(),
+            truncations: BTreeMap::new(),
         }
     }
 
@@ -206,6 +234,7 @@ impl Consumer {
             last_stable: None,
             error: None,
             is_out_of_range: false,
+            truncation: None,
             in_flight: false,
             retry_at: now,
             last_error: None,
@@ -262,8 +291,9 @@ impl Consumer {
         let requester = lookup.requester;
         lookup.in_flight_id = None;
         let failure = match result {
-            Ok(Outcome::Offset { offset: Some(offset), .. }) => {
+            Ok(Outcome::Offset { offset: Some(offset), leader_epoch, .. }) => {
                 self.lookups.remove(&tp);
+                self.epochs.reset(tp.clone(), offset.0, leader_epoch);
                 self.read(now, tp, offset);
                 self.finish(requester, done);
                 return;
@@ -396,6 +426,38 @@ impl Consumer {
         self.assigned.iter().filter(|(_, state)| state.is_out_of_range).map(|(tp, _)| tp.clone()).collect()
     }
 
+    pub(super) fn truncation(&self, tp: &TopicPartition) -> Option<&Truncation> {
+        self.assigned.get(tp)?.truncation.as_ref()
+    }
+
+    /// Moves each position that a truncation has made invalid back to where the log diverges.
+    pub(super) fn continue_after_truncations(&mut self) {
+        for (tp, state) in &mut self.assigned {
+            if let Some(truncation) = state.truncation.take() {
+                state.position = truncation.diverges_at.0;
+                state.fetched = state.position;
+                state.is_out_of_range = false;
+                state.error = None;
+                self.truncations.insert(tp.clone(), truncation);
+            }
+        }
+    }
+
+    /// Returns the leader epoch of a position, or -1.
+    pub(super) fn leader_epoch(&self, topic: &str, partition: i32, position: Offset) -> i32 {
+        self.epochs.get(&(topic.to_owned(), partition), position.0).unwrap_or(-1)
+    }
+
+    /// Pairs offsets with their epochs when a commit starts. By the time it is sent, a truncation may have given the
+    /// same offsets to other records.
+    pub(super) fn with_epochs(&self, offsets: Vec<OffsetToCommit>) -> Vec<(OffsetToCommit, i32)> {
+        let pair = |offset: OffsetToCommit| {
+            let epoch = self.leader_epoch(&offset.topic, offset.partition, offset.next);
+            (offset, epoch)
+        };
+        offsets.into_iter().map(pair).collect()
+    }
+
     /// Completes the pending poll with `result`.
     pub(super) fn interrupt(&mut self, result: Result<Outcome, Failure>, done: &mut Vec<Completion>) {
         done.extend(self.poll.take().map(|poll| (poll.call, result)));
@@ -440,7 +502,12 @@ impl Consumer {
             state.buffered.is_empty() && !state.in_flight && state.error.is_none() && now >= state.retry_at
         });
         let mut wanted: Vec<_> = idle
-            .map(|(tp, state)| FetchTarget { tp: tp.clone(), incarnation: state.incarnation, offset: state.fetched })
+            .map(|(tp, state)| FetchTarget {
+                tp: tp.clone(),
+                incarnation: state.incarnation,
+                offset: state.fetched,
+                leader_epoch: -1,
+            })
             .collect();
         let served = wanted.partition_point(|wanted| Some(&wanted.tp) <= self.served.as_ref());
         wanted.rotate_left(served);
@@ -495,7 +562,14 @@ impl Consumer {
         let (topic, partition) = &wanted.tp;
         let known = ErrorCode::from_code(data.error_code);
         state.is_out_of_range = known == Some(ErrorCode::OffsetOutOfRange);
+        state.truncation = None;
         match known.unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
+                state.on_diverged(wanted, data.diverging_epoch.end_offset, retry_at);
+                let EpochEndOffset { epoch, end_offset } = data.diverging_epoch;
+                self.epochs.on_diverged(&wanted.tp, end_offset.min(wanted.offset), epoch);
+                false
+            }
             ErrorCode::None => {
                 state.high_watermark = Some(Offset(data.high_watermark)).filter(|at| at.0 >= 0);
                 state.last_stable = Some(Offset(data.last_stable_offset)).filter(|at| at.0 >= 0);
@@ -504,7 +578,7 @@ impl Consumer {
                 let aborted = AbortedTransactions::new(aborted.unwrap_or_default());
                 let records = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
                 match decode(&wanted.tp, topic_id, wanted.offset, records, aborted, budget) {
-                    Ok(Fetched { records, next }) => {
+                    Ok(Fetched { records, next, batches }) => {
                         if next == wanted.offset && end > wanted.offset {
                             // The response was empty before the readable end. Back off to avoid a busy loop.
                             state.retry_at = retry_at;
@@ -514,6 +588,7 @@ impl Consumer {
                         if state.buffered.is_empty() {
                             state.position = next;
                         }
+                        self.epochs.on_fetched((&wanted.tp, topic_id), (wanted.offset, wanted.leader_epoch), &batches);
                     }
                     Err(damage) => {
                         let message = format!("cannot read {topic}-{partition} at offset {}: {damage}", wanted.offset);

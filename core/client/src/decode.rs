@@ -27,6 +27,8 @@ pub(super) struct Fetched {
     pub(super) records: VecDeque<Consumed>,
     /// The offset to fetch next.
     pub(super) next: i64,
+    /// The value of `next` after each batch, and the batch's leader epoch.
+    pub(super) batches: Vec<(i64, i32)>,
 }
 
 /// Decodes the records at or after `from`, which may lie inside the first batch.
@@ -41,13 +43,15 @@ pub(super) fn decode(
     mut aborted: AbortedTransactions,
     budget: &mut usize,
 ) -> Result<Fetched, Damage> {
-    let mut fetched = Fetched { records: VecDeque::new(), next: from };
+    let mut fetched = Fetched { records: VecDeque::new(), next: from, batches: Vec::new() };
     for view in views(bytes, Check::Crc) {
         if *budget == 0 {
             break;
         }
         let (count, next) = (fetched.records.len(), fetched.next);
+        let epoch = view.as_ref().map_or(-1, StoredView::leader_epoch);
         match view.and_then(|view| fetched.add_batch((tp, topic_id), &view, aborted.advance(&view), budget)) {
+            Ok(()) if fetched.next > next => fetched.batches.push((fetched.next, epoch)),
             Ok(()) => {}
             Err(damage) if next == from => return Err(damage),
             Err(_) => {

@@ -60,10 +60,10 @@ impl Fetcher {
         net: &mut Connections,
         out: &mut Vec<Effect>,
     ) {
-        let mut by_leader: VecMap<Node, Vec<(FetchTarget, i32)>> = VecMap::new();
+        let mut by_leader: VecMap<Node, Vec<FetchTarget>> = VecMap::new();
         for wanted in consumer.wanted(now) {
-            if let Some((leader, epoch)) = metadata.leader(now, &wanted.tp.0, wanted.tp.1) {
-                by_leader.get_or_default(leader).push((wanted, epoch));
+            if let Some((leader, leader_epoch)) = metadata.leader(now, &wanted.tp.0, wanted.tp.1) {
+                by_leader.get_or_default(leader).push(FetchTarget { leader_epoch, ..wanted });
             }
         }
         for (leader, wanted) in by_leader {
@@ -74,19 +74,21 @@ impl Fetcher {
             let wait = self.max_wait.min(consumer.remaining_wait(now));
             let mut topics: Vec<FetchTopic> = Vec::new();
             let mut version_max = i16::MAX;
-            for (wanted, epoch) in &wanted {
+            for wanted in &wanted {
                 let (topic, partition) = &wanted.tp;
+                let topic_id = metadata.topic_id(topic).unwrap_or(TopicId::ZERO);
+                let last_epoch = consumer.epochs.on_fetch(&wanted.tp, topic_id, wanted.offset, wanted.leader_epoch);
                 let part = FetchPartition {
                     partition: *partition,
-                    current_leader_epoch: *epoch,
+                    current_leader_epoch: wanted.leader_epoch,
                     fetch_offset: wanted.offset,
+                    last_fetched_epoch: last_epoch.unwrap_or(-1),
                     partition_max_bytes: self.partition_max_bytes,
                     ..FetchPartition::default()
                 };
                 match topics.iter_mut().find(|known| known.topic == *topic) {
                     Some(known) => known.partitions.push(part),
                     None => {
-                        let topic_id = metadata.topic_id(topic).unwrap_or(TopicId::ZERO);
                         if topic_id == TopicId::ZERO {
                             version_max = limits::FETCH_VERSION_WITH_NAMES;
                         }
@@ -104,7 +106,6 @@ impl Fetcher {
             };
             let request = Outgoing { extra_timeout: wait, version_max, ..Outgoing::new(body) };
             self.last_request += 1;
-            let wanted: Vec<FetchTarget> = wanted.into_iter().map(|(wanted, _)| wanted).collect();
             for wanted in &wanted {
                 consumer.sent(wanted);
             }

@@ -65,11 +65,11 @@ pub(super) fn to_body(request: &GroupRequest) -> RequestBody {
                 .into()
         }
         GroupRequest::SetOffsets { group, offsets } => {
-            let partitions = offsets.iter().map(|GroupOffset { topic, partition, next, metadata }| {
+            let partitions = offsets.iter().map(|GroupOffset { topic, partition, next, metadata, leader_epoch }| {
                 let partition = OffsetCommitRequestPartition {
                     partition_index: *partition,
                     committed_offset: next.0,
-                    committed_leader_epoch: -1,
+                    committed_leader_epoch: leader_epoch.unwrap_or(-1),
                     committed_metadata: metadata.clone(),
                 };
                 (topic, partition)
@@ -176,16 +176,30 @@ pub(super) fn offset_fetch_error(response: &OffsetFetchResponse) -> i16 {
     }
 }
 
+/// Returns the committed offsets in a response of any version.
+pub(super) fn fetched_offsets(response: &OffsetFetchResponse) -> impl Iterator<Item = GroupOffset> {
+    let offset = |topic: &String, partition, next, epoch: i32, metadata: &Option<String>| GroupOffset {
+        topic: topic.clone(),
+        partition,
+        next: Offset(next),
+        metadata: metadata.clone(),
+        leader_epoch: (epoch >= 0).then_some(epoch),
+    };
+    let several = response.groups.iter().take(1).flat_map(|group| &group.topics).flat_map(move |topic| {
+        topic.partitions.iter().map(move |it| {
+            offset(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, &it.metadata)
+        })
+    });
+    let one = response.topics.iter().flat_map(move |topic| {
+        topic.partitions.iter().map(move |it| {
+            offset(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, &it.metadata)
+        })
+    });
+    several.chain(one).filter(|it| it.next.0 >= 0)
+}
+
 fn committed_offsets(response: &OffsetFetchResponse, with_metadata: bool) -> Outcome {
-    let several = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
-        topic.partitions.iter().map(|one| (&topic.name, one.partition_index, one.committed_offset, &one.metadata))
-    });
-    let one = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|one| (&topic.name, one.partition_index, one.committed_offset, &one.metadata))
-    });
-    let offsets = several.chain(one).filter(|(_, _, next, _)| *next >= 0).map(|(topic, partition, next, metadata)| {
-        GroupOffset { topic: topic.clone(), partition, next: Offset(next), metadata: metadata.clone() }
-    });
+    let offsets = fetched_offsets(response);
     match with_metadata {
         true => Outcome::GroupOffsets { offsets: offsets.collect() },
         false => Outcome::Positions { positions: offsets.map(|it| (it.topic, it.partition, it.next)).collect() },

@@ -48,6 +48,7 @@ mod coordinator_link;
 pub mod coverage;
 mod decode;
 mod deliver;
+mod epochs;
 mod fetch;
 mod group;
 mod group_admin;
@@ -95,6 +96,7 @@ pub use api::{NodeDescription, NodeOperation};
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};
+pub use epochs::Truncation;
 #[doc(hidden)]
 pub use partitioner::partition_of;
 // So that an application depends only on this crate.
@@ -151,6 +153,7 @@ pub struct Client {
     open: call_set::CallSet,
     may_create: bool,
     out_of_range_reset: Option<OffsetSpec>,
+    continues_after_truncation: bool,
     wake_at: Option<Instant>,
 }
 
@@ -173,6 +176,7 @@ impl Client {
             open: call_set::CallSet::default(),
             may_create: config.allow_auto_topic_creation,
             out_of_range_reset: None,
+            continues_after_truncation: false,
             wake_at: None,
             config,
         }
@@ -200,6 +204,35 @@ impl Client {
     /// Returns the positions that the group member has given up since the last call, because they were out of range.
     pub fn take_abandoned_positions(&mut self) -> BTreeMap<(String, i32), Offset> {
         self.group.as_mut().map(|group| std::mem::take(&mut group.abandoned_positions)).unwrap_or_default()
+    }
+
+    /// Makes a consumer without a group continue where a truncated log diverges, as a group member always does
+    /// (KIP-320). By default its polls fail with OFFSET_OUT_OF_RANGE, and [`Self::truncation`] has the details.
+    pub fn continue_after_truncation(&mut self) {
+        self.continues_after_truncation = true;
+    }
+
+    /// Returns the truncations after which the consumer has continued since the last call. Polls return those offsets
+    /// again, so the caller must not commit what it had derived from the lost records.
+    pub fn take_truncations(&mut self) -> Vec<Truncation> {
+        std::mem::take(&mut self.consumer.truncations).into_values().collect()
+    }
+
+    /// Returns the truncation that has made one of the [`Self::out_of_range_partitions`] out of range, if any.
+    pub fn truncation(&self, topic: &str, partition: i32) -> Option<&Truncation> {
+        self.consumer.truncation(&(topic.to_owned(), partition))
+    }
+
+    /// Returns the leader epoch of a position that the consumer has reached. Commits include it. A caller that stores
+    /// positions elsewhere stores it too, for [`Self::set_leader_epoch`].
+    pub fn leader_epoch(&self, topic: &str, partition: i32, position: Offset) -> Option<i32> {
+        self.consumer.epochs.get(&(topic.to_owned(), partition), position.0)
+    }
+
+    /// Sets the leader epoch of a position that is about to be assigned, so that the consumer notices an earlier
+    /// truncation. It forgets the partition's other epochs.
+    pub fn set_leader_epoch(&mut self, topic: &str, partition: i32, position: Offset, epoch: Option<i32>) {
+        self.consumer.epochs.reset((topic.to_owned(), partition), position.0, epoch.unwrap_or(-1));
     }
 
     /// Moves the defensive branches that the client has reached to `reached`.
@@ -356,7 +389,7 @@ impl Client {
                 offsets.retain(|it| {
                     it.topic_id == TopicId::ZERO || self.metadata.topic_id(&it.topic).is_none_or(|id| id == it.topic_id)
                 });
-                self.transactions.send_offsets((mono, call), offsets, group, done)?;
+                self.transactions.send_offsets((mono, call), self.consumer.with_epochs(offsets), group, done)?;
             }
             Operation::CommitTransaction => self.transactions.commit((mono, call), producer)?,
             Operation::AbortTransaction => self.transactions.abort((mono, call), producer, done)?,
@@ -373,7 +406,10 @@ impl Client {
                 let is_in_group = self.is_in_group();
                 ShareConsumer::start(&mut self.share, (now, call), *operation, (&self.config, is_in_group), done)?;
             }
-            Operation::Commit { at } => self.group.as_mut().ok_or_else(no_group)?.commit(mono, call, at, done),
+            Operation::Commit { at } => {
+                let at = at.map(|offsets| self.consumer.with_epochs(offsets));
+                self.group.as_mut().ok_or_else(no_group)?.commit(mono, call, at, done);
+            }
             Operation::Unsubscribe { for_good } => {
                 self.group.as_mut().ok_or_else(no_group)?.leave(mono, call, for_good, done);
                 self.consumer.assign_for_group(mono, Vec::new(), done);
@@ -401,12 +437,18 @@ impl Client {
                     |transactional_id| AdminRequest::Transaction(TransactionRequest::Fence { transactional_id });
                 self.calls.begin_all(mono, &Owner::Caller(call), transactional_ids.into_iter().map(fence).collect());
             }
-            operation => {
-                let request = AdminRequest::of(operation, self.may_create, self.consumer.isolation_level());
-                self.calls.begin(mono, &Owner::Caller(call), request);
-            }
+            operation => self.start_admin(mono, call, operation),
         }
         Ok(())
+    }
+
+    fn start_admin(&mut self, now: Instant, call: CallId, mut operation: Operation) {
+        if let Operation::AlterGroupOffsets { offsets, .. } = &mut operation {
+            // A listed epoch may belong to another offset or another cluster by now.
+            offsets.iter_mut().for_each(|it| it.leader_epoch = self.leader_epoch(&it.topic, it.partition, it.next));
+        }
+        let request = AdminRequest::of(operation, self.may_create, self.consumer.isolation_level());
+        self.calls.begin(now, &Owner::Caller(call), request);
     }
 
     /// Whether the client has a membership that a new one must not replace.
@@ -471,6 +513,9 @@ impl Client {
             RequestTag::Produce(number) => self.delivery.on_result(now, number, result, &mut self.metadata, done),
             RequestTag::Fetch(number) => {
                 self.fetcher.on_result(now, number, &result, &mut self.consumer, &mut self.metadata);
+                if self.continues_after_truncation || self.group.is_some() {
+                    self.consumer.continue_after_truncations();
+                }
             }
             RequestTag::Share(number) => {
                 if let Some(share) = &mut self.share {

@@ -10,3 +10,4 @@ mod recovery;
 mod requests;
 mod support;
 mod transactions;
+mod truncation;

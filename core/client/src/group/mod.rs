@@ -21,7 +21,7 @@ use super::assignors::{Subscription, decode_assignment};
 use super::connections::{Connections, GroupApi, Lost};
 use super::consumer::{Consumer, UNKNOWN};
 use super::coordinator_link::{error_of, is_coordinator_error};
-use super::groups::offset_fetch_error;
+use super::groups::{fetched_offsets, offset_fetch_error};
 use super::heartbeat::{self, HeartbeatMember};
 use super::member::{Event, Member};
 use super::metadata::Metadata;
@@ -55,8 +55,8 @@ enum Stage {
 struct Commit {
     call: CallId,
     until: Instant,
-    /// The offsets to commit. `None` means the current positions.
-    at: Option<Vec<OffsetToCommit>>,
+    /// The offsets to commit, with their leader epochs. `None` means the current positions.
+    at: Option<Vec<(OffsetToCommit, i32)>>,
 }
 
 #[derive(Debug)]
@@ -84,8 +84,8 @@ pub(super) struct GroupConsumer {
     /// When `Subscribe` completes even if start offsets are unresolved. Set once an assignment has arrived.
     subscribe_deadline: Option<Instant>,
     commit: Option<Commit>,
-    /// The offsets of the commit in progress.
-    committing: Vec<Progress>,
+    /// The offsets of the commit in progress, with their leader epochs.
+    committing: Vec<(Progress, i32)>,
     /// The fatal error that ended the membership, until a poll reports it.
     failed: Option<Failure>,
     /// The same error if it was a failed authentication or authorization. Later commits fail with it too.
@@ -172,7 +172,7 @@ impl GroupConsumer {
         &mut self,
         now: Instant,
         call: CallId,
-        at: Option<Vec<OffsetToCommit>>,
+        at: Option<Vec<(OffsetToCommit, i32)>>,
         done: &mut Vec<Completion>,
     ) {
         if let Some(failure) = &self.denial {
@@ -214,24 +214,28 @@ impl GroupConsumer {
         self.member.is_gone() && self.call.is_none() && self.commit.is_none() && self.failed.is_none()
     }
 
-    /// Returns the positions in the assigned partitions, except those still being looked up.
-    fn positions(&self, consumer: &Consumer) -> Vec<Progress> {
+    /// Returns the positions in the assigned partitions and their leader epochs, except those still being looked up.
+    fn positions(&self, consumer: &Consumer) -> Vec<(Progress, i32)> {
         consumer
             .progress()
             .into_iter()
             .filter(|at| at.position != UNKNOWN && self.owned.contains_key(&(at.topic.clone(), at.partition)))
+            .map(|at| {
+                let epoch = consumer.leader_epoch(&at.topic, at.partition, at.position);
+                (at, epoch)
+            })
             .collect()
     }
 
     /// Returns the offset to commit, or `None` if the partition was reassigned or its topic was recreated.
-    fn committable(&self, offset: OffsetToCommit) -> Option<Progress> {
+    fn committable(&self, (offset, epoch): (OffsetToCommit, i32)) -> Option<(Progress, i32)> {
         let OffsetToCommit { topic, topic_id, partition, next: position } = offset;
         let tp = (topic, partition);
         let id = self.owned.get(&tp)?;
         // Old brokers do not report topic ids.
         let is_same = *id == topic_id || [*id, topic_id].contains(&TopicId::ZERO);
         let is_same = is_same || self.mutants.planted(Mutant::TopicByName);
-        is_same.then_some(Progress { topic: tp.0, partition, position, high_watermark: None })
+        is_same.then_some((Progress { topic: tp.0, partition, position, high_watermark: None }, epoch))
     }
 
     /// Advances the state machine and sends the requests that are due.
@@ -568,12 +572,16 @@ impl GroupConsumer {
             self.member.link_mut().retry_later(now, error_of(error));
             return;
         }
-        let known = offsets::fetched(response);
+        let known = fetched_offsets(response).map(|it| ((it.topic, it.partition), (it.next, it.leader_epoch)));
+        let known = known.filter(|(tp, _)| new.contains(tp)).collect_map();
+        for (tp, (offset, epoch)) in &known {
+            consumer.epochs.reset(tp.clone(), offset.0, epoch.unwrap_or(-1));
+        }
         let out_of_range = std::mem::take(&mut self.out_of_range);
         let from = |tp: &TopicPartition| match known.get(tp) {
             _ if out_of_range.contains(tp) && self.mutants.planted(Mutant::OutOfRangeSkipsLog) => OffsetSpec::Latest,
             _ if out_of_range.contains(tp) => self.out_of_range_reset,
-            Some(offset) => OffsetSpec::Offset(Offset(*offset)),
+            Some((offset, _)) => OffsetSpec::Offset(*offset),
             None => self.config.reset,
         };
         let added: Vec<Assignment> =
@@ -609,6 +617,7 @@ impl GroupConsumer {
     fn committed(&mut self, now: Instant, result: Result<ResponseBody, Lost>, done: &mut Vec<Completion>) {
         let sent = std::mem::take(&mut self.committing);
         let again = if self.stage == Stage::Revoking { sent.clone() } else { Vec::new() };
+        let sent = sent.into_iter().map(|(at, _)| at).collect();
         let result = match result {
             Ok(ResponseBody::OffsetCommit(response)) => offsets::accepted(&response, sent, &self.owned),
             Ok(_) => Err(ErrorCode::UnknownServerError),

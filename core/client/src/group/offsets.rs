@@ -7,13 +7,12 @@ use crate::connections::Outgoing;
 use crate::coordinator_link::error_of;
 use crate::groups::VERSION_WITH_NAMES;
 use crate::producer::TopicPartition;
-use tidelog_protocol::collections::{CollectTree, group_by_key};
+use tidelog_protocol::collections::group_by_key;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    OffsetFetchResponse,
 };
 
 pub(super) fn fetch_request(group_id: &str, partitions: &BTreeSet<TopicPartition>, level: IsolationLevel) -> Outgoing {
@@ -41,25 +40,14 @@ pub(super) fn fetch_request(group_id: &str, partitions: &BTreeSet<TopicPartition
     Outgoing { version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) }
 }
 
-/// Returns the committed offsets in a response of any version.
-pub(super) fn fetched(response: &OffsetFetchResponse) -> BTreeMap<TopicPartition, i64> {
-    let several = response.groups.iter().take(1).flat_map(|group| &group.topics).flat_map(|topic| {
-        topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-    });
-    let one = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
-    });
-    several.chain(one).filter(|(_, offset)| *offset >= 0).collect_map()
-}
-
 pub(super) fn commit_request(
     member: GroupMetadata,
-    positions: &[Progress],
+    positions: &[(Progress, i32)],
     ids: &BTreeMap<TopicPartition, TopicId>,
 ) -> Outgoing {
     let mut topics: BTreeMap<&String, OffsetCommitRequestTopic> = BTreeMap::new();
     let mut version_max = i16::MAX;
-    for at in positions {
+    for (at, epoch) in positions {
         let id = ids.get(&(at.topic.clone(), at.partition)).copied().unwrap_or_default();
         if id == TopicId::ZERO {
             version_max = VERSION_WITH_NAMES;
@@ -72,7 +60,7 @@ pub(super) fn commit_request(
         topic.partitions.push(OffsetCommitRequestPartition {
             partition_index: at.partition,
             committed_offset: at.position.0,
-            committed_leader_epoch: -1,
+            committed_leader_epoch: *epoch,
             committed_metadata: None,
         });
     }

@@ -52,7 +52,8 @@ enum State {
 struct PendingOffsets {
     call: CallId,
     deadline: Instant,
-    offsets: Vec<OffsetToCommit>,
+    /// Each offset with its leader epoch.
+    offsets: Vec<(OffsetToCommit, i32)>,
     group: GroupMetadata,
 }
 
@@ -151,7 +152,7 @@ impl Transactions {
     pub(super) fn send_offsets(
         &mut self,
         (now, call): (Instant, CallId),
-        offsets: Vec<OffsetToCommit>,
+        offsets: Vec<(OffsetToCommit, i32)>,
         group: GroupMetadata,
         done: &mut Vec<Completion>,
     ) -> Result<(), Failure> {

@@ -37,7 +37,7 @@ pub(super) enum Request {
     InitProducerId,
     AddPartitions(Vec<TopicPartition>),
     AddOffsets { group: String },
-    CommitOffsets { offsets: Vec<OffsetToCommit>, group: GroupMetadata },
+    CommitOffsets { offsets: Vec<(OffsetToCommit, i32)>, group: GroupMetadata },
     EndTxn { commit: bool },
 }
 
@@ -65,7 +65,7 @@ impl Request {
                 sorted_distinct(all.iter().map(|it| &*it.0))
             }
             (ErrorCode::TopicAuthorizationFailed, Self::CommitOffsets { offsets, .. }) => {
-                sorted_distinct(offsets.iter().map(|it| &*it.topic))
+                sorted_distinct(offsets.iter().map(|(it, _)| &*it.topic))
             }
             (ErrorCode::GroupAuthorizationFailed, Self::AddOffsets { group }) => [group.as_str()].into(),
             (ErrorCode::GroupAuthorizationFailed, Self::CommitOffsets { group, .. }) => [group.group.as_str()].into(),
@@ -138,11 +138,12 @@ pub(crate) fn txn_topics(partitions: &[TopicPartition]) -> Vec<TxnTopic> {
     topics.collect()
 }
 
-fn offset_topics(offsets: &[OffsetToCommit]) -> Vec<TxnOffsetCommitRequestTopic> {
+fn offset_topics(offsets: &[(OffsetToCommit, i32)]) -> Vec<TxnOffsetCommitRequestTopic> {
     let mut partitions = Vec::new();
-    for offset in offsets {
+    for (offset, epoch) in offsets {
         let mut partition = TxnOffsetCommitRequestPartition::default();
         (partition.partition_index, partition.committed_offset) = (offset.partition, offset.next.0);
+        partition.committed_leader_epoch = *epoch;
         partitions.push((&offset.topic, partition));
     }
     let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
