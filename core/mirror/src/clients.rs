@@ -75,6 +75,10 @@ impl Clients {
         &self.links[role as usize].0.client
     }
 
+    pub(crate) fn client_mut(&mut self, role: Role) -> &mut Client {
+        &mut self.links[role as usize].0.client
+    }
+
     /// Starts an operation whose result is of no interest.
     pub(crate) fn send(&mut self, role: Role, operation: Operation) {
         self.links[role as usize].0.call(operation);

@@ -33,6 +33,9 @@ pub struct Committed {
     pub progress: Progress,
     /// For each input, the id of the topic that the positions belong to.
     pub topic_ids: Vec<String>,
+    /// For each input, the leader epoch of the position in each partition, if it is known.
+    #[serde(default)]
+    pub leader_epochs: Vec<Vec<Option<i32>>>,
     /// The totals.
     pub counters: Counters,
     /// The last [`Binding::accepted_gaps`](crate::Binding::accepted_gaps) that the query has acted on.

@@ -75,6 +75,10 @@ impl Target for Intake<'_> {
         false
     }
 
+    fn can_rewind(&self, input: usize, partition: u32) -> bool {
+        self.read.queued.get(&(input, partition)).is_none_or(VecDeque::is_empty)
+    }
+
     fn push(&mut self, input: usize, record: Record) {
         self.read.queued.entry((input, record.partition)).or_default().push_back(record.offset);
         self.engine.push(input, record);

@@ -112,6 +112,37 @@ fn gap_fails_the_query_until_resume_accepts_it() {
 }
 
 #[test]
+fn running_query_continues_where_its_truncated_input_diverges() {
+    let mut world = World::with_brokers(3);
+    world.sql(SUM);
+    process(&mut world, 1, 1);
+    process(&mut world, 2, 2);
+    world.recover_input();
+    process(&mut world, 10, 3);
+    assert_eq!(world.output(), [1, 3, 13]);
+    assert!(world.process.log.contains("in-0 was truncated, and has lost its records at offsets 0 to 1"));
+}
+
+#[test]
+fn paused_query_continues_where_its_truncated_input_diverges() {
+    for has_read in [true, false] {
+        let mut world = World::with_brokers(3);
+        world.produce(0, &[9]);
+        world.sql(FILTER);
+        world.produce(0, if has_read { &[-1] } else { &[] });
+        world.wait_for(|status| status.lag == Some(0) && status.counters.read == u64::from(has_read));
+        world.pass(200);
+        pause(&mut world);
+        world.recover_input();
+        world.produce(0, &[10, 20, 30]);
+        world.sql("RESUME ALL;");
+        let status = world.wait_for(|status| status.counters.written > 0 && status.lag == Some(0));
+        assert_eq!(world.output(), [10, 20, 30]);
+        assert_eq!(status.counters.errors["truncation"], 1);
+    }
+}
+
+#[test]
 fn recreated_input_fails_the_query_until_its_stream_is_replaced() {
     let mut world = running(SUM);
     world.recreate("in");

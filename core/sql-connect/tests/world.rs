@@ -1,8 +1,9 @@
 //! A broker, a worker, and a client that runs statements as a server does.
 
+use tidelog_client::call::{self, Output};
 use tidelog_client::{
-    Assignment, CallId, Client, Config, Consumed, Effect, Failure, Input, IsolationLevel, OffsetSpec, Operation,
-    Outcome, Record,
+    Assignment, CallId, Client, Config, Consumed, Effect, Election, ErrorCode, Failure, Input, IsolationLevel,
+    OffsetSpec, Operation, Outcome, PartitionResult, Record,
 };
 use tidelog_connect::WorkerInput;
 use tidelog_connect::shared::{SharedRequest, SharedResponse, SharedWrite};
@@ -40,9 +41,13 @@ impl Drop for World {
 impl World {
     /// Starts with the topics `in` and `out`, and the stream `s` on the first.
     pub(crate) fn new() -> Self {
-        let mut cluster = TestCluster::empty(1);
+        Self::with_brokers(1)
+    }
+
+    pub(crate) fn with_brokers(brokers: u32) -> Self {
+        let mut cluster = TestCluster::empty(brokers);
         cluster.checks_invariants = false;
-        cluster.start(NodeId(1), Default::default(), 1);
+        (1..=brokers).for_each(|node| cluster.start(NodeId(node), Default::default(), 1));
         cluster.settle();
         cluster.ready();
         let mut net = Network { cluster, wires: 0 };
@@ -105,6 +110,28 @@ impl World {
     pub(crate) fn recreate(&mut self, name: &str) {
         self.run(Operation::DeleteTopic { name: name.to_owned() });
         self.create(name, 1);
+    }
+
+    /// Makes `in` lose all its records in a forced recovery. It needs three brokers.
+    pub(crate) fn recover_input(&mut self) {
+        let Outcome::Cluster { topics, .. } = self.run(Operation::Describe { topics: Some(vec!["in".to_owned()]) })
+        else {
+            panic!()
+        };
+        let node = NodeId(topics[0].partitions[0].replicas[0].cast_unsigned());
+        let stopped = self.net.cluster.stop(node);
+        self.net.cluster.lose(node);
+        let election = Election::Unclean { is_dry_run: false, may_be_empty: true };
+        let is_recovered = (0..CHECKS_MAX).any(|_| {
+            self.pass(10);
+            let result = self.run_all(vec![call::elect(election, Some(vec![("in".to_owned(), 0)])).into_operation()]);
+            Vec::<PartitionResult>::from_result(result[0].clone()).is_ok_and(|it| it[0].error == ErrorCode::None)
+        });
+        assert!(is_recovered);
+        self.net.cluster.start_again(node, stopped);
+        // The partition has forgotten the producer's sequence.
+        self.client = Client::new(self.client.config().clone());
+        self.port = Port::new(&mut self.net, |input| input);
     }
 
     /// Writes records with the key `a` and these values of `v` to a partition of `in`.

@@ -244,3 +244,24 @@ impl World {
         self.cluster.send(NODE, ConnId(1), 11, &request);
     }
 }
+
+#[test]
+fn sink_continues_where_a_truncated_log_diverges() {
+    let mut world = World::new();
+    world.start(0);
+    world.write_to(0);
+    world.pass(Duration::from_secs(60));
+    let disk = world.cluster.nodes[&NODE].disk.clone();
+    world.write_to(0);
+    world.be_away(true);
+    world.cluster.roll_back(NODE, disk);
+    world.cluster.open(NODE, 1);
+    world.write_to(0);
+    world.write_to(0);
+    world.tasks[0].put.clear();
+    world.be_away(false);
+    world.pass(Duration::from_secs(20));
+    assert_eq!(world.tasks[0].put, Vec::from_iter((10..30).map(|offset| (0, offset))));
+    let is_warning = |it: &FromTask| matches!(it, FromTask::Warning(text) if text.starts_with("t-0 was truncated"));
+    assert!(world.tasks[0].messages.iter().any(is_warning));
+}

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 use tidelog_core::client::call;
-use tidelog_core::id::Offset;
+use tidelog_core::id::{NodeId, Offset};
 use tidelog_core::time::Duration;
 use tidelog_proxy::Input;
 
@@ -14,6 +14,25 @@ fn partitions(indexes: &[i32]) -> Json {
 
 fn offset(offset: i64) -> Json {
     json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": offset }] })
+}
+
+#[test]
+fn instance_continues_where_a_truncated_log_diverges() {
+    let mut it = Fixture::new(1, |_| {});
+    it.write(0, &["1"]);
+    let path = it.instance("a", false);
+    it.ok(&format!("POST {path}/assignments"), partitions(&[0]));
+    let disk = it.admin().1.nodes[&NodeId(1)].disk.clone();
+    it.write(0, &["2"]);
+    assert_eq!(it.values(&path, ""), json!([1, 2]));
+    it.ok(&format!("POST {path}/offsets"), "");
+    let (admin, cluster) = it.admin();
+    assert!(admin.request(cluster, call::list_group_offsets("g"))[0].leader_epoch.is_some());
+    cluster.roll_back(NodeId(1), disk);
+    admin.disconnect(cluster);
+    it.write(0, &["3", "4"]);
+    it.disconnect();
+    assert_eq!(it.values(&path, "timeout=5000"), json!([3, 4]));
 }
 
 /// KR 432.

@@ -100,6 +100,11 @@ impl Fixture {
         Ok(schemas::Response { status, body: body.to_string().into() })
     }
 
+    /// Breaks the proxy's connections.
+    pub(super) fn disconnect(&mut self) {
+        self.wire.disconnect(&mut self.registries.cluster).into_iter().for_each(|input| self.step(Input::Net(input)));
+    }
+
     pub(super) fn pass(&mut self, millis: u64) {
         for _ in 0..millis.div_ceil(20) {
             self.registries.cluster.pass(Duration::from_millis(20));

@@ -219,6 +219,13 @@ impl TestCluster {
         self.settle();
     }
 
+    /// Restarts a single broker on an earlier copy of its disk, which truncates its logs.
+    pub(crate) fn roll_back(&mut self, node: NodeId, disk: MemoryDisk) {
+        let test_node = self.stop(node);
+        self.start_again(node, TestNode { disk, ..test_node });
+        self.ready();
+    }
+
     pub(crate) fn restart(&mut self, node: NodeId) {
         let test_node = self.stop(node);
         self.start_again(node, test_node);

@@ -223,6 +223,9 @@ impl Attempt {
 
     fn advance(&mut self, now: Now, actions: &mut Actions, out: &mut Vec<TaskEffect>) -> Result<(), End> {
         loop {
+            if let Flow::Sink(sink) = &mut self.flow {
+                sink.on_truncations(&self.link.client.take_truncations(), actions)?;
+            }
             for (call, result) in self.link.take_completed() {
                 if call == INIT_CALL {
                     result.map_err(|failure| transactions::end("cannot initialize transactions", &failure))?;

@@ -1,4 +1,5 @@
-//! The source offsets that the runtime stores. They are those of MirrorMaker 2, with the ids of both topics added.
+//! The source offsets that the runtime stores. They are those of MirrorMaker 2, with the ids of both topics and the
+//! leader epoch added.
 
 use serde_json::Value as Json;
 use tidelog_client::OffsetSpec;
@@ -10,6 +11,7 @@ use crate::formats::TopicIds;
 pub(crate) const EXPECTED: &str = "the partition must have \"cluster\", \"topic\" and \"partition\", and the \
      offset must have \"offset\", the offset of the last copied record or -1";
 const ID_KEYS: [&str; 2] = ["topic_id", "target_topic_id"];
+const EPOCH_KEY: &str = "leader_epoch";
 
 /// The name of a source topic, and the index of a partition.
 pub(crate) type PartitionKey = (String, i32);
@@ -46,7 +48,12 @@ pub(super) fn partition(cluster: &str, (topic, index): &PartitionKey) -> SourceP
     fields.map(|(key, value)| (key.to_owned(), value)).into()
 }
 
-pub(super) fn offset(next: Offset, ids: TopicIds) -> SourceOffset {
+pub(super) fn leader_epoch(offset: &SourceOffset) -> Option<i32> {
+    offset.get(EPOCH_KEY)?.as_i64()?.try_into().ok()
+}
+
+pub(super) fn offset(next: Offset, ids: TopicIds, leader_epoch: Option<i32>) -> SourceOffset {
+    let epoch = leader_epoch.map(|epoch| (EPOCH_KEY, epoch.into()));
     let ids = ID_KEYS.into_iter().zip(ids.map(|id| Json::from(format!("{:032x}", u128::from_be_bytes(id.0)))));
-    ids.chain([("offset", (next.0 - 1).into())]).map(|(key, value)| (key.to_owned(), value)).collect()
+    ids.chain([("offset", (next.0 - 1).into())]).chain(epoch).map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -1,7 +1,8 @@
 //! Consumes the task's source partitions, and passes their records to the runtime.
 //!
 //! A position is valid only for the pair of topics that it was reached in. The reader never passes over records
-//! silently: a position that the source no longer has is data loss.
+//! silently: a position that the source no longer has is data loss. If the source was truncated, the reader continues
+//! where its log diverges, and the target keeps its copies of the lost records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,10 +36,11 @@ struct Cursor {
 
 impl Cursor {
     /// Moves to `next`, and returns the offset to store.
-    fn advance(&mut self, next: Offset) -> Arc<SourceOffset> {
+    fn advance(&mut self, (topic, partition): &PartitionKey, next: Offset, cx: &Context) -> Arc<SourceOffset> {
         self.position.next = OffsetSpec::Offset(next);
         self.is_imported = false;
-        Arc::new(offsets::offset(next, self.position.ids))
+        let epoch = cx.clients.client(Role::Consumer).leader_epoch(topic, *partition, next);
+        Arc::new(offsets::offset(next, self.position.ids, epoch))
     }
 }
 
@@ -64,6 +66,10 @@ impl Reader {
                 *next += i64::from(cx.planted(Mutant::MirrorResumesAhead));
             }
             if cluster == cx.config.naming.source && cx.owns(&key.0, key.1) {
+                if let OffsetSpec::Offset(next) = position.next {
+                    let epoch = offsets::leader_epoch(offset);
+                    cx.clients.client_mut(Role::Consumer).set_leader_epoch(&key.0, key.1, next, epoch);
+                }
                 let is_imported = position.ids == [TopicId::ZERO; 2];
                 cursors.insert(key, Cursor { source: Arc::new(partition.clone()), position, is_imported });
             }
@@ -134,7 +140,7 @@ impl Reader {
             Some(Ok(Outcome::Polled { records, progress })) => {
                 let routes = self.routes.len();
                 let mut batch = self.copy(records, syncs, cx);
-                batch.extend(progress.into_iter().filter_map(|progress| self.skip_to(progress)));
+                batch.extend(progress.into_iter().filter_map(|progress| self.skip_to(progress, cx)));
                 // A poll that has records reports no error. Fail before sending, because a commit resets the
                 // runtime's count of failures.
                 if !cx.clients.client(Role::Consumer).out_of_range_partitions().is_empty() {
@@ -178,7 +184,7 @@ impl Reader {
             let mut remaining = &offsets[..];
             while !remaining.is_empty() {
                 let (first, count) = (cx.outbox.sent() + start as u64, chunk_len(&batch[start..]));
-                batch[start + count - 1].offset = Some(cursor.advance(Offset(remaining[count - 1] + 1)));
+                batch[start + count - 1].offset = Some(cursor.advance(&key, Offset(remaining[count - 1] + 1), cx));
                 if cx.config.emits_offset_syncs {
                     syncs.on_sent(first, route, key.1, remaining[..count].to_vec());
                 }
@@ -190,7 +196,7 @@ impl Reader {
             if let Some((raise, offset)) = raise {
                 // The cursor may still stand for the end of the partition, which has moved since.
                 if offsets.is_empty() && cursor.position.next != OffsetSpec::Offset(offset) {
-                    batch.push(SourceRecord::offset_only(Arc::clone(&cursor.source), cursor.advance(offset)));
+                    batch.push(SourceRecord::offset_only(Arc::clone(&cursor.source), cursor.advance(&key, offset, cx)));
                 }
                 self.routes.remove(&key.0);
                 self.raises.push((key.0, raise));
@@ -201,18 +207,21 @@ impl Reader {
 
     /// Stores a position that the consumer has reached without a record to copy: its start offset, or the end of
     /// transaction markers and aborted records. Their deletion would otherwise look like data loss.
-    fn skip_to(&mut self, Progress { topic, partition, position, .. }: Progress) -> Option<SourceRecord> {
+    fn skip_to(&mut self, Progress { topic, partition, position, .. }: Progress, cx: &Context) -> Option<SourceRecord> {
         self.routes.get(&topic)?;
-        let cursor = self.cursors.get_mut(&(topic, partition))?;
+        let key = (topic, partition);
+        let cursor = self.cursors.get_mut(&key)?;
         let has_moved = position.0 >= 0 && cursor.position.next != OffsetSpec::Offset(position);
-        has_moved.then(|| SourceRecord::offset_only(Arc::clone(&cursor.source), cursor.advance(position)))
+        has_moved.then(|| SourceRecord::offset_only(Arc::clone(&cursor.source), cursor.advance(&key, position, cx)))
     }
 
     fn on_out_of_range(&mut self, cx: &mut Context) -> Result<(), Error> {
         for key in cx.clients.client(Role::Consumer).out_of_range_partitions() {
-            if let Some(Cursor { position, is_imported, .. }) = self.cursors.get_mut(&key)
-                && let OffsetSpec::Offset(Offset(next)) = position.next
-            {
+            let Some(Cursor { position, is_imported, .. }) = self.cursors.get_mut(&key) else { continue };
+            if let Some(truncation) = cx.clients.client(Role::Consumer).truncation(&key.0, key.1) {
+                position.next = OffsetSpec::Offset(truncation.diverges_at);
+                cx.warn(truncation.warning());
+            } else if let OffsetSpec::Offset(Offset(next)) = position.next {
                 let cause = "its records were deleted before they were copied, or the topic was recreated";
                 let mut why = format!("the source no longer has offset {next} of {}-{}: {cause}", key.0, key.1);
                 // A deleted marker cannot be distinguished from a deleted record, so the operator must decide.

@@ -1,6 +1,7 @@
 //! Discovery, config sync, failover, and the known ways in which mirrors lose data.
 
 use tidelog_client::{GroupConfig, Operation, Outcome, Record};
+use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::Timestamp;
 
 use crate::network::{SOURCE, TARGET};
@@ -51,6 +52,27 @@ fn pattern_that_exceeds_the_backtracking_limit_fails_the_task() {
     world.mirror.start("topics=((?!b)a|aa)+c");
     world.pass(3_000);
     assert!(world.mirror.log.contains("topics: the pattern is too expensive"), "{}", world.mirror.log);
+}
+
+#[test]
+fn truncated_source_is_copied_from_where_it_diverges() {
+    for is_running in [true, false] {
+        let mut world = mirrored("");
+        let disk = world.net.clusters[SOURCE].nodes[&NodeId(1)].disk.clone();
+        world.produce(SOURCE, "t", 0, 20..23);
+        assert_copies(&mut world, 10..23);
+        if !is_running {
+            world.mirror.stop();
+            world.pass(3_000);
+        }
+        world.net.clusters[SOURCE].roll_back(NodeId(1), disk);
+        world.produce(SOURCE, "t", 0, 30..35);
+        if !is_running {
+            world.mirror.start("");
+        }
+        assert_copies(&mut world, (10..23).chain(30..35));
+        assert!(world.mirror.log.contains("t-0 was truncated, and has lost its records at offsets 20 to 22"));
+    }
 }
 
 #[test]

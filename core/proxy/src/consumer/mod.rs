@@ -63,6 +63,7 @@ impl Instance {
         let settings = cx.settings;
         let mut kafka =
             Kafka::new(number, login, Config { allow_auto_topic_creation: false, ..settings.client.clone() });
+        kafka.client().continue_after_truncation();
         kafka.send(cx, vec![Operation::SetIsolationLevel { level: settings.isolation_level }]);
         let group = GroupConfig {
             group: group.to_owned(),
@@ -121,6 +122,10 @@ impl Instance {
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>, event: Option<&Input>) -> bool {
         let reader = &mut self.consumer.reader;
         reader.kafka.drive(cx, event);
+        for truncation in reader.kafka.client().take_truncations() {
+            let names = format!("{} of group {}", quote(&self.name), quote(&reader.group.group));
+            cx.out.push(Effect::Note(format!("consumer instance {names}: {}", truncation.warning())));
+        }
         if std::mem::take(&mut self.must_rewind) && reader.has_unconfirmed_records() {
             cx.status.rewinds += 1;
             reader.undeliver(cx);

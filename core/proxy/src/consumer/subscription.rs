@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::task::{Poll, ready};
 
 use tidelog_client::call::{self, Cluster};
-use tidelog_client::{Assignment, OffsetSpec};
+use tidelog_client::{Assignment, GroupOffset, OffsetSpec};
 use tidelog_pattern::Pattern;
 use tidelog_protocol::time::{Duration, Instant};
 
-use super::reader::{Offsets, Reader};
+use super::reader::Reader;
 use super::request::TopicPartition;
 use crate::context::Context;
 use crate::kafka::Slot;
@@ -120,10 +120,14 @@ impl Assign {
         if self.starts.is_none() {
             ready!(self.commit.run(cx, reader));
             let committed =
-                ready!(reader.kafka.run(cx, &mut self.slot, || call::group_positions(&reader.group.group)))?;
-            let mut offsets: Offsets =
-                committed.into_iter().map(|(topic, index, next)| ((topic, index), next)).collect();
-            offsets.extend(reader.delivered());
+                ready!(reader.kafka.run(cx, &mut self.slot, || call::list_group_offsets(&reader.group.group)))?;
+            let mut offsets = reader.delivered();
+            for GroupOffset { topic, partition, next, leader_epoch, .. } in committed {
+                offsets.entry((topic, partition)).or_insert_with_key(|(topic, _)| {
+                    reader.kafka.client().set_leader_epoch(topic, partition, next, leader_epoch);
+                    next
+                });
+            }
             let start = |partition: &TopicPartition| Assignment {
                 topic: partition.0.clone(),
                 partition: partition.1,

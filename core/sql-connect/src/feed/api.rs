@@ -1,6 +1,6 @@
 //! The inputs, the target and the errors of a feed.
 
-use tidelog_client::{Config, Failure};
+use tidelog_client::{Config, Failure, Truncation};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Now};
 use tidelog_sql::engine::{self, Engine, Fetch, Record};
@@ -36,6 +36,11 @@ pub trait Target {
     /// all, because leaving some out discards their fetches.
     fn is_blocked(&self) -> bool {
         true
+    }
+
+    /// Returns whether the next record of a partition may have a lower offset than those that it has got.
+    fn can_rewind(&self, _input: usize, _partition: u32) -> bool {
+        false
     }
 
     /// Takes the next record of a partition.
@@ -97,6 +102,9 @@ pub enum FeedError {
         /// The position.
         offset: i64,
     },
+    /// The partition has lost records that were read.
+    #[error("{0}")]
+    Diverged(Truncation),
     /// Retention has removed unread records.
     #[error(transparent)]
     Gap(Gap),

@@ -58,6 +58,14 @@ impl Cursor {
         }
     }
 
+    /// Moves back to where a truncated log diverges, and forgets its former end.
+    pub(super) fn rewind(&mut self, offset: i64) {
+        self.next = self.next.min(offset);
+        self.last_stable = None;
+        self.high_watermark = None;
+        self.is_assigned = false;
+    }
+
     /// Moves to the start of the partition if that is later, and returns the gap.
     pub(super) fn skip_to(&mut self, start: i64) -> Option<Gap> {
         let from = self.next;

@@ -1,7 +1,7 @@
 //! Reads the committed records of topics for a query.
 //!
 //! A feed passes each record on once and in order, and never passes over one silently. It notices topics that are
-//! deleted or created again, and reads added partitions from offset 0.
+//! truncated, deleted or created again, and reads added partitions from offset 0.
 //!
 //! A fetch that hangs looks like an empty one. So for a query whose results depend on idleness, a partition is at its end
 //! only while lookups confirm that. A join with a table also holds each poll back until the ends have been looked up
@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use tidelog_client::link::Link;
 use tidelog_client::{
     Assignment, CallId, Consumed, ErrorCode, Failure, IsolationLevel, Offset, OffsetSpec, Operation, Outcome,
+    Truncation,
 };
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant, Now};
@@ -87,6 +88,8 @@ pub struct Feed {
     is_bounded: bool,
     skips_gaps: bool,
     gaps: Vec<Gap>,
+    /// Set if the feed continues after a truncation.
+    truncations: Option<Vec<Truncation>>,
 }
 
 impl Feed {
@@ -111,6 +114,7 @@ impl Feed {
             is_bounded: false,
             skips_gaps: false,
             gaps: Vec::new(),
+            truncations: None,
         }
     }
 
@@ -143,6 +147,41 @@ impl Feed {
     #[must_use]
     pub fn skipping_gaps(self) -> Self {
         Self { skips_gaps: true, ..self }
+    }
+
+    /// Makes the feed continue where a truncated log diverges, provided that the target [can](Target::can_rewind).
+    pub(crate) fn continuing_after_truncation(self) -> Self {
+        Self { truncations: Some(Vec::new()), ..self }
+    }
+
+    pub(crate) fn take_truncations(&mut self) -> Vec<Truncation> {
+        self.truncations.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Returns the leader epoch of each position of each input.
+    pub(crate) fn leader_epochs(&self, positions: &[Vec<PartitionProgress>]) -> Vec<Vec<Option<i32>>> {
+        let of_input = |(input, partitions): (&FeedInput, &Vec<PartitionProgress>)| {
+            let partitions = (0..).zip(partitions);
+            partitions
+                .map(|(index, at)| self.link.client.leader_epoch(&input.topic, index, Offset(at.offset)))
+                .collect()
+        };
+        self.inputs.iter().zip(positions).map(of_input).collect()
+    }
+
+    /// Sets the [`Self::leader_epochs`] of the start offsets.
+    pub(crate) fn set_leader_epochs(&mut self, epochs: &[Vec<Option<i32>>]) {
+        let mut starts = Vec::new();
+        for (input, epochs) in self.inputs.iter().zip(epochs) {
+            if let Start::Offsets(offsets) = &input.start {
+                starts.extend(offsets.iter().zip(epochs).zip(0..).map(|(at, index)| (at, &input.topic, index)));
+            }
+        }
+        // A topic of several inputs is fetched from the lowest offset, so that one comes last.
+        starts.sort_unstable();
+        for ((offset, epoch), topic, partition) in starts.into_iter().rev() {
+            self.link.client.set_leader_epoch(topic, partition, Offset(*offset), *epoch);
+        }
     }
 
     /// Makes the feed stop at the last stable offsets that the partitions have when it starts.
@@ -240,7 +279,7 @@ impl Feed {
                 self.check_ranges();
             }
             Phase::OutOfRange(keys, round) if keys.iter().all(|key| self.starts.since(key, round).is_some()) => {
-                keys.iter().try_for_each(|key| self.on_out_of_range(key, round))?;
+                keys.iter().try_for_each(|key| self.on_out_of_range(key, round, target))?;
             }
             Phase::Backoff(until) if until <= mono => {}
             phase => self.phase = phase,
@@ -379,7 +418,10 @@ impl Feed {
         }
     }
 
-    fn on_out_of_range(&mut self, key: &Key, round: u64) -> Result<(), FeedError> {
+    fn on_out_of_range(&mut self, key: &Key, round: u64, target: &dyn Target) -> Result<(), FeedError> {
+        if let Some(truncation) = self.link.client.truncation(&key.0, key.1) {
+            return self.on_truncation(key, truncation.clone(), target);
+        }
         let start = self.starts.since(key, round).map_or(0, |found| found.offset);
         let cursors = self.cursors.iter_mut().filter(|it| it.is_assigned && it.key == *key);
         let Some(first) = cursors.min_by_key(|cursor| cursor.next) else { return Ok(()) };
@@ -397,6 +439,19 @@ impl Feed {
         // The next poll assigns the partition again.
         self.cursors.iter_mut().filter(|it| it.key == *key).for_each(|cursor| cursor.is_assigned = false);
         Ok(())
+    }
+
+    fn on_truncation(&mut self, key: &Key, truncation: Truncation, target: &dyn Target) -> Result<(), FeedError> {
+        let can_rewind = self.cursors.iter().all(|it| it.key != *key || target.can_rewind(it.input, it.partition()));
+        match &mut self.truncations {
+            Some(truncations) if can_rewind => {
+                self.cursors.iter_mut().filter(|it| it.key == *key).for_each(|it| it.rewind(truncation.diverges_at.0));
+                truncations.push(truncation);
+                self.ends.request();
+                Ok(())
+            }
+            _ => Err(FeedError::Diverged(truncation)),
+        }
     }
 
     /// Moves the cursors past markers and aborted records, and tells the target where they are.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::json;
-use tidelog_client::partition_of;
+use tidelog_client::{Truncation, partition_of};
 use tidelog_spi::{Class, Datum, SourcePartition, SourceRecord, Value};
 use tidelog_sql::engine::{OutputRecord, Problem, Step};
 
@@ -28,6 +28,8 @@ pub(super) struct Records {
     pub(super) state: Committed,
     /// The gaps that the next step reports.
     pub(super) gaps: Vec<Gap>,
+    /// The truncations that the next step reports.
+    pub(super) truncations: Vec<Truncation>,
 }
 
 impl Records {
@@ -42,6 +44,7 @@ impl Records {
             limits,
             state,
             gaps: Vec::new(),
+            truncations: Vec::new(),
         }
     }
 
@@ -61,20 +64,31 @@ impl Records {
             self.state.counters.written += 1;
         }
         for gap in std::mem::take(&mut self.gaps) {
-            let Gap { topic, partition, from, .. } = &gap;
-            let message = gap.to_string();
-            let value =
-                json!({"problem": "gap", "message": message, "topic": topic, "partition": partition, "offset": from});
-            records.push(self.error("gap", value.to_string()));
-            self.note(&message);
+            records.push(self.input_problem("gap", &gap.to_string(), (&gap.topic, gap.partition, gap.from)));
+        }
+        for it in std::mem::take(&mut self.truncations) {
+            let origin = (it.topic.as_str(), it.partition as u32, it.diverges_at.0);
+            records.push(self.input_problem("truncation", &it.to_string(), origin));
         }
         records.extend(step.errors.iter().map(|error| self.error(error.problem.name(), error.to_json())));
         step.errors.last().into_iter().for_each(|error| self.note(&error.to_string()));
         records
             .extend(step.changelog.into_iter().map(|(key, value)| self.record(&self.changelog, 0, Some(key), value)));
         self.state.progress = step.progress;
-        records.push(SourceRecord::offset_only(Arc::clone(&self.source), Arc::new(self.state.offset())));
+        records.push(self.source_offset());
         Ok(records)
+    }
+
+    pub(super) fn source_offset(&self) -> SourceRecord {
+        SourceRecord::offset_only(Arc::clone(&self.source), Arc::new(self.state.offset()))
+    }
+
+    fn input_problem(&mut self, problem: &str, message: &str, origin: (&str, u32, i64)) -> SourceRecord {
+        let (topic, partition, offset) = origin;
+        self.note(message);
+        let value =
+            json!({"problem": problem, "message": message, "topic": topic, "partition": partition, "offset": offset});
+        self.error(problem, value.to_string())
     }
 
     /// Skips a result that would make the brokers abort every transaction from here on.

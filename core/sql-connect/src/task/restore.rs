@@ -100,7 +100,9 @@ impl Restore {
         self.batch.is_paused = is_paused;
         match self.feed.drive(now, &mut self.batch) {
             Ok(_) => {}
-            Err(error @ (FeedError::Gap(_) | FeedError::Truncated { .. })) if !self.is_from_start => {
+            Err(error @ (FeedError::Gap(_) | FeedError::Truncated { .. } | FeedError::Diverged(_)))
+                if !self.is_from_start =>
+            {
                 return Ok(Ok(Restored::Unusable(error.to_string())));
             }
             Err(error) => return Ok(Err(error)),

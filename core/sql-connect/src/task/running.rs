@@ -58,12 +58,14 @@ impl Running {
                 Start::Offsets(positions.iter().map(|at| at.offset).collect())
             } else {
                 positions.clear();
+                committed.leader_epochs.get_mut(index).into_iter().for_each(Vec::clear);
                 bound.offsets.clone().map_or(Start::Earliest, Start::Offsets)
             };
             inputs.push(FeedInput { topic: input.source.topic.clone(), id: bound.id, start });
         }
         committed.topic_ids = ids;
-        let mut feed = Feed::new(link, inputs).confirming_ends(&query.plan);
+        let mut feed = Feed::new(link, inputs).confirming_ends(&query.plan).continuing_after_truncation();
+        feed.set_leader_epochs(&committed.leader_epochs);
         if std::mem::replace(&mut committed.accepted_gaps, binding.accepted_gaps) < binding.accepted_gaps {
             feed = feed.skipping_gaps();
         }
@@ -109,7 +111,12 @@ impl Running {
             messages.push(FromConnector::Warning(format!("{gap}; continuing at the oldest record")));
             self.records.gaps.push(gap);
         }
+        for truncation in self.runner.feed.take_truncations() {
+            messages.push(FromConnector::Warning(truncation.warning()));
+            self.records.truncations.push(truncation);
+        }
         if let Some(step) = step {
+            self.records.state.leader_epochs = self.runner.feed.leader_epochs(&step.progress.inputs);
             self.records.state.counters.read = self.read_before + self.runner.records_read();
             messages.push(outbox.send(self.records.of_step(step, now.wall.0)?));
             let progress = &self.records.state.progress;
@@ -117,11 +124,29 @@ impl Running {
             if self.mutants.planted(Mutant::SqlFlushBeforeCommit) {
                 self.commits.flush_uncommitted(&mut self.runner.engine, store)?;
             }
+        } else if may_run && self.learn_leader_epochs() {
+            messages.push(outbox.send(vec![self.records.source_offset()]));
         }
         let needs_flush = self.runner.status() == Status::NeedsFlush;
         let is_urgent = needs_flush || (outbox.is_closing() && self.commits.is_settled());
         self.is_unblocked = self.commits.flush(now.mono, is_urgent, &mut self.runner.engine, store)? && needs_flush;
         Ok(())
+    }
+
+    /// Adds the epochs that were unknown at the last step, and returns whether there are any. A query that has no new
+    /// records ends no step, and would otherwise never store them.
+    fn learn_leader_epochs(&mut self) -> bool {
+        let Committed { progress, leader_epochs, .. } = &mut self.records.state;
+        let count = |epochs: &[Vec<Option<i32>>]| epochs.iter().flatten().flatten().count();
+        if count(leader_epochs) == progress.inputs.iter().map(Vec::len).sum::<usize>() {
+            return false;
+        }
+        let known = self.runner.feed.leader_epochs(&progress.inputs);
+        let has_more = count(&known) > count(leader_epochs);
+        if has_more {
+            *leader_epochs = known;
+        }
+        has_more
     }
 
     pub(super) fn report(&self, now: Instant) -> Report {

@@ -9,7 +9,7 @@ use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 
 use super::bounds::Start;
-use super::follow::{NewPartitions, StallWatch};
+use super::follow::{NewPartitions, StallWatch, warn_of_truncations};
 use super::source::{Ends, Source, assignment, offsets};
 use super::{ConsumeArgs, Destination, poll, warn_of_leaderless};
 use crate::client::lookup::TopicPartition;
@@ -30,6 +30,7 @@ pub(super) async fn consume(
     };
     let assign = |partition: &TopicPartition| assignment(partition, exceptions.get(partition).copied().unwrap_or(from));
     let mut ends = Ends::default();
+    driver.client().continue_after_truncation();
     if args.exit_at_end {
         ends = Ends::look_up(driver, &source).await?;
         if let OffsetSpec::Offset(Offset(offset)) = from {
@@ -62,6 +63,7 @@ pub(super) async fn consume(
             left -= 1;
         }
         out.flush()?;
+        warn_of_truncations(driver, &mut ends).await?;
         ends.advance(driver, &progress).await?;
         stalls.check(driver, &progress).await;
         if follows_new_partitions && left > 0 {

@@ -8,8 +8,9 @@ use tidelog_core::id::Offset;
 use tidelog_service::warn;
 use tokio::time::Instant;
 
-use super::source::{assignment, partition_of};
+use super::source::{Ends, assignment, offsets, partition_of};
 use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, explain_unavailable};
+use crate::error::CommandError;
 use tidelog_service::client::Driver;
 
 /// A partition may fail for this long without a warning, which is enough for an election.
@@ -90,6 +91,22 @@ impl NewPartitions {
         });
         driver.run(Operation::AssignEach { partitions: partitions.collect() }).await.map(drop)
     }
+}
+
+/// Warns of the partitions that have lost records below the position, and moves their ends back if necessary.
+pub(super) async fn warn_of_truncations(driver: &mut Driver, ends: &mut Ends) -> Result<(), CommandError> {
+    let mut partitions = Vec::new();
+    for truncation in driver.client().take_truncations() {
+        warn!("{}", truncation.warning());
+        partitions.push((truncation.topic, truncation.partition));
+    }
+    partitions.retain(|partition| ends.unreached.contains_key(partition));
+    if !partitions.is_empty() {
+        for (partition, latest) in offsets(driver, &partitions, OffsetSpec::Latest).await? {
+            ends.unreached.entry(partition).and_modify(|end| *end = latest.min(*end));
+        }
+    }
+    Ok(())
 }
 
 /// Warns of the partitions in which the group could not continue at its position.

@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use tidelog_core::client::call::Polled;
-use tidelog_core::client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation, Progress};
+use tidelog_core::client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation};
 use tokio::time::Instant;
 
 use super::bounds::Start;
-use super::follow::{StallWatch, warn_of_resets};
+use super::follow::{StallWatch, warn_of_resets, warn_of_truncations};
 use super::source::{Ends, Source, partition_of};
 use super::{ConsumeArgs, Destination, poll, warn_of_leaderless};
 use crate::client::operation_error;
@@ -77,17 +77,17 @@ async fn poll_group(
             destination.write(&mut out, record)?;
         }
         out.flush()?;
+        signals.run_to_completion(warn_of_truncations(driver, &mut ends)).await?;
         signals.run_to_completion(warn_of_resets(driver)).await;
         signals.run_to_completion(stalls.check(driver, &progress)).await;
         if !progress.is_empty() {
             last_assigned = Instant::now();
         }
-        let at_end = |at: &Progress| ends.unreached.get(&partition_of(at)).is_none_or(|end| at.position.0 >= *end);
         // This member may never be assigned a partition, so stop waiting after a while.
         let done = if progress.is_empty() {
             last_assigned.elapsed() > idle_max(args.group_protocol)
         } else {
-            progress.iter().all(at_end)
+            progress.iter().all(|at| ends.is_reached(at))
         };
         if args.exit_at_end && done {
             // The other members report the partitions that are assigned to them.

@@ -124,16 +124,22 @@ impl Ends {
         self.unreached.get(&(record.topic.clone(), record.partition)).is_some_and(|end| record.offset.0 < *end)
     }
 
+    /// Whether a partition has been read to its end. A position beyond it counts only once a fetch has accepted it,
+    /// because the log may have been truncated.
+    pub(super) fn is_reached(&self, at: &Progress) -> bool {
+        let is_reached = |end: &i64| at.position.0 == *end || (at.position.0 > *end && at.high_watermark.is_some());
+        self.unreached.get(&partition_of(at)).is_none_or(is_reached)
+    }
+
     /// Removes the partitions that have reached their end. Fails if the others have not moved for `timeout`, as when
     /// they lose their leader during the read.
     pub(super) async fn advance(&mut self, driver: &mut Driver, progress: &[Progress]) -> Result<(), CommandError> {
         let mut positions = Vec::new();
         for at in progress {
-            let partition = partition_of(at);
-            match self.unreached.get(&partition) {
-                Some(end) if at.position.0 >= *end => _ = self.unreached.remove(&partition),
-                Some(_) => positions.push(at.position),
-                None => {}
+            if self.is_reached(at) {
+                self.unreached.remove(&partition_of(at));
+            } else {
+                positions.push(at.position);
             }
         }
         match &self.last_progress {

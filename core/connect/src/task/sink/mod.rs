@@ -11,14 +11,16 @@ mod own_flush;
 
 use std::collections::BTreeMap;
 
-use tidelog_spi::contract::{Class, FromConnector, Refused, ToConnector};
+use tidelog_spi::contract::{Class, FromConnector, Refused, ToConnector, TopicPartition};
 
 use super::bad_records::BadRecords;
 use super::pipeline::RecordError;
 use super::restarts::class;
 use super::topics::Topics;
-use super::{Actions, End, TaskSpec};
-use crate::client::{CallId, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress};
+use super::{Actions, End, FromTask, TaskSpec};
+use crate::client::{
+    CallId, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress, Truncation,
+};
 use crate::id::TopicId;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
@@ -276,6 +278,22 @@ impl Sink {
             (Call::SetIsolationLevel | Call::Subscribe | Call::Poll | Call::IdlePoll, Err(failure)) => {
                 return Err(End::Failed(class(&failure), failure.to_string()));
             }
+        }
+        Ok(())
+    }
+
+    /// Handles the consumer's return to where logs diverge.
+    ///
+    /// The offsets of an attempt and its connector cannot move back, so it ends if it has read such a partition. The
+    /// next one starts at the committed offset, whose leader epoch reveals the truncation before any record is read.
+    pub(super) fn on_truncations(&mut self, truncations: &[Truncation], actions: &mut Actions) -> Result<(), End> {
+        actions.worker.extend(truncations.iter().map(|it| FromTask::Warning(it.warning())));
+        for truncation in truncations {
+            let place = TopicPartition { topic: truncation.topic.as_str().into(), partition: truncation.partition };
+            if self.offsets.start.contains_key(&place) || self.batches.unconverted.iter().any(|it| is_in(it, &place)) {
+                return Err(End::Failed(Class::Retriable, truncation.to_string()));
+            }
+            self.offsets.forget(&place);
         }
         Ok(())
     }
