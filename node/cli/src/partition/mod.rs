@@ -1,6 +1,7 @@
 //! `tidelog partition`: moves replicas, elects leaders, and recovers partitions that have lost their majority.
 
 pub(super) mod moves;
+mod readers;
 mod recover;
 mod settings;
 

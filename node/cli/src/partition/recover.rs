@@ -16,6 +16,7 @@ use tidelog_core::id::ProducerId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_service::availability::TRANSACTIONS_TOPIC;
 
+use super::readers::{self, Reader};
 use super::{Selection, all_partitions, first_failure, print_if_empty};
 use crate::client::lookup::{Listing, TopicPartition, list_on_coordinators};
 use crate::client::{ClientArgs, failure_message, print_json, print_result, request};
@@ -65,11 +66,15 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     let mut results = request(driver, "recover the partitions", call::elect(election, partitions)).await?;
     results.retain(|result| result.error != ErrorCode::ElectionNotNeeded);
     print_if_empty(&results, "every partition has a leader, or enough replicas to elect one", json)?;
-    let mut out = output::stdout();
-    results.iter().try_for_each(|result| write_result(&mut out, result, is_dry_run, json))?;
-    out.flush()?;
     let done = results.iter().filter(|result| result.error == ErrorCode::None);
     let done: Vec<TopicPartition> = done.map(|result| (result.topic.clone(), result.partition)).collect();
+    let readers = readers::find(driver, &done).await;
+    let mut out = output::stdout();
+    for result in &results {
+        let readers = readers.get(&(result.topic.clone(), result.partition)).map_or(&[][..], Vec::as_slice);
+        write_result(&mut out, result, readers, is_dry_run, json)?;
+    }
+    out.flush()?;
     if is_dry_run && !done.is_empty() {
         return Err(CommandError::Failed(
             "nothing was changed: start the missing brokers if you can, and otherwise repeat the command with \
@@ -87,9 +92,17 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     Err(message.into())
 }
 
-fn write_result(out: &mut impl Write, result: &PartitionResult, is_dry_run: bool, json: bool) -> io::Result<()> {
+fn write_result(
+    out: &mut impl Write,
+    result: &PartitionResult,
+    readers: &[Reader],
+    is_dry_run: bool,
+    json: bool,
+) -> io::Result<()> {
     let PartitionResult { topic, partition, error, message, new_leader, candidates, .. } = result;
     let failure = (*error != ErrorCode::None).then_some(message);
+    let survivor = candidates.iter().find(|it| Some(it.broker) == *new_leader);
+    let new_end = survivor.and_then(|it| it.end).map_or(0, |end| end.0);
     if json {
         let replicas = candidates.iter().map(|it| {
             let end = it.end.map(|end| end.0);
@@ -101,6 +114,7 @@ fn write_result(out: &mut impl Write, result: &PartitionResult, is_dry_run: bool
             "recovered": failure.is_none() && !is_dry_run,
             "broker": new_leader,
             "replicas": replicas.collect::<Vec<_>>(),
+            "groups": readers.iter().map(|it| it.json(new_end)).collect::<Vec<_>>(),
             "error": failure.map(|_| error.name()),
             "message": failure,
         });
@@ -121,7 +135,7 @@ fn write_result(out: &mut impl Write, result: &PartitionResult, is_dry_run: bool
         };
         writeln!(out, "  broker {broker} {state}")?;
     }
-    Ok(())
+    readers.iter().try_for_each(|reader| writeln!(out, "  {}", reader.line(new_end)))
 }
 
 async fn end_transactions(driver: &mut Driver, recovered: Vec<TopicPartition>, json: bool) -> Result<(), CommandError> {
