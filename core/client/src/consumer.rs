@@ -57,8 +57,9 @@ impl PartitionState {
             return;
         }
         let (topic, partition) = wanted.tp.clone();
+        let position = format!("offset {} of {topic}-{partition}", wanted.offset);
         let truncation = Truncation { topic, partition, position: Offset(wanted.offset), diverges_at: Offset(end) };
-        let message = format!("{truncation}; seek to offset {end}");
+        let message = format!("{position} is out of range, because {truncation}; seek to offset {end}");
         self.error = Some(Failure::definite(ErrorCode::OffsetOutOfRange, message));
         self.is_out_of_range = true;
         self.truncation = Some(truncation);
