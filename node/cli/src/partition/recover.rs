@@ -22,8 +22,10 @@ use crate::client::lookup::{Listing, TopicPartition, list_on_coordinators};
 use crate::client::{ClientArgs, failure_message, print_json, print_result, request};
 use crate::error::CommandError;
 use crate::output;
+use crate::risks::confirm;
 use tidelog_service::client::Driver;
 
+const NOT_NEEDED: &str = "every partition has a leader, or enough replicas to elect one; if brokers have just failed, try again in ten seconds";
 const RETRY_HINT: &str = "once all partitions have a leader, run `tidelog partition recover --transactions-only`";
 
 #[derive(Clone, Debug, Args)]
@@ -62,10 +64,14 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     let json = args.client.json;
     let is_dry_run = !args.accept_data_loss;
     let partitions = args.selection.resolve(driver).await?;
-    let election = Election::Unclean { is_dry_run, may_be_empty: args.empty };
-    let mut results = request(driver, "recover the partitions", call::elect(election, partitions)).await?;
+    let elect =
+        |is_dry_run| call::elect(Election::Unclean { is_dry_run, may_be_empty: args.empty }, partitions.clone());
+    if !is_dry_run {
+        confirm_loss(&request(driver, "recover the partitions", elect(true)).await?, json)?;
+    }
+    let mut results = request(driver, "recover the partitions", elect(is_dry_run)).await?;
     results.retain(|result| result.error != ErrorCode::ElectionNotNeeded);
-    print_if_empty(&results, "every partition has a leader, or enough replicas to elect one", json)?;
+    print_if_empty(&results, NOT_NEEDED, json)?;
     let done = results.iter().filter(|result| result.error == ErrorCode::None);
     let done: Vec<TopicPartition> = done.map(|result| (result.topic.clone(), result.partition)).collect();
     let readers = readers::find(driver, &done).await;
@@ -92,6 +98,22 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     Err(message.into())
 }
 
+/// Shows from which offset on each partition of a dry run would lose its records.
+fn confirm_loss(plan: &[PartitionResult], json: bool) -> Result<(), CommandError> {
+    let planned = plan.iter().filter(|result| result.error == ErrorCode::None);
+    let losses: Vec<String> =
+        planned.map(|it| format!("{}-{} from offset {}", it.topic, it.partition, new_end(it))).collect();
+    if losses.is_empty() {
+        return Ok(());
+    }
+    confirm(&format!("this gives up any records that only the missing brokers have: {}", losses.join(", ")), json)
+}
+
+fn new_end(result: &PartitionResult) -> i64 {
+    let survivor = result.candidates.iter().find(|it| Some(it.broker) == result.new_leader);
+    survivor.and_then(|it| it.end).map_or(0, |end| end.0)
+}
+
 fn write_result(
     out: &mut impl Write,
     result: &PartitionResult,
@@ -101,8 +123,7 @@ fn write_result(
 ) -> io::Result<()> {
     let PartitionResult { topic, partition, error, message, new_leader, candidates, .. } = result;
     let failure = (*error != ErrorCode::None).then_some(message);
-    let survivor = candidates.iter().find(|it| Some(it.broker) == *new_leader);
-    let new_end = survivor.and_then(|it| it.end).map_or(0, |end| end.0);
+    let new_end = new_end(result);
     if json {
         let replicas = candidates.iter().map(|it| {
             let end = it.end.map(|end| end.0);

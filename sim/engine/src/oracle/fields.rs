@@ -46,6 +46,11 @@ impl Oracle for FieldsOracle {
         self.checker.crashed(cx.node);
     }
 
+    /// The recovery may have applied a move that no broker has reported.
+    fn on_controller_recovered(&mut self, _: &mut Context<'_>, _: u64) {
+        self.checker.reassigned();
+    }
+
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
         if let Event::Applied { group, .. } | Event::Installed { group, .. } | Event::Healed { group, .. } =
             emitted.event
