@@ -92,19 +92,10 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
-    let started = Instant::now();
-    for round in 0.. {
-        let time = if options.mistakes { BETWEEN_MISTAKES } else { options.time };
-        faults.inject((seed.wrapping_add(round), time), &mut cluster, &mut disks, &check_abort, &log)?;
-        let node = Rng::new(seed, &format!("mistake {round}")).below(options.nodes.into()) as u32 + 1;
-        let mistakes = Round { cluster: &mut cluster, binary: &binary, node, patience: options.patience, log: &log };
-        match options.mistakes.then(|| mistakes.run()) {
-            Some(Ok(())) if started.elapsed() < options.time => continue,
-            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => stuck.push(error.to_string()),
-            Some(Err(error)) => return Err(failed("cannot exchange a data directory")(error)),
-            Some(Ok(())) | None => {}
-        }
-        break;
+    if options.mistakes {
+        stuck.extend(faults.inject_with_mistakes((options, seed, &binary), &mut cluster, &check_abort, &log)?);
+    } else {
+        faults.inject((seed, options.time), &mut cluster, &mut disks, &check_abort, &log)?;
     }
     stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
     if let Some(operator) = &mut faults.operator {
@@ -239,6 +230,26 @@ impl Faults {
             leaders: LeaderFinder::start(context)?,
             operator: options.membership.then(|| Operator::new(context, binary, cluster)).transpose()?,
         })
+    }
+
+    /// Alternates between faults and a round of mistakes. Returns a message if a round times out.
+    fn inject_with_mistakes(
+        &mut self,
+        (options, seed, binary): (&Options, u64, &Path),
+        cluster: &mut Cluster,
+        check_abort: &dyn Fn() -> Result<(), Stopped>,
+        log: &dyn Fn(String),
+    ) -> Result<Option<String>, Stopped> {
+        let (started, mut rng) = (Instant::now(), Rng::new(seed, "mistakes"));
+        while started.elapsed() < options.time {
+            self.inject((rng.below(u64::MAX), BETWEEN_MISTAKES), cluster, &mut Disks::none(), check_abort, log)?;
+            let node = rng.below(options.nodes.into()) as u32 + 1;
+            match (Round { cluster, binary, node, patience: options.patience, log }).run() {
+                Err(error) if error.kind() == ErrorKind::TimedOut => return Ok(Some(error.to_string())),
+                result => result.map_err(failed("cannot exchange a data directory"))?,
+            }
+        }
+        Ok(None)
     }
 
     /// Executes the fault plan of `seed` for `time`, then ends all faults.
