@@ -65,13 +65,17 @@ fn partition_with_two_replicas_is_recovered_without_loss() {
 #[test]
 fn partition_loses_only_the_records_that_its_recovery_reports() {
     let scaling = json!({"given_up_brokers": SECOND / 5});
-    assert_covers(&["reported_loss_checked"], |seed| (scenario(seed, 8, &scaling), plan([])));
+    assert_covers(&["reported_loss_checked"], |seed| {
+        let mut scenario = scenario(seed, 8, &scaling);
+        (scenario.brokers, scenario.voters) = (5, 5);
+        (scenario, plan([]))
+    });
 }
 
 #[test]
-fn controller_is_recovered_from_a_node_that_has_missed_moves() {
+fn controller_is_recovered_after_its_voters_lose_their_disks() {
     let scaling = json!({"controllers": 3, "moves": SECOND / 4, "lost_controllers": SECOND});
-    assert_covers(&["metadata_forgotten"], |seed| (scenario(seed, 6, &scaling), plan([])));
+    assert_covers(&["controllers_lost", "controller_recovered"], |seed| (scenario(seed, 6, &scaling), plan([])));
 }
 
 #[test]
