@@ -18,6 +18,8 @@ use crate::log::{Read, ReadError, ReadId, end_offset};
 
 /// The size of one read.
 const PIECE_BYTES: u64 = 4 * 1024 * 1024;
+/// About the most that is kept of one replica. After a recovery without a survivor, the whole log would qualify.
+const KEPT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// The copy of one replica's records. A broker makes one at a time.
 #[derive(Debug)]
@@ -62,11 +64,13 @@ impl Broker {
         let copy = self.set_aside.get_or_insert_with(|| {
             let known = recovery.survivor_term();
             let late = local.raft.entries_after(local.machine.applied).into_iter().filter(|entry| entry.term > known);
+            let first = i32::try_from(known.0).ok().and_then(|epoch| log.epoch_end(epoch)).map_or(end, |(_, at)| at);
+            let parts = log.total_bytes().div_ceil(KEPT_BYTES_MAX).max(1).cast_signed();
             SetAside {
                 group,
                 file: FileId::set_aside(group, recovery.term),
                 len: 0,
-                next: i32::try_from(known.0).ok().and_then(|epoch| log.epoch_end(epoch)).map_or(end, |(_, at)| at),
+                next: first.max(Offset(end.0 - (end.0 - log.log_start().0) / parts)),
                 unapplied: late.map(|entry| entry.data).filter(|data| Batch::parse(data.clone()).is_ok()).collect(),
                 step: Step::Idle,
             }

@@ -31,7 +31,7 @@ fn outdated() -> Rejection {
 }
 
 impl Recovery {
-    /// Returns the highest term that the remaining replicas knew.
+    /// Returns the term of the survivor's last entry.
     pub(crate) fn survivor_term(self) -> Term {
         Term(self.term.0.saturating_sub(RECOVERY_TERMS_SKIPPED))
     }

@@ -6,6 +6,9 @@ use crate::collections::VecMap;
 use crate::id::{Index, NodeId, Offset, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 
+/// The most terms without an entry that a recovery takes for failed elections.
+const FAILED_ELECTIONS_MAX: u64 = 1_000;
+
 /// The state of a replica, as its broker reports it on request.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ReplicaReport {
@@ -88,11 +91,14 @@ pub(crate) fn recovery(
     let listed = image.listed_replicas(partition).map(|(node, _)| node);
     let fenced = listed.filter(|node| image.is_fenced(*node) && !reports.contains_key(node)).collect();
     let next_replica = partition.next_replica;
-    let force = |node, survivor| MoveChange::Force { node, survivor, term, last, fenced, next_replica };
+    let force = |node, survivor, term| MoveChange::Force { node, survivor, term, last, fenced, next_replica };
     let is_listed = |node: NodeId, report: &ReplicaReport| image.replica_on(partition, node) == Some(report.replica);
     let survivors = reports.iter().filter(|(node, report)| report.is_survivor() && is_listed(**node, report));
     if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last, !report.is_damaged)) {
-        return Ok(force(*node, Some(report.replica)));
+        // Returning brokers set aside the terms above this one. Failed elections may have taken the survivor further, by
+        // much less than a recovery skips, but so may a recovery that the controller has forgotten.
+        let is_near = term.0.saturating_sub(report.last.0.0) < FAILED_ELECTIONS_MAX;
+        return Ok(force(*node, Some(report.replica), if is_near { report.last.0 } else { term }));
     }
     let unavailable = |message| Rejection::new(ErrorCode::EligibleLeadersNotAvailable, message);
     if !may_be_empty {
@@ -105,5 +111,5 @@ pub(crate) fn recovery(
     let hosts: Vec<NodeId> = image.replica_hosts().filter(|node| !image.is_fenced(*node)).collect();
     let other = (partition.group.0 as usize).checked_rem(hosts.len()).map(|at| hosts[at]);
     let node = partition.nodes().find(|node| hosts.contains(node)).or(other);
-    Ok(force(node.ok_or_else(|| unavailable("No broker can take a replica."))?, None))
+    Ok(force(node.ok_or_else(|| unavailable("No broker can take a replica."))?, None, term))
 }
