@@ -34,6 +34,10 @@ impl Forced {
         self.survivor.is_some_and(|(survivor, ..)| survivor == node)
     }
 
+    fn is_replaced(&self, index: Index) -> bool {
+        self.base.is_some_and(|(base, _)| index < base)
+    }
+
     /// Whether the checker's entry at `index` stands for a recovery, which replaces the voters in one step.
     pub(super) fn is_checkpoint(&self, index: Index) -> bool {
         self.checkpoints.values().any(|checkpoint| *checkpoint == index)
@@ -100,6 +104,10 @@ impl Group {
                 survivor.applied_ever = survivor.applied_ever.max(index);
                 return None;
             }
+            // A broker whose image is behind carries out a recovery that a later one has replaced.
+            Event::Placement(PlacementEvent::Restarted { index, .. }) if self.forced.is_replaced(index) => {
+                self.forced.survivor.take_if(|(node, ..)| *node == at.node);
+            }
             Event::Placement(PlacementEvent::Restarted { replica, index, term, .. }) => {
                 self.restart(at, replica, (index, term), findings);
                 self.current.insert(at.node, replica);
@@ -109,6 +117,7 @@ impl Group {
             // The checkpoint became durable just before a crash, or in an offline recovery.
             Event::Recovered { replica, applied, term, .. }
                 if applied > Index(0)
+                    && !self.forced.is_replaced(applied)
                     && (self.forced.is_applying(at.node) || self.forced.accepts_loss)
                     && !self.replicas.contains_key(&replica) =>
             {

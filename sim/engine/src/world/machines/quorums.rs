@@ -151,7 +151,8 @@ mod tests {
         }
         quorums.group(id).committed = (Term(1), Index(9));
         hosts[0].wipe();
-        let cases: [([&[u64]; 2], &[u32], Outlook); 5] = [
+        type Case = ([&'static [u64]; 2], &'static [u32], Outlook);
+        let cases: [Case; 5] = [
             ([&[1, 2, 3], &[]], &[], Outlook::Elects),
             ([&[1, 2, 3], &[]], &[2], Outlook::NeedsRecovery),
             ([&[1, 2, 3], &[]], &[1], Outlook::LosesRecords),
