@@ -146,7 +146,8 @@ fn producer_without_acks_fails_if_a_quota_holds_back_its_last_records() {
     node.add_user("alice", &["--producer --topic t"]);
     node.ok("admin", "topic create t", "");
     node.ok("admin", "quota set --user alice --producer-byte-rate 1000", "");
-    let lines: String = (0..1_000).map(|number| format!("{number:0999}\n")).collect();
+    // One request could hold a megabyte, and the broker would read it before the quota applies.
+    let lines: String = (0..2_000).map(|number| format!("{number:0999}\n")).collect();
     let error = node.run("alice", "produce t --acks 0 --timeout 2", &lines).unwrap_err();
     assert!(error.contains("has not read the last records"), "{error}");
 }
