@@ -1,12 +1,13 @@
 //! Keeps the broker's replicas in line with the metadata image.
 
 use super::Broker;
-use crate::controller::image::{Image, PartitionInfo};
+use crate::controller::configs::Overrides;
+use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::move_queries::{Duty, Owner};
 use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::halt::Halt;
-use crate::id::{ProducerId, RaftGroupId};
+use crate::id::{Index, ProducerId, RaftGroupId, ReplicaId};
 use crate::limits::REPLICAS_PER_STEP_MAX;
 use crate::mutants::Mutant;
 use crate::replica::Assignment;
@@ -79,6 +80,9 @@ impl Broker {
         recoveries.into_iter().for_each(|(group, recovery)| self.replicas.recover_from(group, recovery));
         let mut is_unfinished = removed.len() > count;
         for group in removed.into_iter().take(count) {
+            if let Some(assignment) = self.replaced_replica(group) {
+                self.start_replica(assignment, out);
+            }
             if !self.set_aside(group, out) {
                 is_unfinished = true;
                 continue;
@@ -147,7 +151,7 @@ impl Broker {
     /// Returns up to `count` replicas that the image assigns to this broker and that are not running.
     pub(super) fn unstarted_replicas(&self, count: usize) -> Vec<(Assignment, PartitionName)> {
         let Some(image) = self.current_image() else { return Vec::new() };
-        let (node, mutants) = (self.config.node, self.config.mutants);
+        let node = self.config.node;
         let defaults = &image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
         let partitions = image
             .topics()
@@ -161,21 +165,42 @@ impl Broker {
                 return None;
             }
             let Duty::Run { replica, owner, stopped_below } = self.duty(image, info) else { return None };
-            let heirs_below = if mutants.planted(Mutant::FloorLostAtRestart) && self.replicas.knows(group) {
-                ProducerId(0)
-            } else if mutants.planted(Mutant::BeginsByAge) {
-                topic.producers_older_than_topic()
-            } else {
-                topic.inherited_producers_below()
-            };
-            let members = info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect();
-            let (config, kind) = (topic.config(defaults), topic.kind);
-            Some((
-                Assignment { group, replica, members, config, kind, heirs_below, owner, stopped_below },
-                (topic.name.clone(), at),
-            ))
+            Some((self.assignment((topic, info), defaults, (replica, owner), stopped_below), (topic.name.clone(), at)))
         });
         unstarted.take(count).collect()
+    }
+
+    /// Returns the assignment with which a replaced replica that was found on disk starts stopped, so that its records
+    /// can be set aside.
+    fn replaced_replica(&self, group: RaftGroupId) -> Option<Assignment> {
+        let (node, image) = (self.config.node, self.replicas.image()?);
+        let owner = self.replicas.owner(group).filter(|_| self.replicas.get(group).is_none())?;
+        let (topic, _, info) = image.partition_of(group).filter(|_| image.was_recovered(group))?;
+        let founding = info.founding.iter().find(|(other, _)| *other == node).map(|(_, replica)| *replica);
+        let replica = owner.0.or(self.replicas.stored_member(group, node)).or(founding)?;
+        let defaults = &image.topic_defaults(node, &self.config.settings.topics).merged();
+        let assignment = self.assignment((topic, info), defaults, (replica, owner), Index(u64::MAX));
+        (!self.replicas.suspended.contains(group)).then_some(assignment)
+    }
+
+    fn assignment(
+        &self,
+        (topic, info): (&TopicInfo, &PartitionInfo),
+        defaults: &Overrides,
+        (replica, owner): (ReplicaId, Owner),
+        stopped_below: Index,
+    ) -> Assignment {
+        let (group, mutants) = (info.group, self.config.mutants);
+        let heirs_below = if mutants.planted(Mutant::FloorLostAtRestart) && self.replicas.knows(group) {
+            ProducerId(0)
+        } else if mutants.planted(Mutant::BeginsByAge) {
+            topic.producers_older_than_topic()
+        } else {
+            topic.inherited_producers_below()
+        };
+        let members = info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect();
+        let (config, kind) = (topic.config(defaults), topic.kind);
+        Assignment { group, replica, members, config, kind, heirs_below, owner, stopped_below }
     }
 
     /// Returns up to `count` local replicas of deleted topics.

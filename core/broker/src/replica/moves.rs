@@ -8,7 +8,7 @@ use crate::collections::{CollectTree, VecMap};
 use crate::controller::image::Image;
 use crate::controller::move_queries::Owner;
 use crate::controller::moves::Recovery;
-use crate::id::{Index, NodeId, RaftGroupId};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::peer::moves::CopyReport;
 use crate::raft::{Member, MoveGoal, MoveStep};
 
@@ -36,6 +36,12 @@ impl Replicas {
     pub(crate) fn owner(&self, group: RaftGroupId) -> Option<Owner> {
         let recovering = || self.recovering.get(&group).map(|recovering| recovering.owner);
         self.get(group).map(|replica| replica.owner).or_else(recovering)
+    }
+
+    /// Returns the latest replica of `node` in the checkpoint of a replica that has not started.
+    pub(crate) fn stored_member(&self, group: RaftGroupId, node: NodeId) -> Option<ReplicaId> {
+        let members = self.recovering.get(&group)?.conf.as_ref()?.nodes.iter();
+        members.filter(|(other, _)| *other == node).map(|(_, replica)| *replica).max()
     }
 
     /// Returns the Raft groups whose removed replica still has files or disk operations. No other replica of such a
