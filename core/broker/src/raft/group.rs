@@ -387,6 +387,12 @@ impl RaftGroup {
         }
         self.raw.tick();
         self.set_timeout();
+        // A learner never campaigns, and would send clients to a lost leader and keep its partition from being recovered.
+        let raft = &self.raw.raft;
+        let is_silent = raft.pass_election_timeout() && !raft.promotable() && raft.state == StateRole::Follower;
+        if is_silent && self.leader().is_some() && self.setup.group != RaftGroupId::CONTROLLER {
+            self.step_down();
+        }
     }
 
     /// Whether this is the first member of a brand-new group, on its second tick. It campaigns without waiting for the
