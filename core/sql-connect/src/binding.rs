@@ -1,5 +1,7 @@
 //! The ids and start offsets of a query's topics at the time of its creation.
 
+use std::num::NonZeroU32;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use tidelog_protocol::id::TopicId;
@@ -26,6 +28,21 @@ pub struct Binding {
     /// For a query on Flink, the id of the Kafka cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_id: String,
+    /// The topic that pull queries read in place of the output. Only a table of the native engine has one, and none that
+    /// release 0.3.0 has created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results: Option<BoundResults>,
+}
+
+/// The topic with the rows that a query has written to its table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BoundResults {
+    /// The topic's id.
+    #[serde(with = "topic_id")]
+    pub id: TopicId,
+    /// The number of partitions that it was created with.
+    pub partitions: NonZeroU32,
 }
 
 /// The topic of an input, and where the query starts in it.

@@ -21,10 +21,12 @@ pub(crate) const KEYS: [Key; 3] = [
     Key::new(BINDING, Type::String, Importance::High, "The encoded ids and start offsets of its topics.").required(),
 ];
 
-/// The name has the version of the plan, so that the leader assigns a query only to workers that can run it.
-static NATIVE: Descriptor = Descriptor::source("tidelog.sql.QueryV1", &KEYS);
+/// The names have a version, so that the leader assigns a query only to workers that can run it. The second is for plans
+/// of version 2, and for queries with a results topic.
+static NATIVE: [Descriptor; 2] =
+    [Descriptor::source("tidelog.sql.QueryV1", &KEYS), Descriptor::source("tidelog.sql.QueryV2", &KEYS)];
 pub(crate) static FLINK: Descriptor = Descriptor::source("tidelog.sql.FlinkQueryV1", &KEYS);
-const _: () = assert!(plan::VERSION == 1, "add a class for the new version, and keep the old one");
+const _: () = assert!(plan::VERSION <= 2, "add a class for the new version, and keep the old one");
 
 /// Adds the classes of persistent queries to a registry.
 ///
@@ -32,7 +34,11 @@ const _: () = assert!(plan::VERSION == 1, "add a class for the new version, and 
 ///
 /// Fails if the registry has one of them already.
 pub fn register(registry: &mut Registry) -> Result<(), NameTaken> {
-    registry.register(NativeClass)
+    NATIVE.iter().try_for_each(|descriptor| registry.register(NativeClass(descriptor)))
+}
+
+fn descriptor(query: &Query, binding: &Binding) -> &'static Descriptor {
+    if is_native(query) { &NATIVE[usize::from(binding.results.is_some())] } else { &FLINK }
 }
 
 /// Returns whether the query runs on this engine, and not on Flink.
@@ -48,7 +54,7 @@ pub(crate) fn connector_settings(service: &Service, query: &Query, binding: &Bin
     let (_, encoded) = Edit::Query(query.id.clone(), Some(stored)).encode();
     let mut settings = Settings::default();
     settings.set("name", &connector_name(query));
-    settings.set("connector.class", if is_native(query) { NATIVE.class } else { FLINK.class });
+    settings.set("connector.class", descriptor(query, binding).class);
     settings.set("exactly.once.support", "required");
     settings.set(SERVICE, service.id());
     settings.set(QUERY, &encoded.unwrap_or_default());
@@ -89,11 +95,11 @@ impl QuerySpec {
 }
 
 #[derive(Debug)]
-struct NativeClass;
+struct NativeClass(&'static Descriptor);
 
 impl ConnectorClass for NativeClass {
     fn descriptor(&self) -> &'static Descriptor {
-        &NATIVE
+        self.0
     }
 
     fn version(&self) -> &str {
@@ -102,7 +108,9 @@ impl ConnectorClass for NativeClass {
 
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
         let spec = QuerySpec::read(settings).map_err(|error| format!("cannot read the stored query: {error}"))?;
-        Ok(Builtin::new(QueryConnector { settings: settings.clone(), is_stateful: spec.query.plan.is_stateful() }))
+        let is_stateful = spec.query.plan.is_stateful();
+        let is_first_version = self.0.class == NATIVE[0].class;
+        Ok(Builtin::new(QueryConnector { settings: settings.clone(), is_stateful, is_first_version }))
     }
 }
 
@@ -111,6 +119,7 @@ impl ConnectorClass for NativeClass {
 pub struct QueryConnector {
     pub(crate) settings: Settings,
     is_stateful: bool,
+    is_first_version: bool,
 }
 
 impl QueryConnector {
@@ -122,7 +131,7 @@ impl QueryConnector {
 
 impl Connector for QueryConnector {
     fn descriptor(&self) -> &'static Descriptor {
-        &NATIVE
+        &NATIVE[usize::from(!self.is_first_version)]
     }
 
     fn tasks(&self, _max: u32) -> u32 {

@@ -18,7 +18,7 @@ enum Stage {
     Deleting,
 }
 
-/// Deletes the changelogs, error topics and groups of dropped queries. It ignores failures, since it is repeated.
+/// Deletes the own topics and the groups of dropped queries. It ignores failures, since it is repeated.
 #[derive(Debug)]
 pub struct Cleanup {
     service: Service,

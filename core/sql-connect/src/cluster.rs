@@ -12,6 +12,7 @@ use crate::binding::Binding;
 use crate::cleanup::Cleanup;
 use crate::flink::Sweep;
 use crate::preparation::{BINDING_KEY, Known, Preparation};
+use crate::results::ResultsTopic;
 use crate::service::{Service, connector_name};
 use crate::status::QueryStatus;
 
@@ -101,6 +102,13 @@ impl Cluster {
     /// Returns the status of a query of the catalog.
     pub fn status(&self, query: &Query) -> QueryStatus {
         QueryStatus::new(query, self.state.tasks.get(&connector_name(query)).unwrap_or(&SharedTask::default()))
+    }
+
+    /// Returns the topic that pull queries on a table read, unless that is the table's own.
+    pub fn results_topic(&self, table: &str) -> Option<ResultsTopic> {
+        let query = self.catalog.writers(table).next()?;
+        let results = self.bindings.get(&query.id)?.results?;
+        Some(ResultsTopic { name: self.service.results_topic(query), id: results.id })
     }
 
     /// Returns whether a query that has left the catalog may still be running.

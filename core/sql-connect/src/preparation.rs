@@ -4,17 +4,20 @@
 //! offsets are resolved before it too, so the query sees every record that is produced after the statement has returned.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 
-use tidelog_client::{ErrorCode, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
+use tidelog_client::{ErrorCode, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Topic};
 use tidelog_connect::TargetState;
 use tidelog_connect::shared::{SharedTask, SharedWrite};
 use tidelog_protocol::id::TopicId;
 use tidelog_sql::analyze::Change;
 use tidelog_sql::catalog::{Catalog, Edit, Query};
+use tidelog_sql::plan::WindowKind;
 use tidelog_sql::source::SourceKind;
 
-use crate::binding::{Binding, BoundInput, differ};
+use crate::binding::{Binding, BoundInput, BoundResults, differ};
 use crate::class::{connector_settings, is_native};
+use crate::inherit::Template;
 use crate::round::{CallResult, Round};
 use crate::service::{Service, connector_name};
 use crate::task::GAP_HINT;
@@ -23,6 +26,8 @@ use crate::task::GAP_HINT;
 pub(crate) const BINDING_KEY: &str = "binding-";
 /// How often the brokers are asked for a topic that has just been created.
 const DESCRIBE_TRIES: u32 = 5;
+/// The least `max.message.bytes` of a results topic, so that it suffices to raise that of the output.
+const RESULTS_MESSAGE_BYTES: i64 = 8 * 1024 * 1024;
 
 /// The reason that a change cannot be written.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -73,7 +78,14 @@ struct Item {
 struct Found {
     id: TopicId,
     partitions: u32,
-    replicas: i16,
+}
+
+/// The kinds of a query's own topics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Own {
+    Errors,
+    Changelog,
+    Results,
 }
 
 #[derive(Debug)]
@@ -81,7 +93,9 @@ enum Purpose {
     Describe,
     /// A lookup that the client repeats until it knows a leader of the topic.
     Await,
-    Create(String),
+    /// One of the lookups for the [`Template`] of an output.
+    Template(String),
+    Create(String, u32),
     End(String, u32),
 }
 
@@ -94,6 +108,10 @@ pub struct Preparation {
     cluster_id: String,
     /// The topics that have been described. `None` is a missing one.
     topics: BTreeMap<String, Option<Found>>,
+    /// The metadata of those that exist, and the results of the lookups for their templates.
+    described: BTreeMap<String, (Topic, Vec<CallResult>)>,
+    /// The `retention.ms` that the statement gives its topic.
+    retention: Option<i64>,
     /// The topics that have just been created, so that some brokers may not know them yet.
     created: BTreeSet<String>,
     tries: u32,
@@ -146,11 +164,59 @@ impl Item {
             && self.new.changelog == TopicId::ZERO
     }
 
-    /// Returns its own topics that must exist, each with its `cleanup.policy`.
-    fn own_topics(&self, service: &Service) -> impl Iterator<Item = (String, &'static str)> + use<> {
-        let errors =
-            (self.needs_topics && is_native(&self.query)).then(|| (service.error_topic(&self.query), "delete"));
-        errors.into_iter().chain(self.needs_changelog().then(|| (service.changelog_topic(&self.query), "compact")))
+    /// A results topic must have all rows, so only a new query gets one.
+    fn needs_results(&self) -> bool {
+        let is_table = self.query.plan.sink().is_some_and(|sink| sink.kind == SourceKind::Table);
+        self.old.is_none() && is_native(&self.query) && is_table
+    }
+
+    /// Returns its own topics that must exist.
+    fn own_topics(&self, service: &Service) -> impl Iterator<Item = (String, Own)> + use<> {
+        let query = &self.query;
+        let errors = (self.needs_topics && is_native(query)).then(|| (service.error_topic(query), Own::Errors));
+        let changelog = self.needs_changelog().then(|| (service.changelog_topic(query), Own::Changelog));
+        let results = self.needs_results().then(|| (service.results_topic(query), Own::Results));
+        [errors, changelog, results].into_iter().flatten()
+    }
+
+    /// Returns how long pull queries find a window: as long as the statement or else the output says, and at least while
+    /// the window is open. -1 is forever.
+    fn results_retention(&self, stated: Option<i64>, output: &Template) -> i64 {
+        let is_kept = output.value("cleanup.policy").is_some_and(|policy| !policy.contains("delete"));
+        let of_output = if is_kept { None } else { output.value("retention.ms").and_then(|it| it.parse().ok()) };
+        let window = self.query.plan.aggregation.as_ref().and_then(|aggregation| aggregation.window);
+        let open = window.map_or(0, |window| {
+            let (WindowKind::Tumbling { size } | WindowKind::Hopping { size, .. } | WindowKind::Session { gap: size }) =
+                window.kind;
+            size.saturating_add(window.grace)
+        });
+        stated.or(of_output).filter(|millis| *millis >= 0).map_or(-1, |millis| millis.max(open))
+    }
+
+    fn configs(&self, own: Own, retention: Option<i64>, output: &Template) -> Vec<(String, String)> {
+        let is_windowed = self.query.plan.sink().is_some_and(|sink| sink.window.is_some());
+        let expires = own == Own::Results && is_windowed;
+        let policy = match own {
+            Own::Errors => "delete",
+            _ if expires => "compact,delete",
+            _ => "compact",
+        };
+        let mut configs = Vec::new();
+        let mut set = |name: &str, value: &dyn ToString| configs.push((name.to_owned(), value.to_string()));
+        set("cleanup.policy", &policy);
+        // A broker whose clock is behind must not stop the query.
+        set("message.timestamp.after.max.ms", &i64::MAX);
+        if own == Own::Results {
+            set("message.timestamp.before.max.ms", &i64::MAX);
+            set("message.timestamp.type", &"CreateTime");
+        }
+        if expires {
+            set("retention.ms", &self.results_retention(retention, output));
+            set("retention.bytes", &-1);
+        }
+        configs.extend(output.message_bytes(if own == Own::Results { RESULTS_MESSAGE_BYTES } else { 0 }));
+        configs.extend(output.min_in_sync());
+        configs
     }
 
     /// Returns whether a new query reads this input from its current end.
@@ -200,8 +266,10 @@ impl Preparation {
             items.push(Item::new(query, scope, known));
         }
         let created = change.topic.iter().map(|topic| topic.name.clone()).collect();
-        let (topics, ends, pending) = Default::default();
-        Self { service, write, items, cluster_id: String::new(), topics, created, tries: 0, ends, pending }
+        let mut stated = change.topic.iter().flat_map(|topic| &topic.configs);
+        let retention = stated.find(|(name, _)| *name == "retention.ms").and_then(|(_, value)| value.parse().ok());
+        let (cluster_id, topics, described, ends, pending) = Default::default();
+        Self { service, write, items, cluster_id, topics, described, retention, created, tries: 0, ends, pending }
     }
 
     /// Takes the results of the last round, of which there are none at first. Ends with `None` if nothing changes.
@@ -210,6 +278,9 @@ impl Preparation {
             self.on_result(purpose, result)?;
         }
         let mut calls = self.describe()?;
+        if calls.is_empty() {
+            calls = self.look_up_templates();
+        }
         if calls.is_empty() {
             calls.extend(self.create().into_iter().chain(self.look_up_ends()));
         }
@@ -238,26 +309,27 @@ impl Preparation {
                         let failure = Failure::Definite { error: topic.error, message: "it has no access".to_owned() };
                         return failed(format!("describe topic {}", topic.name), failure);
                     }
-                    let found = topic.partitions.first().map(|first| Found {
-                        id: topic.id,
-                        partitions: topic.partitions.len() as u32,
-                        replicas: first.replicas.len().max(1) as i16,
-                    });
-                    self.topics.insert(topic.name, found);
+                    let partitions = topic.partitions.len() as u32;
+                    self.topics
+                        .insert(topic.name.clone(), (partitions > 0).then_some(Found { id: topic.id, partitions }));
+                    self.described.insert(topic.name.clone(), (topic, Vec::new()));
                 }
+            }
+            (Purpose::Template(topic), result) => {
+                self.described.entry(topic).and_modify(|(_, results)| results.push(result));
             }
             (Purpose::Describe | Purpose::Await, Err(failure)) => return failed("describe topics".to_owned(), failure),
             (Purpose::Await, Ok(_)) => {
                 self.topics.retain(|name, found| found.is_some() || !self.created.contains(name))
             }
-            (Purpose::Create(topic), Ok(Outcome::Created { id })) => {
-                self.topics.insert(topic, Some(Found { id, partitions: 1, replicas: 1 }));
+            (Purpose::Create(topic, partitions), Ok(Outcome::Created { id })) => {
+                self.topics.insert(topic, Some(Found { id, partitions }));
             }
             (
-                Purpose::Create(topic),
+                Purpose::Create(topic, _),
                 Err(Failure::Unknown { .. } | Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }),
             ) => _ = self.created.insert(topic),
-            (Purpose::Create(topic), Err(failure)) => return failed(format!("create topic {topic}"), failure),
+            (Purpose::Create(topic, _), Err(failure)) => return failed(format!("create topic {topic}"), failure),
             (Purpose::End(topic, partition), Ok(Outcome::Offset { offset: Some(offset), .. })) => {
                 self.ends.insert((topic, partition), offset.0);
             }
@@ -297,19 +369,35 @@ impl Preparation {
         self.topics.get(topic).copied().flatten()
     }
 
+    fn missing_topics<'a>(&'a self, item: &Item) -> impl Iterator<Item = (String, Own)> + use<'a> {
+        item.own_topics(&self.service).filter(|(name, _)| self.found(name).is_none())
+    }
+
+    fn look_up_templates(&self) -> Vec<(Purpose, Operation)> {
+        let creating = self.items.iter().filter(|item| self.missing_topics(item).next().is_some());
+        let outputs: BTreeSet<&str> = creating.map(Item::output).collect();
+        let mut calls = Vec::new();
+        for (topic, results) in outputs.into_iter().filter_map(|name| self.described.get(name)) {
+            if results.is_empty() {
+                calls
+                    .extend(Template::lookups(topic).into_iter().map(|it| (Purpose::Template(topic.name.clone()), it)));
+            }
+        }
+        calls
+    }
+
     /// A query's own topics are as durable as its output.
     fn create(&self) -> Vec<(Purpose, Operation)> {
         let mut calls = Vec::new();
         for item in &self.items {
-            for (name, policy) in item.own_topics(&self.service).filter(|(name, _)| self.found(name).is_none()) {
-                // While the output moves, its metadata lists both the old and the new replicas.
-                let listed = self.found(item.output()).map_or(-1, |output| output.replicas);
-                let replication_factor = listed.min(self.service.replicas_max());
-                // A broker whose clock is behind must not stop the query.
-                let any_time = ("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string());
-                let configs = vec![("cleanup.policy".to_owned(), policy.to_owned()), any_time];
-                let purpose = Purpose::Create(name.clone());
-                calls.push((purpose, Operation::CreateTopic { name, partitions: 1, replication_factor, configs }));
+            let Some((output, results)) = self.described.get(item.output()) else { continue };
+            let template = Template::new(&self.service, output, results.clone());
+            for (name, own) in self.missing_topics(item) {
+                let partitions = if own == Own::Results { output.partitions.len() as i32 } else { 1 };
+                let configs = item.configs(own, self.retention, &template);
+                let purpose = Purpose::Create(name.clone(), partitions.cast_unsigned());
+                let replication_factor = template.replicas;
+                calls.push((purpose, Operation::CreateTopic { name, partitions, replication_factor, configs }));
             }
         }
         calls
@@ -357,6 +445,13 @@ impl Preparation {
         if item.needs_changelog() {
             binding.changelog =
                 self.found(&self.service.changelog_topic(&item.query)).map_or(TopicId::ZERO, |it| it.id);
+        }
+        if item.needs_results() {
+            let found = self.found(&self.service.results_topic(&item.query));
+            binding.results =
+                found.and_then(|it| Some(BoundResults { id: it.id, partitions: NonZeroU32::new(it.partitions)? }));
+        } else if !is_native(&item.query) {
+            binding.results = None;
         }
         binding
     }

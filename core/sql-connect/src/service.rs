@@ -6,6 +6,7 @@ const ID_BYTES_MAX: usize = 80;
 const DEFAULT_REPLICAS: i16 = 3;
 const CHANGELOG: &str = "changelog";
 const ERRORS: &str = "errors";
+const RESULTS: &str = "results";
 const WORKER_TOPICS: [(&str, &str, &str); 3] =
     [("config", "configs", "1"), ("offset", "offsets", "5"), ("status", "statuses", "1")];
 
@@ -41,8 +42,7 @@ impl Service {
         self.replicas = replicas;
     }
 
-    /// Returns the highest replication factor of a query's own topics. More replicas than the topic with its positions has
-    /// would not make a query more durable.
+    /// Returns the highest replication factor that a topic inherits if the server cannot see whether replicas are moving.
     pub(crate) fn replicas_max(&self) -> i16 {
         self.replicas.unwrap_or_default().max(DEFAULT_REPLICAS)
     }
@@ -90,16 +90,21 @@ impl Service {
         format!("{}-{ERRORS}", self.consumer_group(query))
     }
 
+    /// Returns the topic that holds the rows of a query's table for pull queries.
+    pub fn results_topic(&self, query: &Query) -> String {
+        format!("{}-{RESULTS}", self.consumer_group(query))
+    }
+
     /// Returns whether the service has created a topic for its own use.
     pub fn owns_topic(&self, topic: &str) -> bool {
         let is_of_workers = |suffix| WORKER_TOPICS.iter().any(|(_, known, _)| *known == suffix);
         self.query_of(topic).is_some() || topic.strip_prefix(&self.group_of("")).is_some_and(is_of_workers)
     }
 
-    /// Returns the connector and the number of the query whose changelog or error topic this is.
+    /// Returns the connector and the number of the query whose own topic this is.
     pub(crate) fn query_of<'a>(&self, topic: &'a str) -> Option<(&'a str, u64)> {
         let (group, kind) = topic.rsplit_once('-')?;
-        if [CHANGELOG, ERRORS].contains(&kind) { self.connector_of(group) } else { None }
+        if [CHANGELOG, ERRORS, RESULTS].contains(&kind) { self.connector_of(group) } else { None }
     }
 
     /// Returns the connector and the number of the query whose consumer group this is.

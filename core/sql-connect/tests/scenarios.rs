@@ -1,9 +1,10 @@
 //! The life of a query, and what it does when its topics or its state are not as it left them.
 
-use tidelog_client::{Offset, Operation, Outcome, Record};
+use tidelog_client::{Consumed, ErrorCode, Failure, Offset, Operation, Outcome, Reassignment, Record, call};
 use tidelog_connect::shared::{SharedRequest, SharedResponse};
+use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::Timestamp;
-use tidelog_sql_connect::{Cluster, QuerySpec, QueryState, Round, connector_name};
+use tidelog_sql_connect::{Cluster, PrepareError, QuerySpec, QueryState, Round, connector_name};
 
 use crate::world::{STREAM, World};
 
@@ -360,12 +361,43 @@ fn cleanup_deletes_only_the_topics_of_dropped_queries() {
     world.clean_up();
     assert!(!world.cluster.is_stopping(&dropped) && world.cluster.has_dropped(&connector_name(&dropped)));
     let own: Vec<String> = topics(&mut world).into_iter().filter(|topic| topic.contains("CTAS")).collect();
-    assert_eq!(own, ["_tidelog-sql-test-CTAS_T_1-1-changelog", "_tidelog-sql-test-CTAS_T_1-1-errors"]);
+    assert_eq!(own, ["changelog", "errors", "results"].map(|kind| format!("_tidelog-sql-test-CTAS_T_1-1-{kind}")));
     assert_eq!(world.output(), [1, 5]);
 }
 
 #[test]
-fn own_topics_do_not_copy_the_extra_replicas_of_a_moving_output() {
+fn own_topics_have_the_replicas_that_a_moving_output_will_have() {
+    let mut world = World::with_brokers(3);
+    // The new replica cannot catch up.
+    let Outcome::Cluster { topics, .. } = world.run(Operation::Describe { topics: Some(vec!["out".to_owned()]) })
+    else {
+        panic!()
+    };
+    let target = topics[0].partitions[0].replicas[0] % 3 + 1;
+    world.produce(0, &[1]);
+    let change = ("out".to_owned(), 0, Reassignment::Brokers(vec![target]));
+    let mut preparation = world.begin(SUM);
+    let Ok(Round::Call(describe)) = preparation.next(Vec::new()) else { panic!() };
+    let mut results = world.run_all(describe);
+    let Ok(Outcome::Cluster { topics, .. }) = &mut results[0] else { panic!("{results:?}") };
+    topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.replicas = vec![1, 2]);
+    let Ok(Round::Call(lookups)) = preparation.next(results) else { panic!() };
+    world.net.cluster.stop(NodeId(target.cast_unsigned()));
+    world.run(call::reassign(vec![change]).into_operation());
+    assert_eq!(replication_factors(preparation.next(world.run_all(lookups))), [1; 3]);
+}
+
+fn replication_factors<T: std::fmt::Debug>(round: Result<Round<T>, PrepareError>) -> Vec<i16> {
+    let Ok(Round::Call(calls)) = round else { panic!("{round:?}") };
+    let factors = calls.iter().filter_map(|call| match call {
+        Operation::CreateTopic { replication_factor, .. } => Some(*replication_factor),
+        _ => None,
+    });
+    factors.collect()
+}
+
+#[test]
+fn own_topics_have_limited_replicas_if_the_server_cannot_list_moves() {
     let mut world = World::new();
     for (setting, listed, expected) in [(None, 2, 2), (None, 5, 3), (Some(1), 3, 3), (Some(5), 7, 5)] {
         let mut service = world.cluster.service().clone();
@@ -376,11 +408,45 @@ fn own_topics_do_not_copy_the_extra_replicas_of_a_moving_output() {
         let mut results = world.run_all(describe);
         let Ok(Outcome::Cluster { topics, .. }) = &mut results[0] else { panic!("{results:?}") };
         topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.replicas = (1..=listed).collect());
-        let Ok(Round::Call(calls)) = preparation.next(results) else { panic!() };
-        let factors = calls.iter().filter_map(|call| match call {
-            Operation::CreateTopic { replication_factor, .. } => Some(*replication_factor),
-            _ => None,
-        });
-        assert_eq!(factors.collect::<Vec<_>>(), [expected; 2]);
+        let Ok(Round::Call(lookups)) = preparation.next(results) else { panic!() };
+        let denied = Failure::Definite { error: ErrorCode::ClusterAuthorizationFailed, message: String::new() };
+        assert_eq!(replication_factors(preparation.next(vec![Err(denied); lookups.len()])), [expected; 3]);
     }
+}
+
+#[test]
+fn results_topic_has_only_the_rows_of_its_query() {
+    let mut world = running(SUM);
+    world.sql("DROP TABLE t;");
+    let write = world.prepare(SUM).unwrap();
+    let (settings, _) = write.connectors.values().flatten().next().unwrap();
+    assert_eq!(settings.get("connector.class"), Some("tidelog.sql.QueryV2"));
+    world.sql(SUM);
+    process(&mut world, 5, 1);
+    world.sql(&SUM.replace("FROM s", "FROM s WHERE v < 100"));
+    process(&mut world, 2, 2);
+    let results = world.cluster.results_topic("T").unwrap();
+    let parts = |records: Vec<Consumed>| Vec::from_iter(records.into_iter().map(|it| (it.key, it.value, it.timestamp)));
+    assert_eq!(world.output(), [1, 5, 7]);
+    assert_eq!(parts(world.read(&results.name)), parts(world.read("out"))[1..]);
+
+    world.run(Operation::DeleteTopic { name: results.name });
+    world.wait_for(|status| status.problem.as_ref().is_some_and(|it| it.contains("its state is lost")));
+}
+
+#[test]
+fn results_of_old_windows_expire_by_the_time_of_their_writing() {
+    let mut world = World::new();
+    let configs = vec![("retention.ms".to_owned(), Some("1000000".to_owned()))];
+    world.run(Operation::AlterTopic { name: "out".to_owned(), configs });
+    world.sql(&SUM.replace("GROUP BY", "WINDOW TUMBLING (SIZE 1 HOUR, GRACE PERIOD 1 HOUR) GROUP BY"));
+    let record =
+        Record { key: Some("a".into()), value: Some("{}".into()), timestamp: Some(Timestamp(5)), ..Record::default() };
+    world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
+    world.wait_for(|status| status.counters.written == 1);
+    let name = world.cluster.results_topic("T").unwrap().name;
+    let found = world.read(&name).remove(0);
+    assert!(found.timestamp > Timestamp(5) && found.headers.len() == 1);
+    let Outcome::TopicConfigs { entries, .. } = world.run(Operation::DescribeTopicConfigs { name }) else { panic!() };
+    assert!(entries.iter().any(|it| it.name == "retention.ms" && it.value.as_deref() == Some("7200000")));
 }

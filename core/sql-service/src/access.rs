@@ -1,9 +1,10 @@
 //! Checks the rights of a caller. The brokers report them (KIP-430), so the service needs no right to read ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::task::{Poll, ready};
 
-use tidelog_client::{ErrorCode, Topic, call};
+use tidelog_client::{ErrorCode, Offset, Topic, call};
 use tidelog_protocol::security::AclOperation;
 use tidelog_schemas::client::{Query, Request};
 use tidelog_sql::format::{ClientRegistry, Registry};
@@ -145,4 +146,20 @@ fn right_for(request: &Request) -> Option<(&str, Right)> {
         Query::Referenced { .. } => None,
         _ => Some((topic, Right::Describe)),
     }
+}
+
+/// The offsets that partitions have, by topic and partition.
+pub(crate) type Offsets = BTreeMap<(String, i32), Range<Offset>>;
+
+/// Reads the offsets of topics as the caller. It leaves out the partitions whose leaders do not respond.
+pub(crate) fn read_offsets<'a>(cx: &mut Context<'_>, topics: impl IntoIterator<Item = &'a Topic>) -> Poll<Offsets> {
+    let mut by_leader = BTreeMap::<i32, BTreeSet<_>>::new();
+    for topic in topics {
+        for (leader, it) in topic.partitions.iter().filter_map(|it| Some((it.leader?, it))) {
+            by_leader.entry(leader).or_default().insert((topic.name.clone(), it.partition, it.leader_epoch));
+        }
+    }
+    let calls = by_leader.into_iter().map(|(leader, it)| call::read_watermarks(leader, it.into_iter().collect()));
+    let found = ready!(cx.call_all(calls)).into_iter().flatten().flatten();
+    Poll::Ready(found.map(|(topic, partition, range)| ((topic, partition), range)).collect())
 }

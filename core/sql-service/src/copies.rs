@@ -16,6 +16,8 @@ const COPIES_MAX: usize = 100;
 
 pub(crate) struct LocalCopy {
     pub(crate) table: Source,
+    /// The topic that it reads: the results topic of the table's query, or else the table's own.
+    pub(crate) topic: String,
     pub(crate) topic_id: TopicId,
     pub(crate) store: Box<dyn Store>,
     /// The number of times that queries have asked for the end of the topic.
@@ -33,9 +35,15 @@ pub(crate) struct LocalCopy {
 }
 
 impl LocalCopy {
-    pub(crate) fn new(now: Instant, table: Source, topic_id: TopicId, store: Box<dyn Store>) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        table: Source,
+        (topic, topic_id): (String, TopicId),
+        store: Box<dyn Store>,
+    ) -> Self {
         Self {
             table,
+            topic,
             topic_id,
             store,
             requested: 0,
@@ -72,8 +80,10 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    pub(crate) fn find(&self, now: Instant, table: &Source, topic_id: TopicId) -> Option<u64> {
-        let fits = |copy: &LocalCopy| now < copy.expiry() && copy.topic_id == topic_id && copy.table == *table;
+    pub(crate) fn find(&self, now: Instant, table: &Source, topic: &(String, TopicId)) -> Option<u64> {
+        let fits = |copy: &LocalCopy| {
+            now < copy.expiry() && (&copy.topic, copy.topic_id) == (&topic.0, topic.1) && copy.table == *table
+        };
         self.all.iter().find(|(_, copy)| fits(copy)).map(|(number, _)| *number)
     }
 

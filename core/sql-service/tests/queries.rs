@@ -199,3 +199,19 @@ fn query_runs_after_the_bootstrap_broker_has_left() {
     it.refusing = "host01";
     assert_eq!(it.rows("SELECT k, v FROM s;"), json!([["a", 1]]));
 }
+
+#[test]
+fn pull_query_on_a_derived_table_reads_the_results_of_its_query() {
+    let mut it = Fixture::new(|_| {});
+    let create = "CREATE OR REPLACE TABLE t AS SELECT k, SUM(v) AS v FROM s GROUP BY k;";
+    assert_eq!(it.ok(create)["warnings"], json!([]));
+    it.produce("_tidelog-sql-test-CTAS_T_0-0-results", "own", Some(r#"{"V":1}"#));
+    it.ok("INSERT INTO t VALUES ('foreign', 2);");
+    assert_eq!(it.rows("SELECT * FROM t;"), json!([["own", 1]]));
+    it.ok("TERMINATE ALL;");
+    assert_eq!(it.rows("SELECT * FROM t;"), json!([["foreign", 2]]));
+    assert!(it.ok(create)["warnings"].to_string().contains("already has records"));
+    assert_eq!(it.rows("SELECT * FROM t;"), json!([]));
+    it.pass(6_000);
+    assert_eq!(it.service.status().table_copies, 1);
+}

@@ -1,7 +1,7 @@
 //! `/ksql` and the endpoints without statements.
 
 use serde_json::{Value as Json, json};
-use tidelog_client::Operation;
+use tidelog_client::{Operation, Outcome};
 use tidelog_connect::shared::SharedResponse;
 use tidelog_sql_service::Input;
 
@@ -110,7 +110,7 @@ fn topic_is_deleted_only_after_the_catalog_has_dropped_it_and_its_query_has_stop
     let mut it = Fixture::new(|_| {});
     it.ok(COUNTS);
     let all = it.topics();
-    assert_eq!(all.len(), 4, "{all:?}");
+    assert_eq!(all.len(), 5, "{all:?}");
     it.worker.faults.push_back(SharedResponse::Failed("the brokers are down".to_owned()));
     it.fails("DROP TABLE counts DELETE TOPIC;", 50302);
     assert_eq!(it.topics(), all);
@@ -133,7 +133,7 @@ fn leader_deletes_the_topics_of_a_query_whose_drop_was_not_completed() {
     assert_eq!(it.ok("TERMINATE ALL;")["warnings"].as_array().unwrap().len(), 1);
     it.worker.state.stopping.clear();
     it.pass(6_000);
-    assert_eq!(it.topics().len(), 4);
+    assert_eq!(it.topics().len(), 5);
     it.worker.state.is_leader = true;
     it.pass(6_000);
     assert_eq!(it.topics(), ["COUNTS", "s"]);
@@ -213,4 +213,30 @@ fn invalid_requests_get_errors_in_json() {
         assert_eq!(it.call(line, &json!({})).json()["error_code"], code, "{line}");
     }
     assert_eq!(it.call("GET /info", &Json::Null).json()["KsqlServerInfo"]["ksqlServiceId"], "test");
+}
+
+#[test]
+fn derived_topic_inherits_from_its_first_input() {
+    let mut it = Fixture::new(|_| {});
+    let inherited = [("retention.ms", "-1"), ("retention.bytes", "900000000"), ("max.message.bytes", "3000000")];
+    let configs = inherited.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
+    it.admin(Operation::AlterTopic { name: "s".to_owned(), configs });
+    let windows = |retention| format!("SELECT k, COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR{retention}) GROUP BY k");
+    let cases = [
+        ("STREAM a AS SELECT * FROM s".to_owned(), "A", "3000000 900000000 -1"),
+        ("STREAM b WITH (PARTITIONS=2) AS SELECT * FROM s".to_owned(), "B", "3000000 900000000 -1"),
+        ("STREAM c WITH (RETENTION_MS=5000) AS SELECT * FROM s".to_owned(), "C", "3000000 5000"),
+        (format!("TABLE d AS {}", windows("")), "D", "3000000 900000000 -1"),
+        (format!("TABLE e AS {}", windows(", RETENTION 2 DAYS")), "E", "3000000 172800000"),
+        (format!("TABLE f WITH (RETENTION_MS=-1) AS {}", windows(", RETENTION 2 DAYS")), "F", "3000000 -1"),
+        ("TABLE g AS SELECT k, COUNT(*) FROM s GROUP BY k".to_owned(), "G", "3000000"),
+    ];
+    for (statement, topic, expected) in cases {
+        assert_eq!(it.ok(&format!("CREATE {statement};"))["warnings"], json!([]));
+        let described = it.admin(Operation::DescribeTopicConfigs { name: topic.to_owned() });
+        let Outcome::TopicConfigs { mut entries, overrides } = described else { panic!() };
+        entries.retain(|entry| overrides.contains(&entry.name) && inherited.iter().any(|it| it.0 == entry.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        assert_eq!(Vec::from_iter(entries.into_iter().flat_map(|entry| entry.value)).join(" "), expected, "{topic}");
+    }
 }

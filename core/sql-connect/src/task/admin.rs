@@ -19,8 +19,8 @@ pub(super) struct Admin {
     pub(super) link: Link,
     /// The requests for configs, each with its index in `limits`.
     describing: BTreeMap<CallId, usize>,
-    /// Those of the output and of the changelog.
-    limits: [Limits; 2],
+    /// Those of the output, of the changelog and of the results topic.
+    limits: [Limits; 3],
     /// The positions that the group does not have yet.
     uncopied: Option<Operation>,
     copying: Option<(CallId, Operation)>,
@@ -32,16 +32,23 @@ impl Admin {
     pub(super) fn new(mut link: Link, spec: &QuerySpec) -> Self {
         let output = spec.query.plan.sink().map(|sink| sink.topic.clone());
         let changelog = spec.query.plan.is_stateful().then(|| spec.service.changelog_topic(&spec.query));
-        let topics = output.into_iter().chain(changelog).enumerate();
-        let describing =
-            topics.map(|(index, name)| (link.call(Operation::DescribeTopicConfigs { name }), index)).collect();
-        let limits = [Limits::new(&[]); 2];
+        let results = spec.binding.results.map(|_| spec.service.results_topic(&spec.query));
+        let mut limits = [Limits::new(&[]); 3];
+        if results.is_none() {
+            limits[2].record_bytes = usize::MAX;
+        }
+        let topics = [output, changelog, results].into_iter().enumerate();
+        let describe =
+            |(index, name): (_, Option<_>)| Some((link.call(Operation::DescribeTopicConfigs { name: name? }), index));
+        let describing = topics.filter_map(describe).collect();
         Self { link, describing, limits, uncopied: None, copying: None, copy_at: Instant(0), has_warned: false }
     }
 
     /// Returns the limits of the output and of the changelog, once they are known.
     pub(super) fn limits(&self) -> Option<[Limits; 2]> {
-        self.describing.is_empty().then_some(self.limits)
+        let [mut output, changelog, results] = self.limits;
+        output.record_bytes = output.record_bytes.min(results.record_bytes);
+        self.describing.is_empty().then_some([output, changelog])
     }
 
     pub(super) fn copy_positions(&mut self, spec: &QuerySpec, inputs: &[Vec<PartitionProgress>]) {

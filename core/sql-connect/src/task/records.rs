@@ -1,4 +1,4 @@
-//! Turns a step into the records of one transaction: output, errors, changelog, and last the source offset.
+//! Turns a step into the records of one transaction: output and results, errors, changelog, and last the source offset.
 
 use std::sync::Arc;
 
@@ -13,14 +13,22 @@ use super::limits::Limits;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
 use crate::feed::Gap;
+use crate::results::time_header;
 
 const LAST_ERROR_CHARS_MAX: usize = 300;
+
+struct Results {
+    topic: Arc<str>,
+    partitions: u32,
+    is_windowed: bool,
+}
 
 pub(super) struct Records {
     source: Arc<SourcePartition>,
     output: Arc<str>,
     errors: Arc<str>,
     changelog: Arc<str>,
+    results: Option<Results>,
     partitions: u32,
     limits: Limits,
     tolerates_errors: bool,
@@ -39,6 +47,11 @@ impl Records {
             output: spec.query.plan.sink().map_or("", |sink| &sink.topic).into(),
             errors: spec.service.error_topic(&spec.query).into(),
             changelog: spec.service.changelog_topic(&spec.query).into(),
+            results: spec.binding.results.map(|results| Results {
+                topic: spec.service.results_topic(&spec.query).into(),
+                partitions: results.partitions.get(),
+                is_windowed: spec.query.plan.sink().is_some_and(|sink| sink.window.is_some()),
+            }),
             partitions: spec.binding.output_partitions,
             tolerates_errors: spec.query.plan.options.tolerates_errors,
             limits,
@@ -49,7 +62,10 @@ impl Records {
     }
 
     pub(super) fn of_step(&mut self, step: Step, now: i64) -> Result<Vec<SourceRecord>, Failure> {
-        let mut records = Vec::with_capacity(step.records.len() + step.errors.len() + step.changelog.len() + 1);
+        let copies = if self.results.is_some() { step.records.len() } else { 0 };
+        let mut results = Vec::with_capacity(copies);
+        let mut records =
+            Vec::with_capacity(step.records.len() + copies + step.errors.len() + step.changelog.len() + 1);
         // Records without a key share a partition for one step.
         let sticky = (step.progress.step % u64::from(self.partitions)) as i32;
         for record in step.records {
@@ -58,11 +74,13 @@ impl Records {
                 continue;
             }
             let partition = record.partitioning_key().map_or(sticky, |key| partition_of(key, self.partitions as i32));
+            results.extend(self.result(&record, partition));
             let OutputRecord { timestamp, key, value, headers, .. } = record;
             let record = self.record(&self.output, partition, key, value);
             records.push(SourceRecord { headers, timestamp: Some(timestamp), ..record });
             self.state.counters.written += 1;
         }
+        records.append(&mut results);
         for gap in std::mem::take(&mut self.gaps) {
             records.push(self.input_problem("gap", &gap.to_string(), (&gap.topic, gap.partition, gap.from)));
         }
@@ -77,6 +95,23 @@ impl Records {
         self.state.progress = step.progress;
         records.push(self.source_offset());
         Ok(records)
+    }
+
+    /// Returns the copy of a record for the results topic. `partition` is that of the output.
+    fn result(&self, record: &OutputRecord, mut partition: i32) -> Option<SourceRecord> {
+        let Results { topic, partitions, is_windowed } = self.results.as_ref()?;
+        // The output may have been created again.
+        if *partitions != self.partitions {
+            partition = partition_of(record.partitioning_key()?, *partitions as i32);
+        }
+        let mut copy = self.record(topic, partition, record.key.clone(), record.value.clone());
+        copy.headers.clone_from(&record.headers);
+        if *is_windowed {
+            copy.headers.push(time_header(record.timestamp));
+        } else {
+            copy.timestamp = Some(record.timestamp);
+        }
+        Some(copy)
     }
 
     pub(super) fn source_offset(&self) -> SourceRecord {

@@ -74,6 +74,9 @@ impl Running {
         if query.plan.is_stateful() {
             feed.watch(&service.changelog_topic(query), binding.changelog);
         }
+        if let Some(results) = binding.results {
+            feed.watch(&service.results_topic(query), results.id);
+        }
         settings.mutants = mutants;
         settings.record_bytes = output.record_bytes;
         settings.changelog_record_bytes = changelog.record_bytes;

@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use tidelog_client::Input;
 use tidelog_sql::engine::{CopyError, TableCopy};
-use tidelog_sql_connect::{FeedInput, Start, Ticket};
+use tidelog_sql_connect::{FeedInput, ResultsTopic, Start, Ticket};
 
 use super::reading::{self, Reader};
 use crate::context::Context;
@@ -23,20 +23,24 @@ pub(crate) struct Copier {
 impl Copier {
     fn update(&mut self, cx: &mut Context<'_>, event: Option<&Input>, copy: &mut LocalCopy) -> Result<()> {
         let (reader, converter) = self.running.get_or_insert_with(|| {
-            let input = FeedInput { topic: copy.table.topic.clone(), id: copy.topic_id, start: Start::Earliest };
+            let input = FeedInput { topic: copy.topic.clone(), id: copy.topic_id, start: Start::Earliest };
             (Reader::new(cx, input), TableCopy::new(&copy.table))
         });
         if self.tickets.back().map_or(copy.reached, |(requests, _)| *requests) < copy.requested {
             self.tickets.push_back((copy.requested, reader.feed.read_to_end()));
         }
         let mut changes = Vec::new();
-        reader.advance(cx, event, |record, schemas| match converter.change(record, schemas) {
-            Err(CopyError::NeedsSchema) => false,
-            // A record without a valid key is no row of the table.
-            result => {
-                changes.extend(result);
-                copy.records += 1;
-                true
+        let restores_times = copy.table.window.is_some() && copy.topic != copy.table.topic;
+        reader.advance(cx, event, |record, schemas| {
+            let restored = restores_times.then(|| ResultsTopic::restore_time(record));
+            match converter.change(restored.as_ref().unwrap_or(record), schemas) {
+                Err(CopyError::NeedsSchema) => false,
+                // A record without a valid key is no row of the table.
+                result => {
+                    changes.extend(result);
+                    copy.records += 1;
+                    true
+                }
             }
         })?;
         if !changes.is_empty() {
@@ -72,11 +76,13 @@ impl Job for Copier {
             cx.shared.ready.extend(&copy.users);
             self.stop(cx);
         }
-        let catalog = cx.catalog();
-        let is_defined =
-            |copy: &LocalCopy| catalog.sources().get(&copy.table.name).is_some_and(|it| it.source == copy.table);
+        let cluster = cx.cluster();
+        let is_defined = copy.as_ref().is_some_and(|LocalCopy { table, topic, .. }| {
+            cluster.catalog().sources().get(&table.name).is_some_and(|it| it.source == *table)
+                && topic == cluster.results_topic(&table.name).as_ref().map_or(&table.topic, |it| &it.name)
+        });
         match copy {
-            Some(copy) if !copy.users.is_empty() || (is_defined(&copy) && !cx.has_reached(copy.expiry())) => {
+            Some(copy) if !copy.users.is_empty() || (is_defined && !cx.has_reached(copy.expiry())) => {
                 cx.shared.copies.all.insert(cx.job.number, copy);
                 Poll::Pending
             }

@@ -11,7 +11,7 @@ use tidelog_sql::analyze::{Action, Analysis};
 use tidelog_sql::plan::Plan;
 use tidelog_sql::source::SourceKind;
 use tidelog_sql::syntax::{Command, Statement};
-use tidelog_sql_connect::{FeedInput, Start};
+use tidelog_sql_connect::{FeedInput, ResultsTopic, Start};
 
 use super::print::Printer;
 use super::reading::{Report, Rows};
@@ -33,7 +33,8 @@ pub(crate) struct QueryRequest {
     session: Session,
     statement: Statement,
     format: Format,
-    analysis: Option<Analysis>,
+    /// With the results topic of its first input, from the same catalog.
+    analysis: Option<(Analysis, Option<ResultsTopic>)>,
     running: Option<Running>,
 }
 
@@ -79,16 +80,20 @@ impl QueryRequest {
     }
 
     fn start(&mut self, cx: &mut Context<'_>) -> Poll<Result<Running>> {
-        let analysis = match &mut self.analysis {
+        let (analysis, results) = match &mut self.analysis {
             Some(analysis) => &*analysis,
-            none => &*none.insert(ready!(script::analyze_statement(cx, &self.session, &self.statement))?),
+            none => {
+                let analysis = ready!(script::analyze_statement(cx, &self.session, &self.statement))?;
+                let results = self.statement.reads().first().and_then(|name| cx.cluster().results_topic(name));
+                &*none.insert((analysis, results))
+            }
         };
         let (rows, kind, limit, reads_from_start): (Box<dyn Rows>, _, _, _) = match &analysis.action {
             Action::Query(plan) => {
                 let kind = kind_of(plan);
                 let has_streams = plan.inputs.iter().any(|input| input.source.kind == SourceKind::Stream);
                 let reads_from_start = kind != QueryKind::Push || !has_streams || self.session.reads_from_start();
-                let rows = ready!(start_query(cx, plan, kind, reads_from_start))?;
+                let rows = ready!(start_query(cx, plan, results.as_ref(), kind, reads_from_start))?;
                 (rows, kind, plan.client().and_then(|client| client.limit), reads_from_start)
             }
             Action::Command(Command::Print { topic, from_beginning, interval, limit }) => {
@@ -139,7 +144,13 @@ fn require_slot(cx: &Context<'_>, kind: QueryKind) -> Result<()> {
         .hint("End one, use another server, or raise ksql.max.push.queries."))
 }
 
-fn start_query(cx: &mut Context<'_>, plan: &Plan, kind: QueryKind, from_start: bool) -> Poll<Result<Box<dyn Rows>>> {
+fn start_query(
+    cx: &mut Context<'_>,
+    plan: &Plan,
+    results: Option<&ResultsTopic>,
+    kind: QueryKind,
+    from_start: bool,
+) -> Poll<Result<Box<dyn Rows>>> {
     let source = &plan.inputs[0].source;
     let uses_copy = kind != QueryKind::Push && source.kind == SourceKind::Table;
     let mut needed: Vec<_> = access::rights_for(plan).collect();
@@ -149,7 +160,8 @@ fn start_query(cx: &mut Context<'_>, plan: &Plan, kind: QueryKind, from_start: b
     let topic_id: TopicId = ready!(access::open(cx, &needed))?.require(&source.topic)?.id;
     require_slot(cx, kind)?;
     Poll::Ready(Ok(if uses_copy {
-        Box::new(TableQuery::new(cx, plan.clone(), topic_id)?)
+        let topic = results.map_or_else(|| (source.topic.clone(), topic_id), |it| (it.name.clone(), it.id));
+        Box::new(TableQuery::new(cx, plan.clone(), topic)?)
     } else {
         Box::new(TopicQuery::new(cx, plan.clone(), from_start)?)
     }))

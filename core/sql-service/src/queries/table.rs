@@ -31,15 +31,16 @@ pub(super) struct TableQuery {
 }
 
 impl TableQuery {
-    pub(super) fn new(cx: &mut Context<'_>, plan: Plan, topic_id: TopicId) -> Result<Self> {
+    /// `topic` has the table's rows.
+    pub(super) fn new(cx: &mut Context<'_>, plan: Plan, topic: (String, TopicId)) -> Result<Self> {
         let now = cx.now.mono;
         let table = plan.inputs[0].source.clone();
         let scan = TableScan::new(&plan);
         let (engine, store) = reading::open_engine(cx, plan)?;
         let shared = &mut *cx.shared;
-        let copy = shared.copies.find(now, &table, topic_id).unwrap_or_else(|| {
+        let copy = shared.copies.find(now, &table, &topic).unwrap_or_else(|| {
             let number = shared.next_number();
-            let copy = LocalCopy::new(now, table, topic_id, shared.stores.temporary());
+            let copy = LocalCopy::new(now, table, topic, shared.stores.temporary());
             shared.copies.add(number, copy, &mut shared.ready);
             number
         });

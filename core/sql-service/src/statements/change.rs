@@ -5,17 +5,19 @@
 
 use std::task::{Poll, ready};
 
-use tidelog_client::{ErrorCode, Failure, Operation, call};
+use tidelog_client::{ErrorCode, Failure, Operation};
 use tidelog_connect::shared::{SharedResponse, SharedWrite};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::{Query as SchemaQuery, encoded};
-use tidelog_sql::analyze::{Change, Partitions, TopicSpec};
-use tidelog_sql::catalog::Edit;
+use tidelog_sql::analyze::Change;
+use tidelog_sql::catalog::{Edit, Query};
 use tidelog_sql::format::Lookup;
 use tidelog_sql::plan::Plan;
+use tidelog_sql::source::SourceKind;
 use tidelog_sql_connect::{Cluster, Preparation, PrepareError, QueryState};
 
+use super::topics;
 use crate::access::{self, Right, Topics};
 use crate::clients::Batch;
 use crate::context::Context;
@@ -169,10 +171,14 @@ impl Changing {
         ready!(access::require(cx, self.rights()))?;
         flink::require(cx, &self.change)?;
         let spec = self.change.topic.as_ref();
-        let model =
-            spec.and_then(|spec| if let Partitions::Like(other) = &spec.partitions { Some(other) } else { None });
+        let query = self
+            .change
+            .edits
+            .iter()
+            .find_map(|edit| if let Edit::Query(_, new) = edit { new.as_deref() } else { None });
+        let input = spec.and(query).map(|query| &query.plan.inputs[0].source.topic);
         let names =
-            spec.map(|spec| &spec.name).into_iter().chain(model).chain(self.deleted.iter().map(|(name, _)| name));
+            spec.map(|spec| &spec.name).into_iter().chain(input).chain(self.deleted.iter().map(|(name, _)| name));
         let topics = ready!(Topics::describe(cx, names.map(String::as_str)))?;
         self.deleted.iter_mut().for_each(|(name, id)| *id = topics.get(name).map(|topic| topic.id));
         let count = |name: &str| topics.get(name).map(|topic| topic.partitions.len() as i32);
@@ -188,7 +194,19 @@ impl Changing {
                 return Poll::Ready(Err(Error::bad_statement(why).hint(hint)));
             }
         }
-        spec.zip(partitions).map_or(Poll::Ready(Ok(())), |(spec, partitions)| create_topic(cx, spec, partitions))
+        let Some(spec) = spec else { return Poll::Ready(Ok(())) };
+        let is_new_table = |query: &Query| {
+            query.plan.sink().is_some_and(|sink| sink.kind == SourceKind::Table)
+                && !self.before.catalog().queries().contains_key(&query.id)
+        };
+        if let Some(partitions) = partitions {
+            self.warnings = ready!(topics::create(cx, spec, partitions, input.and_then(|name| topics.get(name))))?;
+        } else if let Some(topic) = topics.get(&spec.name)
+            && query.is_some_and(is_new_table)
+        {
+            self.warnings.extend(ready!(topics::check_empty(cx, topic)));
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn after_settling(&self, cx: &Context<'_>) -> Stage {
@@ -247,22 +265,6 @@ impl Changing {
         self.warnings.extend(warnings);
         Poll::Ready(Ok(()))
     }
-}
-
-fn create_topic(cx: &mut Context<'_>, spec: &TopicSpec, partitions: i32) -> Poll<Result<()>> {
-    let configs = spec.configs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    match ready!(cx.call(call::create_topic(&spec.name, partitions, spec.replicas.unwrap_or(-1), configs))) {
-        Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {}
-        Err(mut failure) => {
-            // The client starts the broker's message with the name of the topic.
-            if let Failure::Definite { message, .. } = &mut failure {
-                *message = message.strip_prefix(&format!("{}: ", spec.name)).unwrap_or(message.as_str()).to_owned();
-            }
-            return Poll::Ready(Err(Error::kafka(format!("create the topic {}", spec.name), &failure)));
-        }
-    }
-    // The client repeats this until the brokers know the topic, so the next statement finds it.
-    cx.call(call::list_offsets(&spec.name, 0, tidelog_client::OffsetSpec::Latest)).map(|_| Ok(()))
 }
 
 fn unprepared(error: PrepareError) -> Error {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use serde_json::{Value as Json, json};
-use tidelog_client::{Offset, call};
+use tidelog_client::Offset;
 use tidelog_sql::catalog::{Catalog, Definition, Query};
 use tidelog_sql::format::KeyWindow;
 use tidelog_sql::plan::Plan;
@@ -14,7 +14,7 @@ use tidelog_sql::source::{Column, Role, Source};
 use tidelog_sql::{Field, SqlType, syntax};
 use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 
-use crate::access::{self, Right, Topics};
+use crate::access::{self, Offsets, Right, Topics};
 use crate::context::{Context, QueryKind, Transient};
 use crate::response::{Error, Result, excerpt};
 
@@ -24,7 +24,7 @@ pub(super) struct View {
     cluster: Cluster,
     topics: Topics,
     /// The offsets that each partition has, for the inputs of the queries whose lag is measured.
-    offsets: BTreeMap<(String, i32), Range<Offset>>,
+    offsets: Offsets,
     is_extended: bool,
 }
 
@@ -41,18 +41,8 @@ impl View {
     ) -> Poll<Result<Self>> {
         let catalog = cx.catalog();
         let topics = ready!(Topics::describe(cx, catalog.sources().values().map(|it| &*it.source.topic)))?;
-        let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
         let inputs = catalog.queries().values().filter(|query| is_measured(query)).flat_map(|query| &query.plan.inputs);
-        let read: BTreeMap<_, _> =
-            inputs.filter_map(|it| topics.get(&it.source.topic)).map(|it| (&it.name, it)).collect();
-        for (name, topic) in read {
-            for (leader, it) in topic.partitions.iter().filter_map(|it| Some((it.leader?, it))) {
-                by_leader.entry(leader).or_default().push((name.clone(), it.partition, it.leader_epoch));
-            }
-        }
-        let calls = by_leader.into_iter().map(|(leader, partitions)| call::read_watermarks(leader, partitions));
-        let found = ready!(cx.call_all(calls)).into_iter().flatten().flatten();
-        let offsets = found.map(|(topic, partition, range)| ((topic, partition), range)).collect();
+        let offsets = ready!(access::read_offsets(cx, inputs.filter_map(|it| topics.get(&it.source.topic))));
         Poll::Ready(Ok(Self { catalog, cluster: cx.cluster().clone(), topics, offsets, is_extended }))
     }
 

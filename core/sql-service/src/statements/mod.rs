@@ -8,6 +8,7 @@ mod functions;
 mod listings;
 mod request;
 mod termination;
+mod topics;
 
 pub(crate) use request::Statements;
 pub(crate) use termination::Termination;

@@ -135,7 +135,9 @@ impl<'a> Properties<'a> {
             ));
         }
         let mut configs = vec![("cleanup.policy", self.get("CLEANUP_POLICY").unwrap_or(policy).to_owned())];
-        configs.extend(retention.or(given).map(|millis| ("retention.ms", millis.to_string())));
+        // As an unsigned number, -1 for no limit is the largest.
+        let longer = retention.into_iter().chain(given).max_by_key(|millis| millis.cast_unsigned());
+        configs.extend(longer.map(|millis| ("retention.ms", millis.to_string())));
         Ok(TopicSpec {
             name: source.topic.clone(),
             partitions: count.map_or(partitions, Partitions::Exactly),

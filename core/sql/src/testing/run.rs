@@ -235,8 +235,12 @@ impl Test {
         }
         let index = self.queries.len() - 1;
         let source = &plan.inputs[0].source;
-        let mut records: Vec<Record> =
-            self.log.iter().filter(|(topic, _)| *topic == source.topic).map(|(_, it)| it.clone()).collect();
+        // As on a server, a table has the rows that its query has written, unless that runs on Flink.
+        let defines = |plan: &Plan| plan.flink.is_none() && source.is_table() && plan.sink() == Some(source);
+        let mut records: Vec<Record> = match self.queries.iter().find(|query| defines(query.engine.plan())) {
+            Some(query) => query.written.iter().map(|position| self.log[*position].1.clone()).collect(),
+            None => self.log.iter().filter(|(topic, _)| *topic == source.topic).map(|(_, it)| it.clone()).collect(),
+        };
         if source.is_table() {
             let failed = |error: StoreError| TestError::Query(self.selects.to_string(), error.into());
             let mut copy = TableCopy::new(source);
@@ -318,6 +322,7 @@ impl Test {
                     headers: record.headers,
                     ..Record::default()
                 };
+                self.queries[index].written.push(self.log.len());
                 self.append(&topic, record);
             }
         }
