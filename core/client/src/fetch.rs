@@ -26,7 +26,7 @@ pub(super) struct Fetcher {
     max_wait: Duration,
     min_bytes: i32,
     max_bytes: i32,
-    partition_max_bytes: i32,
+    pub(super) partition_max_bytes: i32,
     requests: BTreeMap<u64, InFlightRequest>,
     last_request: u64,
 }

@@ -187,6 +187,12 @@ impl Client {
         self.delivery.producer().set_compressor(compressor);
     }
 
+    /// Overrides [`Config::fetch_partition_max_bytes`].
+    #[doc(hidden)]
+    pub fn set_partition_fetch_bytes(&mut self, bytes: i32) {
+        self.fetcher.partition_max_bytes = bytes;
+    }
+
     /// Makes a [rejected record](Failure::is_record_rejection) fail alone, for a caller that skips such records.
     ///
     /// A batch is then also split for an invalid timestamp. A transaction can commit without a rejected record, if that

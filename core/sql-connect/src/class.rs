@@ -26,7 +26,7 @@ pub(crate) const KEYS: [Key; 3] = [
 static NATIVE: [Descriptor; 2] =
     [Descriptor::source("tidelog.sql.QueryV1", &KEYS), Descriptor::source("tidelog.sql.QueryV2", &KEYS)];
 pub(crate) static FLINK: Descriptor = Descriptor::source("tidelog.sql.FlinkQueryV1", &KEYS);
-const _: () = assert!(plan::VERSION <= 2, "add a class for the new version, and keep the old one");
+const _: () = assert!(plan::VERSION == 2, "add a class for the new version, and keep the old one");
 
 /// Adds the classes of persistent queries to a registry.
 ///
@@ -38,7 +38,7 @@ pub fn register(registry: &mut Registry) -> Result<(), NameTaken> {
 }
 
 fn descriptor(query: &Query, binding: &Binding) -> &'static Descriptor {
-    if is_native(query) { &NATIVE[usize::from(binding.results.is_some())] } else { &FLINK }
+    if is_native(query) { &NATIVE[usize::from(binding.results.is_some() || query.plan.version() > 1)] } else { &FLINK }
 }
 
 /// Returns whether the query runs on this engine, and not on Flink.

@@ -84,6 +84,14 @@ impl Target for Intake<'_> {
         self.engine.push(input, record);
     }
 
+    fn start_round(&mut self, round: u64) {
+        self.engine.start_round(round);
+    }
+
+    fn reach_round(&mut self, input: usize, partition: u32, round: u64) {
+        self.engine.reach_round(input, partition, round);
+    }
+
     fn report(&mut self, input: usize, partition: u32, offset: i64, fetch: Fetch, now: engine::Now) {
         self.engine.report(input, partition, offset, fetch, now);
     }
@@ -91,7 +99,8 @@ impl Target for Intake<'_> {
 
 impl Runner {
     /// The feed must have the inputs of the engine's plan.
-    pub fn new(engine: Engine, feed: Feed, schemas: Schemas) -> Self {
+    pub fn new(mut engine: Engine, feed: Feed, schemas: Schemas) -> Self {
+        engine.start_round(1);
         let read = ReadCount::default();
         let status = Status::Drained;
         Self { engine, feed, schemas, status, began_at: None, next_step_at: Instant(0), run_at: None, read }

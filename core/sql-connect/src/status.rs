@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_connect::SourceOffsets;
 use tidelog_connect::shared::SharedTask;
 use tidelog_sql::catalog::Query;
+use tidelog_sql::plan::JoinMethod;
 
 use crate::committed::{Committed, Counters};
 use crate::flink_record;
@@ -86,6 +87,8 @@ impl QueryStatus {
         let positions = progress.inputs.iter().enumerate().flat_map(|(input, partitions)| {
             (0..).zip(partitions).filter_map(move |(partition, at)| Some((topic(input)?, partition, at.offset)))
         });
+        let watermarks = progress.watermarks.iter().enumerate();
+        let has_windows = |at: usize| query.plan.joins.get(at).is_none_or(|it| it.method != JoinMethod::StreamTable);
         // The task of a query on Flink also runs while its job does not.
         let is_settled = query.plan.flink.as_ref().map(|_| flink_record::has_settled(query, &task.offsets));
         let has_stopped = query.is_paused && is_settled == Some(true);
@@ -105,7 +108,10 @@ impl QueryStatus {
             problem: report.problem.or_else(|| task.trace.clone()),
             lag: report.lag,
             slowest: report.slowest.and_then(|(input, partition)| Some((topic(input)?, partition))),
-            watermark: progress.watermarks.iter().rev().copied().find(|time| *time != i64::MIN),
+            watermark: watermarks
+                .filter(|(at, time)| has_windows(*at) && **time != i64::MIN)
+                .map(|it| *it.1)
+                .next_back(),
             state_bytes: progress.state_bytes,
             counters,
             positions: positions.collect(),

@@ -299,7 +299,7 @@ fn query_pauses_while_its_disk_is_full() {
 }
 
 #[test]
-fn results_that_the_output_topic_would_reject_are_skipped() {
+fn an_oversized_result_is_skipped_and_an_old_one_gets_an_acceptable_timestamp() {
     let mut world = World::new();
     let configs = [("max.message.bytes", "300"), ("message.timestamp.before.max.ms", "600000")];
     let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
@@ -309,8 +309,8 @@ fn results_that_the_output_topic_would_reject_are_skipped() {
     world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
     world.produce(0, &[500, 2]);
     let errors = world.wait_for(|status| status.counters.read == 3).counters.errors;
-    assert_eq!(Vec::from_iter(errors), [("invalid_time".to_owned(), 1), ("too_large".to_owned(), 1)]);
-    assert_eq!(world.output(), [2]);
+    assert_eq!(Vec::from_iter(errors), [("too_large".to_owned(), 1)]);
+    assert_eq!(world.output(), [1, 2]);
 }
 
 #[test]

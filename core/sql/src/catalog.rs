@@ -67,10 +67,12 @@ impl Edit {
     /// Returns the key and the value of a record.
     pub fn encode(&self) -> (String, Option<String>) {
         match self {
-            Self::Source(name, source) => (format!("source-{name}"), source.as_ref().map(plan::encode)),
-            Self::Type(name, ty) => (format!("type-{name}"), ty.as_ref().map(plan::encode)),
-            Self::Query(id, query) => (format!("query-{id}"), query.as_ref().map(plan::encode)),
-            Self::NextQuery(number) => ("next-query".to_owned(), Some(plan::encode(number))),
+            Self::Source(name, source) => (format!("source-{name}"), source.as_ref().map(|it| plan::encode(1, it))),
+            Self::Type(name, ty) => (format!("type-{name}"), ty.as_ref().map(|it| plan::encode(1, it))),
+            Self::Query(id, query) => {
+                (format!("query-{id}"), query.as_ref().map(|it| plan::encode(it.plan.version(), it)))
+            }
+            Self::NextQuery(number) => ("next-query".to_owned(), Some(plan::encode(1, number))),
         }
     }
 

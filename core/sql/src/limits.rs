@@ -32,7 +32,13 @@ pub const CACHE_BYTES: usize = 48 * 1024 * 1024;
 pub const INPUT_BYTES: usize = 8 * 1024 * 1024;
 /// The default of `STATE_LIMIT`.
 pub const STATE_BYTES: u64 = 10 * 1024 * 1024 * 1024;
-/// The time that a partition must stay at its end to become idle.
+/// The default of `IDLE_TIMEOUT`, which is the time that a partition must stay at its end to become idle.
 pub const IDLE_MS: u64 = 10_000;
+/// The default of `TABLE_HISTORY`, and how much longer a window may stay open for an idle partition.
+pub(crate) const HISTORY_MS: i64 = 86_400_000;
+/// The results of a step after which updates of the same key may be merged.
+pub(crate) const UNMERGED_RESULTS: usize = 1_000;
+/// How far the time of a record may be ahead of the clock and still advance the stream time.
+pub(crate) const CLOCK_SKEW_MS: i64 = 60_000;
 /// How far the time of a record may be ahead of the clock in a windowed query.
 pub const FUTURE_MS: i64 = 3_600_000;

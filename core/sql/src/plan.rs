@@ -17,8 +17,8 @@ use crate::source::{Source, SourceKind};
 use crate::types::Field;
 use crate::value::Value;
 
-/// The version of the plans that this release writes.
-pub const VERSION: u32 = 1;
+/// The latest version of plans. See [`Plan::version`].
+pub const VERSION: u32 = 2;
 
 /// A query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -90,6 +90,11 @@ pub enum JoinMethod {
     TableTable {
         /// After a full join, the column that is joined on. A left row in which it is NULL counts as deleted.
         required: Option<Expr>,
+    },
+    /// Each row of a table with the row of another table that it refers to.
+    ForeignKey {
+        /// The key of the left row, which is also that of the result.
+        key: Vec<Expr>,
     },
 }
 
@@ -193,6 +198,15 @@ pub struct Options {
     pub state_limit: u64,
     /// Whether `errors.tolerance` is `all`.
     pub tolerates_errors: bool,
+    /// Whether updates of a key are never merged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writes_every_update: bool,
+    /// `IDLE_TIMEOUT`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_timeout: Option<u64>,
+    /// `TABLE_HISTORY`. Without it, the records of a stream meet the current rows of a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table_history: Option<i64>,
 }
 
 /// The reason that a stored plan or catalog entry cannot be read.
@@ -200,7 +214,7 @@ pub struct Options {
 #[non_exhaustive]
 pub enum StoredError {
     /// A later release has written it.
-    #[error("it has version {0}, and this server supports only version {VERSION}: upgrade the server")]
+    #[error("it has version {0}, and this server supports at most version {VERSION}: upgrade the server")]
     UnsupportedVersion(u32),
     /// It is not what any release writes.
     #[error("it is damaged: {0}")]
@@ -208,9 +222,9 @@ pub enum StoredError {
 }
 
 /// Returns the version and base64, so that no config provider finds a user's `${...}` in it.
-pub(crate) fn encode<T: Serialize>(item: &T) -> String {
+pub(crate) fn encode<T: Serialize>(version: u32, item: &T) -> String {
     format!(
-        "{VERSION}:{}",
+        "{version}:{}",
         BASE64_STANDARD.encode(serde_json::to_vec(item).expect("plans have no maps that JSON rejects"))
     )
 }
@@ -219,7 +233,7 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, St
     let damaged = |error: &dyn fmt::Display| StoredError::Damaged(error.to_string());
     let (version, content) = text.split_once(':').unwrap_or_default();
     match version.parse().map_err(|_| damaged(&"it has no version"))? {
-        VERSION => {
+        1..=VERSION => {
             let json = BASE64_STANDARD.decode(content).map_err(|error| damaged(&error))?;
             serde_json::from_slice(&json).map_err(|error| damaged(&error))
         }
@@ -230,7 +244,14 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, St
 impl Plan {
     /// Returns the text in which the plan is stored. It has only letters, digits and `:+/=`.
     pub fn encode(&self) -> String {
-        encode(self)
+        encode(self.version(), self)
+    }
+
+    /// Returns the earliest version that has all its features. Version 2 adds foreign-key joins and the last three options.
+    pub fn version(&self) -> u32 {
+        let Options { writes_every_update, idle_timeout, table_history, .. } = self.options;
+        let has_options = writes_every_update || idle_timeout.is_some() || table_history.is_some();
+        if has_options || self.joins.iter().any(Join::is_on_foreign_key) { 2 } else { 1 }
     }
 
     /// Reads the result of [`Self::encode`].
@@ -266,14 +287,29 @@ impl Plan {
         self.aggregation.as_ref()?.window
     }
 
+    /// Returns whether the query has windows that close as the time of its streams advances.
+    pub fn has_windows(&self) -> bool {
+        self.window().is_some() || self.joins.iter().any(|join| matches!(join.method, JoinMethod::StreamStream(_)))
+    }
+
+    /// Returns whether a window is closed only to free its state, so that closing it later changes no result.
+    pub(crate) fn can_close_late(&self) -> bool {
+        let emits_unmatched = |join: &Join| {
+            join.kind != JoinKind::Inner && matches!(join.method, JoinMethod::StreamStream(window) if !window.is_eager)
+        };
+        !self.aggregation.as_ref().is_some_and(|it| it.is_final) && !self.joins.iter().any(emits_unmatched)
+    }
+
     /// Returns all expressions on the joined row, apart from those on a right input alone.
     pub(crate) fn row_expressions(&mut self) -> Vec<&mut Expr> {
         let mut all: Vec<&mut Expr> = self.filter.iter_mut().chain(&mut self.table_functions).collect();
         all.extend(self.table_key.iter_mut().flatten());
         for join in &mut self.joins {
             all.extend(&mut join.left_keys);
-            if let JoinMethod::TableTable { required } = &mut join.method {
-                all.extend(required);
+            match &mut join.method {
+                JoinMethod::TableTable { required } => all.extend(required),
+                JoinMethod::ForeignKey { key } => all.extend(key),
+                JoinMethod::StreamTable | JoinMethod::StreamStream(_) => {}
             }
         }
         if let Some(aggregation) = &mut self.aggregation {
@@ -285,6 +321,12 @@ impl Plan {
             all.extend(client.order.iter_mut().map(|(expr, _)| expr));
         }
         all
+    }
+}
+
+impl Join {
+    pub(crate) fn is_on_foreign_key(&self) -> bool {
+        matches!(self.method, JoinMethod::ForeignKey { .. })
     }
 }
 

@@ -16,9 +16,11 @@ pub(crate) const TOLERANCE: &str = "errors.tolerance";
 pub(crate) const ENGINE: &str = "tidelog.engine";
 pub(crate) const PARALLELISM: &str = "tidelog.flink.parallelism";
 const OFFSET_RESET: &str = "auto.offset.reset";
+/// The settings with which Kafka Streams writes every update if one of them is 0.
+const RECORD_CACHE: [&str; 3] = ["cache.max.bytes.buffering", "statestore.cache.max.bytes", "commit.interval.ms"];
 
 /// The settings that have an effect, and their values if there are only a few.
-const SETTINGS: [(&str, &[&str]); 13] = [
+const SETTINGS: [(&str, &[&str]); 18] = [
     (OFFSET_RESET, &["earliest", "latest"]),
     (TOLERANCE, &["all", "none"]),
     (KEY_FORMAT, &[]),
@@ -27,7 +29,12 @@ const SETTINGS: [(&str, &[&str]); 13] = [
     (TOPIC_PREFIX, &[]),
     ("ksql.functions.collect_list.limit", &[]),
     ("ksql.functions.collect_set.limit", &[]),
+    (RECORD_CACHE[0], &[]),
+    (RECORD_CACHE[1], &[]),
+    (RECORD_CACHE[2], &[]),
     ("tidelog.advance.on.idle", &[]),
+    ("tidelog.idle.timeout", &[]),
+    ("tidelog.table.history", &[]),
     ("tidelog.load.table.first", &["true", "false"]),
     ("tidelog.state.limit", &[]),
     (ENGINE, &["native", "flink"]),
@@ -55,6 +62,11 @@ impl Session {
     /// Sets or unsets a setting. Fails if the name or the value is unknown.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let name = if name.starts_with("ksql.") && name.ends_with(OFFSET_RESET) { OFFSET_RESET } else { name };
+        let name = name
+            .strip_prefix("ksql.streams.")
+            .or(name.strip_prefix("ksql."))
+            .filter(|it| RECORD_CACHE.contains(it))
+            .unwrap_or(name);
         let known = SETTINGS.iter().find(|(known, _)| *known == name);
         if known.is_none() && !IGNORED.split(' ').any(|prefix| name.starts_with(prefix)) {
             let error =
@@ -79,6 +91,9 @@ impl Session {
             _ if name.contains(".collect_") && !matches!(value.parse(), Ok(0..=i32::MAX)) => {
                 return Err(invalid().hint("Use a whole number."));
             }
+            _ if RECORD_CACHE.contains(&name) && value.trim().parse::<u64>().is_err() => {
+                return Err(invalid().hint("Use a whole number."));
+            }
             _ => value,
         };
         self.settings.insert(name.to_owned(), value.to_owned());
@@ -101,6 +116,10 @@ impl Session {
     /// Returns whether a new query reads streams from their start. It always reads tables from there.
     pub fn reads_from_start(&self) -> bool {
         self.get(OFFSET_RESET) == Some("earliest")
+    }
+
+    pub(crate) fn writes_every_update(&self) -> bool {
+        RECORD_CACHE.iter().any(|name| self.get(name).is_some_and(|value| value.trim().parse() == Ok(0_u64)))
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {

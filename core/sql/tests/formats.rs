@@ -34,7 +34,7 @@ fn windowed_keys_have_the_layout_of_kafka_streams() {
         let mut task = Task::new(&script, 1, Settings::default());
         task.push(0, 0, 11, "x", "{}");
         task.push(0, 0, 13, "x", "{}");
-        let [record] = &task.step().records[..] else { panic!("{window}") };
+        let [.., record] = &task.step().records[..] else { panic!("{window}") };
         let expected: Vec<u8> = [b'x'].into_iter().chain(times.iter().flat_map(|time| time.to_be_bytes())).collect();
         assert_eq!(record.key.as_deref(), Some(&expected[..]));
         assert_eq!(record.partitioning_key(), Some(&b"x"[..]));

@@ -10,7 +10,10 @@ use crate::host::{Random, Task, record};
 
 const PARTITIONS: usize = 2;
 const RECORDS: i64 = 80;
-const QUERIES: [&str; 6] = [
+const QUERIES: [&str; 8] = [
+    "STREAM o AS SELECT a.k, v, w FROM a LEFT JOIN t ON a.k = t.k",
+    "TABLE u (k STRING PRIMARY KEY, v INT) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
+        CREATE TABLE o AS SELECT u.k, v, w FROM u JOIN t ON CAST(v % 5 AS STRING) + '0' = t.k",
     "TABLE o AS SELECT k, SUM(v) AS s FROM a
         WINDOW HOPPING (SIZE 30 MILLISECONDS, ADVANCE BY 10 MILLISECONDS) GROUP BY k EMIT FINAL",
     "TABLE o AS SELECT k, SUM(v) AS s FROM a
@@ -65,13 +68,14 @@ fn run_with_faults(script: &str, input: &[Vec<Record>], random: &mut Random) -> 
     let mut fetched = vec![0; task.engine.plan().inputs.len() * PARTITIONS];
     loop {
         let index = random.below(fetched.len());
-        let input_index = index / PARTITIONS;
-        let partition = (index % PARTITIONS) as u32;
         for record in input[index].iter().skip(fetched[index]).take(random.below(20)) {
-            task.engine.push(input_index, record.clone());
+            task.engine.push(index / PARTITIONS, record.clone());
             fetched[index] += 1;
         }
-        task.engine.report(input_index, partition, fetched[index] as i64, Fetch::Behind, task.now);
+        for (index, count) in fetched.iter().enumerate() {
+            let fetch = if *count > RECORDS as usize { Fetch::AtEnd } else { Fetch::Behind };
+            task.engine.report(index / PARTITIONS, (index % PARTITIONS) as u32, *count as i64, fetch, task.now);
+        }
         let status = task.run().unwrap();
         let is_done = status == Status::Drained && fetched.iter().all(|count| *count > RECORDS as usize);
         if is_done || status == Status::StepFull || random.below(2) == 0 {
@@ -107,6 +111,7 @@ fn faults_and_timing_do_not_change_results() {
         let input = input(&mut random, plan.table_key.is_some());
         for (index, records) in input.iter().enumerate().take(plan.inputs.len() * PARTITIONS) {
             records.iter().for_each(|record| plain.engine.push(index / PARTITIONS, record.clone()));
+            plain.engine.report(index / PARTITIONS, (index % PARTITIONS) as u32, RECORDS + 1, Fetch::AtEnd, plain.now);
         }
         let is_updated = plan.kind() == SourceKind::Table && !query.ends_with("FINAL");
         let expected = result(&[plain.step()], is_updated);

@@ -46,6 +46,12 @@ pub trait Target {
     /// Takes the next record of a partition.
     fn push(&mut self, input: usize, record: Record);
 
+    /// Learns the round of lookups that has followed the fetch of the next records.
+    fn start_round(&mut self, _round: u64) {}
+
+    /// Learns the latest round up to whose end it has got a partition.
+    fn reach_round(&mut self, _input: usize, _partition: u32, _round: u64) {}
+
     /// Learns where the next fetch of a partition starts, and whether that is its end.
     fn report(&mut self, _input: usize, _partition: u32, _offset: i64, _fetch: Fetch, _now: engine::Now) {}
 }

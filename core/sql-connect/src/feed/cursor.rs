@@ -42,11 +42,10 @@ impl Cursor {
         self.bound.or_else(|| self.last_stable.max(ends.latest(&self.key).map(|found| found.offset)))
     }
 
-    /// With `round`, the partition is at its end only if a recent lookup of at least that round has confirmed it.
-    pub(super) fn fetch(&self, now: Instant, ends: &Lookups, round: Option<u64>) -> Fetch {
-        let is_confirmed = round.is_none_or(|round| {
-            ends.latest(&self.key).is_some_and(|it| round <= it.round && now < it.asked_at + CONFIRMATION_AGE_MAX)
-        });
+    /// With `confirms`, the partition is at its end only if a recent lookup has confirmed it.
+    pub(super) fn fetch(&self, now: Instant, ends: &Lookups, confirms: bool) -> Fetch {
+        let is_confirmed =
+            !confirms || ends.latest(&self.key).is_some_and(|it| now < it.asked_at + CONFIRMATION_AGE_MAX);
         if self.is_finished() {
             Fetch::AtEnd
         } else if !is_confirmed || self.end(ends).is_none_or(|end| self.next < end) {

@@ -14,7 +14,7 @@ use crate::round::CallResult;
 /// The results that are kept for each partition. A later one stands in for one that has been dropped.
 const RESULTS_MAX: usize = 32;
 
-pub(super) const FIRST_ROUND: u64 = 1;
+const FIRST_ROUND: u64 = 1;
 
 /// A topic and a partition.
 pub(super) type Key = (String, i32);
@@ -66,6 +66,16 @@ impl Lookups {
 
     pub(super) fn latest(&self, key: &Key) -> Option<Found> {
         self.results.get(key)?.back().copied()
+    }
+
+    pub(super) fn requested(&self) -> u64 {
+        self.requested
+    }
+
+    /// Returns the latest round whose result is at most `offset`, or 0.
+    pub(super) fn reached(&self, key: &Key, offset: i64) -> u64 {
+        let mut results = self.results.get(key).into_iter().flatten();
+        results.rfind(|found| found.offset <= offset).map_or(0, |found| found.round)
     }
 
     pub(super) fn is_complete(&self, round: u64) -> bool {

@@ -4,8 +4,8 @@
 //! truncated, deleted or created again, and reads added partitions from offset 0.
 //!
 //! A fetch that hangs looks like an empty one. So for a query whose results depend on idleness, a partition is at its end
-//! only while lookups confirm that. A join with a table also holds each poll back until the ends have been looked up
-//! again: a row that was committed before a record was fetched is then joined with it.
+//! only while lookups confirm that. The feed of an engine also holds each poll back until the partitions and their ends
+//! have been looked up again. The engine can then wait for all that was committed before a record was fetched.
 
 mod api;
 mod cursor;
@@ -22,13 +22,14 @@ use tidelog_client::{
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_sql::engine::{PartitionProgress, Record};
-use tidelog_sql::plan::{JoinMethod, Plan};
+use tidelog_sql::limits::INPUT_BYTES;
+use tidelog_sql::plan::Plan;
 use tidelog_sql::source::SourceKind;
 
 pub use api::{FeedError, FeedInput, Gap, Start, Target, Ticket, feed_config};
 pub(crate) use api::{engine_time, is_permanent};
 use cursor::Cursor;
-use lookups::{FIRST_ROUND, Key, Lookups};
+use lookups::{Key, Lookups};
 use watch::Watch;
 
 use crate::round::CallResult;
@@ -37,18 +38,12 @@ const POLL_WAIT: Duration = Duration::from_millis(500);
 /// How often the ends are looked up if results depend on them, and otherwise.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
 const LAG_INTERVAL: Duration = Duration::from_secs(10);
-/// How long records wait for that lookup. The partitions without a result then count as behind.
+/// How long records wait for that lookup. The engine then waits for the partitions without a result.
 const HOLD_MAX: Duration = Duration::from_millis(500);
+/// The least and the most that a fetch for a merge asks of one partition.
+const PARTITION_BYTES: (usize, usize) = (64 * 1024, 1024 * 1024);
 /// A feed that takes longer to resolve its start offsets is reported as waiting.
 const SLOW_START: Duration = Duration::from_secs(3);
-
-/// How much the target's results depend on the ends of the partitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Confirmation {
-    Never,
-    Periodic,
-    EachPoll,
-}
 
 #[derive(Debug)]
 enum Phase {
@@ -80,9 +75,10 @@ pub struct Feed {
     phase: Phase,
     /// The assignment that the client has not applied yet.
     assign: Option<CallId>,
-    confirmation: Confirmation,
-    /// The round of lookups that followed the last records.
-    required_round: u64,
+    /// Whether the target merges the partitions by time.
+    is_merged: bool,
+    /// Whether its results depend on idleness.
+    confirms_ends: bool,
     confirm_at: Option<Instant>,
     started_at: Option<Instant>,
     is_bounded: bool,
@@ -107,8 +103,8 @@ impl Feed {
             cursors: Vec::new(),
             phase: Phase::Positioning,
             assign: None,
-            confirmation: Confirmation::Never,
-            required_round: FIRST_ROUND,
+            is_merged: false,
+            confirms_ends: false,
             confirm_at: None,
             started_at: None,
             is_bounded: false,
@@ -130,17 +126,7 @@ impl Feed {
 
     /// Makes the feed confirm the ends of its partitions as often as the results of a plan require.
     pub(crate) fn confirming_ends(self, plan: &Plan) -> Self {
-        let has_join = |is_kind: fn(&JoinMethod) -> bool| plan.joins.iter().any(|join| is_kind(&join.method));
-        let confirmation = if has_join(|method| *method == JoinMethod::StreamTable) {
-            Confirmation::EachPoll
-        } else if has_join(|method| matches!(method, JoinMethod::StreamStream(_)))
-            || plan.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some())
-        {
-            Confirmation::Periodic
-        } else {
-            Confirmation::Never
-        };
-        Self { confirmation, ..self }
+        Self { is_merged: true, confirms_ends: plan.has_windows(), ..self }
     }
 
     /// Makes the feed continue at the oldest record after a gap. [`Self::take_gaps`] returns those.
@@ -202,7 +188,7 @@ impl Feed {
     }
 
     pub(crate) fn confirms_ends(&self) -> bool {
-        self.confirmation != Confirmation::Never
+        self.confirms_ends
     }
 
     pub(crate) fn fail_at_gaps(&mut self) {
@@ -273,8 +259,10 @@ impl Feed {
         self.add_partitions();
         let mut has_pushed = false;
         match std::mem::replace(&mut self.phase, Phase::Idle) {
-            Phase::Holding(records, round, until) if until <= mono || self.ends.is_complete(round) => {
-                self.required_round = round;
+            Phase::Holding(records, round, until)
+                if until <= mono || self.ends.is_complete(round) && self.watch.is_current() =>
+            {
+                target.start_round(round);
                 has_pushed = self.deliver(records, target)?;
                 self.check_ranges();
             }
@@ -285,6 +273,11 @@ impl Feed {
             phase => self.phase = phase,
         }
         if self.is_positioned() {
+            if self.is_merged {
+                // A merge needs records of every partition at once.
+                let share = INPUT_BYTES / 2 / self.cursors.len().max(1);
+                self.link.client.set_partition_fetch_bytes(share.clamp(PARTITION_BYTES.0, PARTITION_BYTES.1) as i32);
+            }
             self.report(now, target);
             self.request(target, target.is_blocked());
             if !self.is_bounded && self.confirm_at.is_none_or(|at| at <= mono) {
@@ -321,10 +314,11 @@ impl Feed {
                 for cursor in &mut self.cursors {
                     cursor.high_watermark = ends.get(&cursor.key).copied().or(cursor.high_watermark);
                 }
-                self.phase = if self.confirmation == Confirmation::EachPoll && !records.is_empty() {
+                self.phase = if self.is_merged && !self.is_bounded && !records.is_empty() {
+                    self.watch.refresh(now);
                     Phase::Holding(records, self.ends.request(), now + HOLD_MAX)
                 } else {
-                    Phase::Holding(records, self.required_round, now)
+                    Phase::Holding(records, self.ends.requested(), now)
                 };
             }
             Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) => self.check_ranges(),
@@ -457,7 +451,6 @@ impl Feed {
     /// Moves the cursors past markers and aborted records, and tells the target where they are.
     fn report(&mut self, now: Now, target: &mut dyn Target) {
         let is_current = self.assign.is_none() && !matches!(self.phase, Phase::Holding(..));
-        let round = self.confirms_ends().then_some(self.required_round);
         for cursor in &mut self.cursors {
             if is_current
                 && cursor.is_assigned
@@ -466,7 +459,9 @@ impl Feed {
                 cursor.next = cursor.next.max(position.0.min(cursor.bound.unwrap_or(i64::MAX)));
                 cursor.last_stable = cursor.last_stable.max(last_stable.map(|offset| offset.0));
             }
-            let fetch = cursor.fetch(now.mono, &self.ends, round);
+            let reached = if cursor.is_finished() { u64::MAX } else { self.ends.reached(&cursor.key, cursor.next) };
+            target.reach_round(cursor.input, cursor.partition(), reached);
+            let fetch = cursor.fetch(now.mono, &self.ends, self.confirms_ends);
             target.report(cursor.input, cursor.partition(), cursor.next, fetch, engine_time(now));
         }
     }

@@ -29,6 +29,7 @@ pub(super) struct Watch {
     call: Option<CallId>,
     /// `None` before the first request.
     due_at: Option<Instant>,
+    is_wanted: bool,
 }
 
 impl Watch {
@@ -65,10 +66,21 @@ impl Watch {
         self.due_at = self.due_at.min(Some(now + RETRY));
     }
 
+    /// Makes [`Self::is_current`] false until a request that is sent from now on has completed.
+    pub(super) fn refresh(&mut self, now: Instant) {
+        self.due_at = Some(now);
+        self.is_wanted = true;
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        !self.is_wanted && self.call.is_none()
+    }
+
     pub(super) fn drive(&mut self, now: Instant, link: &mut Link) {
         if self.call.is_none() && self.due_at.is_none_or(|at| at <= now) {
             self.call = Some(link.call(Operation::Describe { topics: Some(self.topics.keys().cloned().collect()) }));
             self.due_at = Some(now + INTERVAL);
+            self.is_wanted = false;
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) struct Limits {
     pub(super) tombstone_ms: i64,
     /// How far the timestamp of a record may be behind the clock, and ahead of it.
     before_ms: i64,
-    after_ms: i64,
+    pub(super) after_ms: i64,
 }
 
 impl Limits {
@@ -35,14 +35,8 @@ impl Limits {
         }
     }
 
-    /// Returns the config that makes the brokers reject a timestamp.
-    pub(super) fn rejects(&self, timestamp: i64, now: i64) -> Option<&'static str> {
-        if now.saturating_sub(timestamp) > self.before_ms {
-            Some("message.timestamp.before.max.ms")
-        } else if timestamp.saturating_sub(now) > self.after_ms {
-            Some("message.timestamp.after.max.ms")
-        } else {
-            None
-        }
+    /// Replaces a timestamp that is too old for the topic with the oldest that it accepts.
+    pub(super) fn acceptable(&self, timestamp: i64, now: i64) -> i64 {
+        timestamp.max(now.saturating_sub(self.before_ms))
     }
 }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::json;
 use tidelog_client::{Truncation, partition_of};
-use tidelog_spi::{Class, Datum, SourcePartition, SourceRecord, Value};
-use tidelog_sql::engine::{OutputRecord, Problem, Step};
+use tidelog_spi::{Datum, SourcePartition, SourceRecord, Value};
+use tidelog_sql::engine::{OutputRecord, Step};
 
-use super::failure::Failure;
 use super::limits::Limits;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
@@ -31,7 +30,6 @@ pub(super) struct Records {
     results: Option<Results>,
     partitions: u32,
     limits: Limits,
-    tolerates_errors: bool,
     /// The source offset of the last step.
     pub(super) state: Committed,
     /// The gaps that the next step reports.
@@ -53,7 +51,6 @@ impl Records {
                 is_windowed: spec.query.plan.sink().is_some_and(|sink| sink.window.is_some()),
             }),
             partitions: spec.binding.output_partitions,
-            tolerates_errors: spec.query.plan.options.tolerates_errors,
             limits,
             state,
             gaps: Vec::new(),
@@ -61,7 +58,7 @@ impl Records {
         }
     }
 
-    pub(super) fn of_step(&mut self, step: Step, now: i64) -> Result<Vec<SourceRecord>, Failure> {
+    pub(super) fn of_step(&mut self, step: Step, now: i64) -> Vec<SourceRecord> {
         let copies = if self.results.is_some() { step.records.len() } else { 0 };
         let mut results = Vec::with_capacity(copies);
         let mut records =
@@ -69,15 +66,11 @@ impl Records {
         // Records without a key share a partition for one step.
         let sticky = (step.progress.step % u64::from(self.partitions)) as i32;
         for record in step.records {
-            if let Some(config) = self.limits.rejects(record.timestamp, now) {
-                records.push(self.rejected(record.timestamp, config)?);
-                continue;
-            }
             let partition = record.partitioning_key().map_or(sticky, |key| partition_of(key, self.partitions as i32));
             results.extend(self.result(&record, partition));
             let OutputRecord { timestamp, key, value, headers, .. } = record;
             let record = self.record(&self.output, partition, key, value);
-            records.push(SourceRecord { headers, timestamp: Some(timestamp), ..record });
+            records.push(SourceRecord { headers, timestamp: Some(self.limits.acceptable(timestamp, now)), ..record });
             self.state.counters.written += 1;
         }
         records.append(&mut results);
@@ -94,7 +87,7 @@ impl Records {
             .extend(step.changelog.into_iter().map(|(key, value)| self.record(&self.changelog, 0, Some(key), value)));
         self.state.progress = step.progress;
         records.push(self.source_offset());
-        Ok(records)
+        records
     }
 
     /// Returns the copy of a record for the results topic. `partition` is that of the output.
@@ -124,17 +117,6 @@ impl Records {
         let value =
             json!({"problem": problem, "message": message, "topic": topic, "partition": partition, "offset": offset});
         self.error(problem, value.to_string())
-    }
-
-    /// Skips a result that would make the brokers abort every transaction from here on.
-    fn rejected(&mut self, timestamp: i64, config: &str) -> Result<SourceRecord, Failure> {
-        let message = format!("a result has the time {timestamp}, which {config} of topic {} rules out", self.output);
-        if !self.tolerates_errors {
-            return Err(Failure::Query(Class::Data, format!("{message}: raise it, or set errors.tolerance to all")));
-        }
-        self.note(&message);
-        let problem = Problem::InvalidTime.name();
-        Ok(self.error(problem, json!({"problem": problem, "message": message}).to_string()))
     }
 
     fn note(&mut self, message: &str) {

@@ -79,6 +79,7 @@ impl Running {
         }
         settings.mutants = mutants;
         settings.record_bytes = output.record_bytes;
+        settings.ahead_ms = output.after_ms;
         settings.changelog_record_bytes = changelog.record_bytes;
         let engine = Engine::open(query.plan.clone(), committed.progress.clone(), settings, store)?;
         let mut commits = Commits::new(committed.progress.step, checkpoint);
@@ -121,7 +122,7 @@ impl Running {
         if let Some(step) = step {
             self.records.state.leader_epochs = self.runner.feed.leader_epochs(&step.progress.inputs);
             self.records.state.counters.read = self.read_before + self.runner.records_read();
-            messages.push(outbox.send(self.records.of_step(step, now.wall.0)?));
+            messages.push(outbox.send(self.records.of_step(step, now.wall.0)));
             let progress = &self.records.state.progress;
             self.commits.on_sent(progress.step, outbox.sent() - 1, now.wall.0, progress.inputs.clone());
             if self.mutants.planted(Mutant::SqlFlushBeforeCommit) {

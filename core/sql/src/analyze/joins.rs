@@ -29,6 +29,11 @@ impl Rows {
         &self.inputs[0].source
     }
 
+    /// Returns whether the key is that of a join. A foreign-key join keeps the key of its left side.
+    pub(super) fn has_join_key(&self) -> bool {
+        !self.joins.iter().all(Join::is_on_foreign_key)
+    }
+
     /// Returns the keys and the bounds.
     pub(super) fn full_key(&self) -> Vec<Expr> {
         [&self.keys[..], &self.bounds[..]].concat()
@@ -108,7 +113,9 @@ fn add_join(
 ) -> Result<()> {
     let input = rows.inputs.len();
     let is_current_key = rows.equivalents.contains(&left) || rows.keys == [left.clone()];
-    let is_left_key = is_current_key || (0..input).any(|earlier| scope.of_class(earlier, Class::Key) == [left.clone()]);
+    let shares_key = |earlier: &usize| earlier.checked_sub(1).is_none_or(|join| !rows.joins[join].is_on_foreign_key());
+    let is_left_key = is_current_key
+        || (0..input).filter(shares_key).any(|earlier| scope.of_class(earlier, Class::Key) == [left.clone()]);
     let is_right_key = scope.of_class(input, Class::Key) == [right.clone()];
     check_windows(rows.first(), source, is_left_key && is_right_key)?;
     let mut method = method(clause, rows.first(), source)?;
@@ -116,15 +123,19 @@ fn add_join(
         let error = SqlError::new(format!("A join with the table {} must be on its whole primary key", source.name));
         return Err(error.hint("Create a table that has this column as its key, with GROUP BY."));
     }
+    rows.inputs.push(Input { source: source.clone(), columns: Vec::new() });
+    if rows.first().is_table() && !is_left_key {
+        if !matches!(clause.kind, JoinKind::Inner | JoinKind::Left) {
+            let error = SqlError::new(format!("A join on the foreign key {} cannot be RIGHT or FULL", excerpt(&left)));
+            return Err(error.hint("Use JOIN or LEFT JOIN."));
+        }
+        scope.append(format!("the key of join {input}"), right.ty.clone());
+        let method = JoinMethod::ForeignKey { key: rows.keys.clone() };
+        rows.joins.push(Join { kind: clause.kind, method, left_keys: vec![left], right_keys: vec![right] });
+        return Ok(());
+    }
     let mut left_key = if is_current_key { rows.keys[0].clone() } else { left.clone() };
     if let JoinMethod::TableTable { required } = &mut method {
-        if !is_left_key {
-            let error = SqlError::new(format!(
-                "Foreign-key joins are not supported, and {} is not a primary key",
-                excerpt(&left)
-            ));
-            return Err(error.hint("Join a stream with the table, or join on both primary keys."));
-        }
         *required = (!is_current_key).then(|| left.clone());
         left_key = rows.keys[0].clone();
     }
@@ -140,7 +151,6 @@ fn add_join(
         rows.equivalents.clear();
     }
     rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys });
-    rows.inputs.push(Input { source: source.clone(), columns: Vec::new() });
     Ok(())
 }
 

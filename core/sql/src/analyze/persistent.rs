@@ -58,6 +58,9 @@ fn split(draft: &Draft, query: &ast::Query) -> Result<Parts> {
 
 fn finish(draft: Draft, columns: Vec<Expr>, sink: Source, options: Options, env: &mut Environment<'_>) -> Result<Plan> {
     let window = sink.window.and(draft.window.clone()).map(|(_, bounds)| bounds);
+    let is_read_as_stream = sink.is_table()
+        && env.catalog.sources().values().any(|it| !it.source.is_table() && it.source.topic == sink.topic);
+    let options = Options { writes_every_update: options.writes_every_update || is_read_as_stream, ..options };
     let plan = draft.finish(Output { columns, window, target: Target::Topic(Box::new(sink)) }, options);
     flink::attach(plan, env.session, env.catalog, env.registry)
 }

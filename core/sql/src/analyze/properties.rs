@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::action::{Partitions, TopicSpec};
 use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::format::{Format, FormatKind, KeyWindow, Nullable, Part};
-use crate::limits::STATE_BYTES;
+use crate::limits::{HISTORY_MS, STATE_BYTES};
 use crate::plan::Options;
 use crate::session::{KEY_FORMAT, Session, TOLERANCE, VALUE_FORMAT, WRAP};
 use crate::source::{Column, Source, TimestampColumn};
@@ -21,7 +21,7 @@ pub(super) const COMMON: &str = "KAFKA_TOPIC PARTITIONS REPLICAS RETENTION_MS CL
 /// Those of one without a query.
 pub(super) const DECLARED: &str = "WINDOW_TYPE WINDOW_SIZE";
 /// Those of a persistent query.
-pub(super) const QUERY: &str = "ADVANCE_ON_IDLE LOAD_TABLE_FIRST STATE_LIMIT";
+pub(super) const QUERY: &str = "ADVANCE_ON_IDLE IDLE_TIMEOUT LOAD_TABLE_FIRST STATE_LIMIT TABLE_HISTORY";
 
 pub(super) struct Properties<'a> {
     given: BTreeMap<String, (&'a str, Position)>,
@@ -90,9 +90,18 @@ impl<'a> Properties<'a> {
                 .position(|it| *it == unit.trim_end_matches('B').trim_end_matches('I'))?;
             count.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
         })?;
+        let loads_tables_first = self.flag("LOAD_TABLE_FIRST")?.unwrap_or(false);
+        let history = self.duration("TABLE_HISTORY")?.unwrap_or(HISTORY_MS);
+        if loads_tables_first && self.get("TABLE_HISTORY").is_some() {
+            let message = "With LOAD_TABLE_FIRST, a join uses the current rows of its table";
+            return Err(self.error("TABLE_HISTORY", message, "Remove one of the properties."));
+        }
         Ok(Options {
+            writes_every_update: self.session.writes_every_update(),
+            idle_timeout: self.duration("IDLE_TIMEOUT")?.map(i64::cast_unsigned),
+            table_history: (!loads_tables_first).then_some(history),
             advance_on_idle: self.duration("ADVANCE_ON_IDLE")?.map(i64::cast_unsigned),
-            loads_tables_first: self.flag("LOAD_TABLE_FIRST")?.unwrap_or(false),
+            loads_tables_first,
             state_limit: state_limit.unwrap_or(STATE_BYTES),
             tolerates_errors: self.session.get(TOLERANCE) != Some("none"),
         })

@@ -16,6 +16,7 @@ use crate::format::KeyWindow;
 use crate::functions::FunctionKind;
 use crate::limits::{COLUMNS_MAX, ROWS_PER_RECORD_MAX};
 use crate::plan::{Aggregation, Client, JoinKind, JoinMethod, Options, Output, Plan, Target, WindowKind};
+use crate::source::SourceKind;
 use crate::syntax::ast::{EmitClause, Node, NodeKind, Query};
 use crate::types::{Field, SqlType};
 use crate::value::Value;
@@ -149,7 +150,7 @@ impl Draft {
         let mut binder = Binder::new(env.catalog, env.session);
         let rows = plan_from(query, env.catalog, &mut binder)?;
         check_clauses(query, mode, &rows)?;
-        if !rows.joins.is_empty() && rows.equivalents.iter().all(|it| it.as_column().is_none()) {
+        if rows.has_join_key() && rows.equivalents.iter().all(|it| it.as_column().is_none()) {
             let name = Names::new(&binder.scope).next("ROWKEY");
             let expr = Expr::column(rows.keys[0].as_column().unwrap_or(0), &name, rows.keys[0].ty.clone());
             binder.scope.columns.push(Visible { input: None, name, class: Class::Key, expr });
@@ -182,7 +183,7 @@ impl Draft {
         if !partition_by.is_empty() {
             draft.keys = partition_by.into_iter().map(|(_, key)| key).filter(|key| key.ty != SqlType::Null).collect();
         } else if draft.aggregation.is_none()
-            && !draft.rows.joins.is_empty()
+            && draft.rows.has_join_key()
             && (mode == Mode::Persistent || draft.is_table())
         {
             draft.select_join_key();
@@ -283,6 +284,11 @@ impl Draft {
         let mut plan =
             Plan { inputs, joins, filter, table_functions, aggregation, table_key, output, options, flink: None };
         remove_unused_columns(&mut plan, &scope);
+        // An option without effect would only raise the version of the plan.
+        plan.options.writes_every_update &= plan.kind() == SourceKind::Table;
+        if !plan.joins.iter().any(|join| join.method == JoinMethod::StreamTable) {
+            plan.options.table_history = None;
+        }
         plan
     }
 }

@@ -11,7 +11,7 @@ use super::query::{self, plan_transient};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::plan::Plan;
-use crate::source::SourceKind;
+use crate::source::{Source, SourceKind};
 use crate::syntax::ast::{Body, Control, Create, Name, TypeName};
 use crate::syntax::{Command, Statement};
 use crate::types::SqlType;
@@ -27,9 +27,29 @@ pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analy
                 warnings.extend(query::warnings(&query.plan));
             }
         }
+        Action::Change(Change { edits, .. }) => {
+            if let [Edit::Source(_, Some(declared))] = &edits[..] {
+                warnings.extend(merged_updates(&declared.source, env.catalog));
+            }
+        }
         _ => {}
     }
     Ok(Analysis { action, warnings })
+}
+
+/// Returns a warning for a stream on the topic of a table whose query may leave out updates.
+fn merged_updates(stream: &Source, catalog: &Catalog) -> Option<String> {
+    let merges = |plan: &Plan| {
+        let is_final = plan.aggregation.as_ref().is_some_and(|it| it.is_final);
+        let is_writer = plan.sink().is_some_and(|sink| sink.is_table() && sink.topic == stream.topic);
+        is_writer && !is_final && !plan.options.writes_every_update && plan.flink.is_none()
+    };
+    let query = catalog.queries().values().find(|query| !stream.is_table() && merges(&query.plan))?;
+    Some(format!(
+        "Under load, the query {} merges the updates of a key, so this stream can miss some. To write every update, \
+        SET 'cache.max.bytes.buffering'='0', and repeat that query with CREATE OR REPLACE.",
+        query.id
+    ))
 }
 
 fn action(statement: &Statement, env: &mut Environment<'_>, warnings: &mut Vec<String>) -> Result<Action> {

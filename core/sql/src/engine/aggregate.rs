@@ -67,7 +67,7 @@ pub(super) struct Aggregator {
     has_rows: bool,
     pub(super) watermark: i64,
     timers: Timers,
-    /// The cache entries of the groups to emit when the step ends, with the headers of their first records.
+    /// The cache entries of the groups to emit, with the headers of their first records.
     pending: Vec<(usize, Vec<Header>)>,
     contribution: Vec<Value>,
     result: Vec<Value>,
@@ -106,6 +106,10 @@ impl Aggregator {
             is_pull,
             watermark,
         }
+    }
+
+    pub(super) fn has_windows(&self) -> bool {
+        self.window.is_some()
     }
 
     /// Returns the latest end of a window that is closed at `time`. A pull query closes none before its input ends.
@@ -214,7 +218,7 @@ impl Aggregator {
                 _ => (function.operations().add)(state, arguments, number),
             }
         }
-        group[TIME] = Value::BigInt(time.max(group[TIME].as_i64()));
+        group[TIME] = Value::BigInt(work.limit.apply(time).max(work.limit.apply(group[TIME].as_i64())));
         if !self.is_final && group[FLAGS].as_i64() & PENDING == 0 {
             group[FLAGS] = Value::BigInt(group[FLAGS].as_i64() | PENDING);
             self.pending.push((slot, work.headers.clone()));
@@ -307,23 +311,22 @@ impl Aggregator {
     }
 
     /// Emits the groups that have changed.
-    pub(super) fn end_step(&mut self, sink: &mut Sink, work: &mut Work<'_>) -> Outcome {
+    pub(super) fn emit_pending(&mut self, sink: &mut Sink, work: &mut Work<'_>) -> Outcome {
         for (slot, headers) in std::mem::take(&mut self.pending) {
             let Some(mut group) = work.state.row(slot).take() else { continue };
             work.headers = headers;
             let is_present = self.emit(&group, true, sink, work)?;
             Arc::make_mut(&mut group)[FLAGS] = Value::BigInt(if is_present { EMITTED } else { 0 });
             *work.state.row(slot) = Some(group);
-            work.finish()?;
+            if work.origin.is_none() {
+                work.finish()?;
+            }
         }
         Ok(())
     }
 
     /// Closes one window, and returns false if none is due. All are due when the input of a pull query has ended.
     pub(super) fn close_next(&mut self, has_ended: bool, sink: &mut Sink, work: &mut Work<'_>) -> Outcome<bool> {
-        if self.window.is_none() && !has_ended {
-            return Ok(false);
-        }
         if has_ended && !self.has_rows && self.key_count == 0 && self.window.is_none() {
             // As in standard SQL, an aggregate of no rows at all is one row.
             self.has_rows = true;

@@ -1,6 +1,10 @@
 //! The partitions of a query's inputs: which record is next, their stream times, and which of them are idle.
+//!
+//! The partitions are merged by time, so a backlog is processed in the order of a steady flow. A record waits while a
+//! partition without queued records could still deliver one that was committed before it was fetched.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 
 use tidelog_protocol::mutants::{Mutant, Mutants};
 
@@ -9,7 +13,7 @@ use super::records::{PartitionProgress, Progress, Record};
 use super::work::Event;
 use crate::context::Context;
 use crate::format::Registry;
-use crate::limits::{IDLE_MS, INPUT_BYTES};
+use crate::limits::{CLOCK_SKEW_MS, IDLE_MS, INPUT_BYTES};
 use crate::plan::{JoinMethod, Plan};
 use crate::value::Value;
 
@@ -36,37 +40,55 @@ pub enum Fetch {
 /// An input and one of its partitions.
 pub(super) type Index = (usize, usize);
 
+/// The position of a partition's first record in the order of processing.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    /// False for a table that is read ahead of the streams.
+    is_merged: bool,
+    time: i64,
+    is_stream: bool,
+    timestamp: i64,
+    index: Index,
+}
+
 struct Partition {
-    queue: VecDeque<Record>,
+    /// The records, each with the round in which it was fetched.
+    queue: VecDeque<(Record, u64)>,
     /// The row of the first record in the queue.
     head: Option<Event>,
     /// The offset after the queue.
     end: i64,
+    /// The latest round whose records need not wait for this partition.
+    reached: u64,
     stream_time: i64,
-    fetch: Fetch,
     at_end_since: Option<u64>,
     is_quiet: bool,
 }
 
 impl Partition {
     fn new(PartitionProgress { offset, stream_time }: PartitionProgress) -> Self {
-        Self {
-            queue: VecDeque::new(),
-            head: None,
-            end: offset,
-            stream_time,
-            fetch: Fetch::Behind,
-            at_end_since: None,
-            is_quiet: false,
-        }
+        let queue = VecDeque::new();
+        Self { queue, head: None, end: offset, reached: 0, stream_time, at_end_since: None, is_quiet: false }
     }
 
     fn is_idle(&self) -> bool {
         self.is_quiet && self.queue.is_empty()
     }
+}
 
-    fn is_awaited(&self) -> bool {
-        self.queue.is_empty() && self.fetch == Fetch::Behind
+/// The stream times of some partitions.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    /// The least of those that are not idle.
+    pub(super) active: Option<i64>,
+    pub(super) least: i64,
+    pub(super) largest: i64,
+}
+
+impl Times {
+    pub(super) fn merge(self, other: Self) -> Self {
+        let active = self.active.into_iter().chain(other.active).min();
+        Self { active, least: self.least.min(other.least), largest: self.largest.max(other.largest) }
     }
 }
 
@@ -74,8 +96,8 @@ struct Source {
     reader: Reader,
     partitions: Vec<Partition>,
     is_table: bool,
-    /// The least stream time of the partitions that are not idle, and the largest of all. `None` if it is out of date.
-    times: Option<(Option<i64>, i64)>,
+    /// `None` if it is out of date.
+    times: Option<Times>,
 }
 
 pub(super) enum Next {
@@ -88,11 +110,24 @@ pub(super) enum Next {
 
 pub(super) struct Inputs {
     sources: Vec<Source>,
-    /// Whether streams and tables wait for each other.
-    is_synchronized: bool,
+    /// The partitions whose first record is decoded.
+    turns: BinaryHeap<Reverse<Turn>>,
+    /// The other partitions that have records.
+    undecoded: Vec<Index>,
+    /// The round of the next records, if the host has rounds.
+    pub(super) round: Option<u64>,
+    /// The least round that the partitions without records have reached. `None` if it is out of date.
+    reached: Option<u64>,
+    /// Whether there is no order to keep, or no more records come.
+    pub(super) is_complete: bool,
+    /// Whether the records are the rows of a table's copy.
+    is_scan: bool,
+    /// Whether tables are merged by ROWTIME, and not in the order in which their records were written.
+    is_lookup: bool,
     pub(super) has_loaded_tables: bool,
-    /// With one input, the partition that is being read.
-    current: usize,
+    /// How far ahead of the clock a record may be and still advance the stream time.
+    skew: i64,
+    idle_timeout: u64,
     queued_bytes: usize,
     /// A row's buffer for the next record.
     pub(super) spare: Vec<Value>,
@@ -101,19 +136,26 @@ pub(super) struct Inputs {
 
 impl Inputs {
     pub(super) fn new(plan: &Plan, progress: &Progress, mutants: Mutants) -> Self {
-        let has_windows =
-            plan.window().is_some() || plan.joins.iter().any(|join| matches!(join.method, JoinMethod::StreamStream(_)));
         let sources = plan.inputs.iter().enumerate().map(|(index, input)| Source {
-            reader: Reader::new(input, has_windows),
+            reader: Reader::new(input, plan.has_windows()),
             partitions: progress.inputs.get(index).into_iter().flatten().copied().map(Partition::new).collect(),
             is_table: input.source.is_table(),
             times: None,
         });
+        let is_scan = plan.is_pull() && plan.inputs[0].source.is_table();
         Self {
             sources: sources.collect(),
-            is_synchronized: plan.joins.iter().any(|join| join.method == JoinMethod::StreamTable),
+            turns: BinaryHeap::new(),
+            undecoded: Vec::new(),
+            round: None,
+            reached: None,
+            is_complete: is_scan,
+            is_scan,
+            is_lookup: plan.joins.iter().any(|join| join.method == JoinMethod::StreamTable),
             has_loaded_tables: progress.has_loaded_tables || !plan.options.loads_tables_first,
-            current: 0,
+            // A record from the future is the usual way to make a query emit its last windows.
+            skew: if plan.has_windows() && !plan.can_close_late() { i64::MAX } else { CLOCK_SKEW_MS },
+            idle_timeout: plan.options.idle_timeout.unwrap_or(IDLE_MS),
             queued_bytes: 0,
             spare: Vec::new(),
             mutants,
@@ -123,6 +165,7 @@ impl Inputs {
     pub(super) fn add_partition(&mut self, input: usize, offset: i64) {
         self.sources[input].partitions.push(Partition::new(PartitionProgress { offset, stream_time: i64::MIN }));
         self.sources[input].times = None;
+        self.reached = None;
     }
 
     /// Returns a partition. Those that were added to the topic later are read from offset 0.
@@ -142,124 +185,131 @@ impl Inputs {
         self.queued_bytes += record.size();
         let index = (input, record.partition as usize);
         self.report(index, record.offset + 1, Fetch::Behind, 0);
-        self.partition(index).queue.push_back(record);
+        let round = self.round.unwrap_or(1);
+        let queue = &mut self.partition(index).queue;
+        queue.push_back((record, round));
+        if queue.len() == 1 {
+            self.undecoded.push(index);
+            self.reached = None;
+        }
     }
 
     pub(super) fn report(&mut self, index: Index, offset: i64, fetch: Fetch, elapsed: u64) {
+        if self.round.is_none() {
+            self.reach(index, u64::from(fetch != Fetch::Behind));
+        }
+        let timeout = self.idle_timeout;
         let partition = self.partition(index);
         let was_quiet = partition.is_quiet;
         partition.at_end_since = (fetch == Fetch::AtEnd).then(|| partition.at_end_since.unwrap_or(elapsed));
-        partition.is_quiet = partition.at_end_since.is_some_and(|since| elapsed.saturating_sub(since) >= IDLE_MS);
+        partition.is_quiet = partition.at_end_since.is_some_and(|since| elapsed.saturating_sub(since) >= timeout);
         partition.end = offset;
-        partition.fetch = fetch;
         if partition.is_quiet != was_quiet {
             self.sources[index.0].times = None;
         }
     }
 
-    /// Makes the next record come from another partition, so that none has to wait long.
-    pub(super) fn rotate(&mut self) {
-        self.current += 1;
+    pub(super) fn reach(&mut self, index: Index, round: u64) {
+        if std::mem::replace(&mut self.partition(index).reached, round) != round {
+            self.reached = None;
+        }
     }
 
-    pub(super) fn next(&mut self, registry: &mut dyn Registry, cx: &mut Context) -> Next {
-        if let [only] = &self.sources[..] {
-            let count = only.partitions.len();
-            let mut order = (0..count).map(|step| (self.current + step) % count);
-            let Some(partition) = order.find(|it| !only.partitions[*it].queue.is_empty()) else { return Next::None };
-            self.current = partition;
-            return self
-                .read((0, partition), registry, cx)
-                .map_or_else(|it| Next::Unread((0, partition), it), |_| Next::Ready((0, partition)));
-        }
-        let mut tables = self.sources.iter().filter(|source| source.is_table).flat_map(|source| &source.partitions);
-        self.has_loaded_tables = self.has_loaded_tables || tables.all(|it| it.queue.is_empty() && !it.is_awaited());
-        // The earliest record is next, and that of a table if several have the same time.
-        let mut earliest: Option<(i64, bool, Index)> = None;
-        for input in 0..self.sources.len() {
-            let is_stream = !self.sources[input].is_table;
-            for partition in
-                0..if is_stream && !self.has_loaded_tables { 0 } else { self.sources[input].partitions.len() }
-            {
-                match self.read((input, partition), registry, cx) {
-                    Ok(time) => {
-                        earliest =
-                            earliest.into_iter().chain(time.map(|time| (time, is_stream, (input, partition)))).min()
-                    }
-                    Err(unread) => return Next::Unread((input, partition), unread),
-                }
+    /// With `has_history`, tables are read ahead of the streams.
+    pub(super) fn next(&mut self, has_history: bool, registry: &mut dyn Registry, cx: &mut Context) -> Next {
+        while let Some(&index) = self.undecoded.last() {
+            if let Err(unread) = self.decode(index, has_history, registry, cx) {
+                return Next::Unread(index, unread);
             }
+            self.undecoded.pop();
         }
-        match earliest {
-            Some((time, is_stream, index)) if !self.must_wait(time, is_stream) => Next::Ready(index),
-            _ => Next::None,
+        if !self.has_loaded_tables {
+            let mut tables = self.sources.iter().filter(|it| it.is_table).flat_map(|source| &source.partitions);
+            self.has_loaded_tables = tables.all(|it| it.queue.is_empty() && it.reached >= self.round.unwrap_or(1));
         }
+        let Some(Reverse(Turn { index, is_merged, .. })) = self.turns.peek() else { return Next::None };
+        let reached = *self.reached.get_or_insert_with(|| {
+            let empty = self.sources.iter().flat_map(|source| &source.partitions).filter(|it| it.queue.is_empty());
+            empty.map(|it| it.reached).min().unwrap_or(u64::MAX)
+        });
+        if !self.is_complete && reached < self.sources[index.0].partitions[index.1].queue[0].1 {
+            return Next::None;
+        }
+        self.has_loaded_tables |= *is_merged;
+        Next::Ready(*index)
     }
 
-    /// A stream's record waits for the table's records up to its time, and a table's record for those of the stream.
-    fn must_wait(&self, time: i64, is_stream: bool) -> bool {
-        let mut others =
-            self.sources.iter().filter(|source| source.is_table == is_stream).flat_map(|source| &source.partitions);
-        let has_passed = |other: &Partition| other.stream_time > time || !is_stream && other.stream_time == time;
-        self.is_synchronized && self.has_loaded_tables && others.any(|other| other.is_awaited() && !has_passed(other))
-    }
-
-    /// Decodes the first record of a partition if necessary, and returns its time.
-    fn read(
+    /// Decodes the first record of a partition, and gives it its turn.
+    fn decode(
         &mut self,
-        (input, partition): Index,
+        index: Index,
+        has_history: bool,
         registry: &mut dyn Registry,
         cx: &mut Context,
-    ) -> Result<Option<i64>, Unread> {
-        let Source { reader, partitions, .. } = &mut self.sources[input];
-        let partition = &mut partitions[partition];
-        if let (None, Some(record)) = (&partition.head, partition.queue.front()) {
-            partition.head = Some(reader.read(record, std::mem::take(&mut self.spare), registry, cx)?);
-        }
-        Ok(partition.head.as_ref().map(|event| event.time))
+    ) -> Result<(), Unread> {
+        let Source { reader, partitions, is_table, .. } = &mut self.sources[index.0];
+        let partition = &mut partitions[index.1];
+        let record = &partition.queue[0].0;
+        let mut event = reader.read(record, std::mem::take(&mut self.spare), registry, cx)?;
+        let is_ahead = |time: i64| time > cx.now.saturating_add(self.skew);
+        event.stream_time =
+            if is_ahead(event.time) { partition.stream_time } else { event.time.max(partition.stream_time) };
+        let timestamp = if self.is_scan || is_ahead(record.timestamp) { 0 } else { record.timestamp };
+        self.turns.push(Reverse(Turn {
+            is_merged: !*is_table || self.has_loaded_tables && !has_history,
+            time: if *is_table && !self.is_lookup { timestamp } else { event.stream_time },
+            is_stream: !*is_table,
+            timestamp,
+            index,
+        }));
+        partition.head = Some(event);
+        Ok(())
     }
 
-    /// Advances the stream time of a partition to that of its first record.
-    pub(super) fn observe(&mut self, (input, partition): Index) {
+    /// Advances the stream time of a partition to that of its first record, and returns it.
+    pub(super) fn observe(&mut self, (input, partition): Index) -> i64 {
         let source = &mut self.sources[input];
         let partition = &mut source.partitions[partition];
-        let Some(event) = &mut partition.head else { return };
-        if event.time > partition.stream_time {
-            match &mut source.times {
-                Some((Some(least), largest)) if *least < partition.stream_time => *largest = event.time.max(*largest),
-                times => *times = None,
-            }
-            partition.stream_time = event.time;
-        }
-        event.stream_time = partition.stream_time;
-    }
-
-    /// Removes the first record of a partition, and returns it with its row.
-    pub(super) fn pop(&mut self, (input, partition): Index) -> (Record, Option<Event>) {
-        let source = &mut self.sources[input];
-        let partition = &mut source.partitions[partition];
-        let record = partition.queue.pop_front().unwrap_or_default();
-        self.queued_bytes -= record.size();
-        if partition.is_idle() {
+        if let Some(event) = partition.head.as_ref().filter(|event| event.stream_time > partition.stream_time) {
+            partition.stream_time = event.stream_time;
             source.times = None;
+        }
+        partition.stream_time
+    }
+
+    /// Removes the record that [`Self::next`] has returned, and returns it with its row.
+    pub(super) fn pop(&mut self, index: Index) -> (Record, Option<Event>) {
+        let source = &mut self.sources[index.0];
+        let partition = &mut source.partitions[index.1];
+        let (record, _) = partition.queue.pop_front().unwrap_or_default();
+        self.queued_bytes -= record.size();
+        if partition.head.is_some() {
+            self.turns.pop();
+        } else {
+            self.undecoded.pop();
+        }
+        if partition.queue.is_empty() {
+            self.reached = self.reached.map(|reached| reached.min(partition.reached));
+            source.times = None;
+        } else {
+            self.undecoded.push(index);
         }
         (record, partition.head.take())
     }
 
-    /// Returns the least stream time of an input's partitions that are not idle, and the largest of all its partitions.
-    pub(super) fn times(&mut self, input: usize) -> (Option<i64>, i64) {
+    pub(super) fn times(&mut self, input: usize) -> Times {
         let Source { partitions, times, .. } = &mut self.sources[input];
-        let (least, largest) = *times.get_or_insert_with(|| {
-            let least = partitions.iter().filter(|it| !it.is_idle()).map(|it| it.stream_time).min();
+        let mut times = *times.get_or_insert_with(|| {
+            let of =
+                |time: i64, is_idle: bool| Times { active: (!is_idle).then_some(time), least: time, largest: time };
+            let all = partitions.iter().map(|it| of(it.stream_time, it.is_idle())).reduce(Times::merge);
             // An input whose partitions are not known yet holds back the watermark.
-            let least = if partitions.is_empty() { Some(i64::MIN) } else { least };
-            (least, partitions.iter().map(|it| it.stream_time).max().unwrap_or(i64::MIN))
+            all.unwrap_or(of(i64::MIN, false))
         });
         if self.mutants.planted(Mutant::SqlWatermarkIsMaximum) {
-            (least.map(|_| largest), largest)
-        } else {
-            (least, largest)
+            times = Times { active: times.active.map(|_| times.largest), least: times.largest, ..times };
         }
+        times
     }
 
     /// Returns the partition of a stream that has the least stream time and is not idle.
@@ -279,7 +329,7 @@ impl Inputs {
 
     pub(super) fn progress(&self) -> Vec<Vec<PartitionProgress>> {
         let progress = |it: &Partition| PartitionProgress {
-            offset: it.queue.front().map_or(it.end, |next| next.offset),
+            offset: it.queue.front().map_or(it.end, |(next, _)| next.offset),
             stream_time: it.stream_time,
         };
         self.sources.iter().map(|source| source.partitions.iter().map(progress).collect()).collect()

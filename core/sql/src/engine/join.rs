@@ -5,11 +5,15 @@
 //! | `n l` or `n r`, key | A table's row, and its time |
 //! | `n l` or `n r`, key, time, number | A stream's row, its time, and whether it still must be emitted as unmatched |
 //! | `n t` time, number, row's key | Empty. The window of that row ends at this time. |
+//!
+//! [`History`] and [`ForeignKey`] list their own keys.
 
 use std::sync::Arc;
 
 use super::aggregate::late;
 use super::cache::Row;
+use super::foreign_key::{Batch, ForeignKey};
+use super::history::{History, time_of};
 use super::records::Problem;
 use super::timers::{Timers, time_bytes};
 use super::work::{Event, Outcome, Work};
@@ -40,8 +44,11 @@ pub(super) struct Joiner {
     right_width: usize,
     /// Whether the keys of the inputs have tumbling or hopping windows.
     has_time_windows: bool,
+    /// For a join with a table's history, the time before which it has forgotten the former rows.
     pub(super) watermark: i64,
     timers: Timers,
+    history: History,
+    foreign_key: Option<ForeignKey>,
     /// The key of the current row, and its key in the state.
     values: Vec<Value>,
     key: Vec<u8>,
@@ -52,7 +59,10 @@ impl Joiner {
         let operator = 16 + index as u8;
         let timers = Timers::new([operator, b't']);
         let right = &plan.inputs[index + 1];
+        let key = if let JoinMethod::ForeignKey { key } = &plan.joins[index].method { Some(key) } else { None };
         Self {
+            history: History::new(operator, plan, index),
+            foreign_key: key.map(|key| ForeignKey::new(operator, key.clone())),
             plan: plan.joins[index].clone(),
             right_width: right.columns.len(),
             has_time_windows: right.source.window.is_some_and(|window| window != KeyWindow::Session),
@@ -109,10 +119,12 @@ impl Joiner {
 
     /// Appends the results for a row of one side.
     pub(super) fn add(&mut self, hand: Hand, event: Event, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
-        let is_table = matches!(
-            (&self.plan.method, hand),
-            (JoinMethod::TableTable { .. }, _) | (JoinMethod::StreamTable, Hand::Right)
-        );
+        let is_table = match self.plan.method {
+            JoinMethod::StreamStream(_) => false,
+            JoinMethod::StreamTable => hand == Hand::Right,
+            JoinMethod::ForeignKey { .. } if hand == Hand::Left => return self.change_referrer(event, results, work),
+            JoinMethod::TableTable { .. } | JoinMethod::ForeignKey { .. } => true,
+        };
         if event.is_tombstone && !is_table {
             return Ok(());
         }
@@ -135,7 +147,7 @@ impl Joiner {
 
     fn look_up(&mut self, mut event: Event, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
         self.key[1] = Hand::Right as u8;
-        match work.state.get(&self.key)? {
+        match self.history.row_at(&self.key, event.time, self.watermark, work)? {
             Some(right) => event.row.extend_from_slice(&right[..self.right_width]),
             None if self.keeps_unmatched(Hand::Left) => {
                 event.row.resize(self.left_width + self.right_width, Value::Null)
@@ -153,20 +165,61 @@ impl Joiner {
         }
         event.row.push(Value::BigInt(event.time));
         let own = (!event.is_tombstone).then(|| Arc::new(event.row));
-        let previous = work.state.replace(&self.key, own.clone())?;
-        if self.plan.method == JoinMethod::StreamTable || own.is_none() && previous.is_none() {
+        if self.plan.method == JoinMethod::StreamTable {
+            return self.history.change(&self.key, own, event.time, work);
+        }
+        if work.state.replace(&self.key, own.clone())?.is_none() && own.is_none() {
             return Ok(());
+        }
+        if let Some(foreign_key) = &mut self.foreign_key {
+            let batch = foreign_key.start(&self.values[0], event.time, work)?;
+            return self.update_referrers(batch, results, work);
         }
         self.key[1] = hand.other() as u8;
         let other = work.state.get(&self.key)?;
         if other.is_none() && !self.keeps_unmatched(hand) {
             return Ok(());
         }
-        let time =
-            other.as_ref().and_then(|other| other.last()).map_or(event.time, |time| event.time.max(time.as_i64()));
+        let time = other.as_ref().map_or(event.time, |other| event.time.max(time_of(other)));
         let is_tombstone = own.is_none() && (other.is_none() || !self.keeps_unmatched(hand.other()));
         let result = self.combine(hand, own.as_deref().map(Vec::as_slice), other.as_deref().map(Vec::as_slice), time);
         results.push(Event { is_tombstone, ..result });
+        Ok(())
+    }
+
+    /// Returns the result for a left row of a foreign-key join, which is a tombstone if there is none.
+    fn refer(&self, left: &[Value], right: Option<&Row>, time: i64) -> Event {
+        let time = right.map_or(time, |right| time.max(time_of(right)));
+        let is_tombstone = right.is_none() && !self.keeps_unmatched(Hand::Left);
+        Event { is_tombstone, ..self.combine(Hand::Left, Some(left), right.map(|it| &it[..]), time) }
+    }
+
+    /// Changes a left row of a foreign-key join.
+    fn change_referrer(&mut self, mut event: Event, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
+        if event.is_tombstone {
+            self.values = vec![Value::Null];
+        }
+        let refers = !event.is_tombstone && self.find_key(Hand::Left, &event.row, work);
+        let right = if refers {
+            self.key[1] = Hand::Right as u8;
+            work.state.get(&self.key)?
+        } else {
+            None
+        };
+        let mut result = self.refer(&event.row, right.as_ref(), event.time);
+        result.is_tombstone |= event.is_tombstone;
+        results.push(result);
+        event.row.push(Value::BigInt(event.time));
+        self.foreign_key.as_ref().map_or(Ok(()), |it| it.set(event.row, &self.values[0], work))
+    }
+
+    /// Appends the results for some of the left rows that refer to a changed right row.
+    fn update_referrers(&mut self, batch: Batch, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
+        self.key = vec![self.operator, Hand::Right as u8];
+        binary::write(&batch.key, &mut self.key);
+        self.values = vec![batch.key];
+        let right = work.state.get(&self.key)?;
+        results.extend(batch.rows.iter().map(|left| self.refer(left, right.as_ref(), batch.time.max(time_of(left)))));
         Ok(())
     }
 
@@ -182,7 +235,14 @@ impl Joiner {
             if hand == Hand::Left { [window.before, window.after] } else { [window.after, window.before] };
         let end = event.time + ahead;
         if end + window.grace < self.watermark.max(event.stream_time) {
-            return late(event.time, work);
+            if !self.keeps_unmatched(hand) {
+                return late(event.time, work);
+            }
+            results.push(Event {
+                stream_time: event.stream_time,
+                ..self.combine(hand, Some(&event.row), None, event.time)
+            });
+            return Ok(());
         }
         self.key[1] = hand.other() as u8;
         let [from, to] = [event.time - back, end + 1].map(|time| [&self.key[..], &time_bytes(time)].concat());
@@ -213,9 +273,16 @@ impl Joiner {
         Ok(())
     }
 
-    /// Deletes one row whose window has closed, and emits it if it is unmatched. Returns false if none is due.
+    /// Does one piece of the work that is due, and returns false if there is none. In a join of streams, it deletes a row
+    /// whose window has closed, and emits it if it is unmatched.
     pub(super) fn close_next(&mut self, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome<bool> {
-        let JoinMethod::StreamStream(window) = self.plan.method else { return Ok(false) };
+        if let Some(foreign_key) = &mut self.foreign_key {
+            let Some(batch) = foreign_key.resume(work)? else { return Ok(false) };
+            return self.update_referrers(batch, results, work).map(|()| true);
+        }
+        let JoinMethod::StreamStream(window) = self.plan.method else {
+            return self.history.forget_next(self.watermark, work);
+        };
         let Some(timer) = self.timers.next_due(self.watermark.saturating_sub(window.grace + 1), &mut work.state)?
         else {
             return Ok(false);

@@ -6,6 +6,8 @@
 
 mod aggregate;
 mod cache;
+mod foreign_key;
+mod history;
 mod inputs;
 mod join;
 mod pipeline;

@@ -2,7 +2,7 @@
 
 use super::aggregate::Aggregator;
 use super::cache::Row;
-use super::inputs::Inputs;
+use super::inputs::{Inputs, Times};
 use super::join::{Hand, Joiner};
 use super::sink::Sink;
 use super::store::Store;
@@ -10,6 +10,7 @@ use super::work::{Event, Memory, Outcome, Work};
 use crate::binary;
 use crate::evaluate::{evaluate, passes};
 use crate::expr::Expr;
+use crate::limits::HISTORY_MS;
 use crate::plan::Plan;
 use crate::value::Value;
 
@@ -25,7 +26,11 @@ pub(super) struct Pipeline {
     pub(super) sink: Sink,
     /// Whether a record with a null value is passed on as it is.
     forwards_tombstones: bool,
-    has_windows: bool,
+    /// Whether any operator has a watermark or unfinished work.
+    advances: bool,
+    /// Whether windows stay open for idle partitions.
+    holds_windows: bool,
+    table_history: Option<i64>,
     /// For each input, whether it is a stream.
     is_stream: Vec<bool>,
     advance_on_idle: Option<u64>,
@@ -53,7 +58,11 @@ impl Pipeline {
             aggregator: plan.aggregation.as_ref().map(|it| Aggregator::new(it, plan.is_pull(), watermark(joins.len()))),
             sink: Sink::new(plan, record_bytes),
             forwards_tombstones: is_plain && (plan.sink().is_some() || plan.table_key.is_some()),
-            has_windows: plan.window().is_some() || joins.iter().any(|join| join.delay().is_some()),
+            advances: plan.has_windows() || !joins.is_empty(),
+            holds_windows: plan.can_close_late()
+                && plan.options.idle_timeout.is_none()
+                && plan.options.advance_on_idle.is_none(),
+            table_history: plan.options.table_history,
             is_stream: plan.inputs.iter().map(|input| !input.source.is_table()).collect(),
             advance_on_idle: plan.options.advance_on_idle,
             idle_since: None,
@@ -81,6 +90,11 @@ impl Pipeline {
         }
         work.cx.start_row();
         self.after_joins(&mut event, work)?;
+        if let Some(aggregator) = &mut self.aggregator
+            && !work.merges_updates()
+        {
+            aggregator.emit_pending(&mut self.sink, work)?;
+        }
         event.row.clear();
         Ok(event.row)
     }
@@ -142,40 +156,55 @@ impl Pipeline {
     /// Returns how far the watermarks run ahead of the stream times, because all streams have been idle for long.
     fn idle_advance(&mut self, inputs: &mut Inputs, elapsed: u64) -> i64 {
         let Some(wait) = self.advance_on_idle else { return 0 };
-        let is_idle = (0..self.is_stream.len()).all(|input| !self.is_stream[input] || inputs.times(input).0.is_none());
+        let is_idle =
+            (0..self.is_stream.len()).all(|input| !self.is_stream[input] || inputs.times(input).active.is_none());
         self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(elapsed));
         let idle = self.idle_since.map_or(0, |since| elapsed.saturating_sub(since));
         if idle >= wait { idle.try_into().unwrap_or(i64::MAX) } else { 0 }
     }
 
-    /// Advances the watermarks, and closes the windows that are due. Returns false if the step has filled up before all
-    /// were closed. An operator advances only after those before it have emitted all their rows.
-    pub(super) fn close_windows(
+    /// Advances the watermarks, closes the windows that are due, and continues unfinished foreign-key joins. Returns false
+    /// if the step has filled up before that was done. An operator advances only after those before it have emitted all
+    /// their rows. Without `has_space`, no state is kept for idle partitions or for records that are out of order.
+    pub(super) fn advance(
         &mut self,
         inputs: &mut Inputs,
         elapsed: u64,
+        has_space: bool,
         memory: &mut Memory,
         store: &mut dyn Store,
     ) -> Outcome<bool> {
-        if !self.has_windows {
+        if !self.advances {
             return Ok(true);
         }
         let advance = self.idle_advance(inputs, elapsed);
-        let watermark = |(least, largest): (Option<i64>, i64)| {
-            least.unwrap_or(if largest == i64::MIN { largest } else { largest.saturating_add(advance) })
+        let hold = if self.holds_windows && has_space { HISTORY_MS } else { 0 };
+        let watermark = |Times { active, least, largest }: Times| {
+            let time = active.unwrap_or(if largest == i64::MIN { largest } else { largest.saturating_add(advance) });
+            time.saturating_sub(hold).max(least)
         };
         let mut times = inputs.times(0);
         for index in 0..self.joins.len() {
-            let Some(delay) = self.joins[index].delay() else { continue };
-            let (least, largest) = inputs.times(index + 1);
-            times = (times.0.into_iter().chain(least).min(), times.1.max(largest));
-            self.joins[index].watermark = self.joins[index].watermark.max(watermark(times));
-            times = (times.0.map(|least| least.saturating_sub(delay)), times.1.saturating_sub(delay));
+            let join = &mut self.joins[index];
+            if let Some(delay) = join.delay() {
+                times = times.merge(inputs.times(index + 1));
+                join.watermark = join.watermark.max(watermark(times));
+                let Times { active, least, largest } = times;
+                let delayed = |time: i64| time.saturating_sub(delay);
+                times = Times { active: active.map(delayed), least: delayed(least), largest: delayed(largest) };
+            } else if let Some(history) = self.table_history {
+                let horizon = if has_space {
+                    watermark(times).saturating_sub(history)
+                } else {
+                    times.active.unwrap_or_else(|| inputs.times(index + 1).largest)
+                };
+                join.watermark = join.watermark.max(horizon);
+            }
             if !repeat(memory, store, |work| self.close_row(index, work))? {
                 return Ok(false);
             }
         }
-        let Some(aggregator) = &mut self.aggregator else { return Ok(true) };
+        let Some(aggregator) = self.aggregator.as_mut().filter(|it| it.has_windows()) else { return Ok(true) };
         aggregator.watermark = aggregator.watermark.max(watermark(times));
         repeat(memory, store, |work| aggregator.close_next(false, &mut self.sink, work))
     }
@@ -198,7 +227,7 @@ impl Pipeline {
     }
 
     pub(super) fn end_step(&mut self, work: &mut Work<'_>) -> Outcome {
-        self.aggregator.iter_mut().try_for_each(|aggregator| aggregator.end_step(&mut self.sink, work))?;
+        self.aggregator.iter_mut().try_for_each(|aggregator| aggregator.emit_pending(&mut self.sink, work))?;
         self.sink.end_step();
         Ok(())
     }

@@ -11,7 +11,7 @@ use super::store::{Store, StoreError};
 use super::work::Memory;
 use crate::context::Context;
 use crate::format::{CodecError, Registry};
-use crate::limits::CACHE_BYTES;
+use crate::limits::{CACHE_BYTES, FUTURE_MS};
 use crate::plan::Plan;
 
 /// The most records that one call of [`Engine::run`] processes.
@@ -27,6 +27,8 @@ pub struct Settings {
     pub record_bytes: usize,
     /// The same for the changelog topic.
     pub changelog_record_bytes: usize,
+    /// How far the timestamp of a result may be ahead of the clock.
+    pub ahead_ms: i64,
     /// The seed of `RANDOM` and `UUID`. It must differ each time that an engine is opened.
     pub seed: u64,
     /// Planted bugs; none in a normal build.
@@ -36,7 +38,14 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let mutants = Mutants::default();
-        Self { cache_bytes: CACHE_BYTES, record_bytes: 1_000_000, changelog_record_bytes: 1_000_000, seed: 0, mutants }
+        Self {
+            cache_bytes: CACHE_BYTES,
+            record_bytes: 1_000_000,
+            changelog_record_bytes: 1_000_000,
+            ahead_ms: FUTURE_MS,
+            seed: 0,
+            mutants,
+        }
     }
 }
 
@@ -87,6 +96,9 @@ impl Engine {
             output_bytes: 0,
             sequence: progress.sequence,
             tolerates_errors: plan.options.tolerates_errors,
+            writes_every_update: plan.options.writes_every_update,
+            ahead_ms: settings.ahead_ms,
+            stream_time: i64::MIN,
             cache,
         };
         let inputs = Inputs::new(&plan, &progress, settings.mutants);
@@ -124,9 +136,21 @@ impl Engine {
         self.inputs.report((input, partition as usize), offset, fetch, now.elapsed);
     }
 
+    /// Numbers the records that are pushed from now on. A host that never calls this must report each partition as
+    /// [behind](Fetch::Behind) for as long as the records of the others are to wait for it.
+    pub fn start_round(&mut self, round: u64) {
+        self.inputs.round = Some(round);
+    }
+
+    /// Reports that a partition has been pushed up to the end that it had after the records of a round were fetched.
+    pub fn reach_round(&mut self, input: usize, partition: u32, round: u64) {
+        self.inputs.reach((input, partition as usize), round);
+    }
+
     /// Tells a pull query that it has got all its records.
     pub fn end_input(&mut self) {
         self.has_input_ended = self.plan.is_pull();
+        self.inputs.is_complete |= self.has_input_ended;
     }
 
     /// Returns the input and the partition that hold back the watermarks.
@@ -142,7 +166,6 @@ impl Engine {
             Ok(()) => {}
         }
         self.memory.cx.now = now.wall;
-        self.inputs.rotate();
         for _ in 0..RECORDS_PER_RUN {
             if let Some(status) =
                 self.obstacle().map_or_else(|| self.process_next(now, store, registry), |it| Ok(Some(it)))?
@@ -173,11 +196,14 @@ impl Engine {
         store: &mut dyn Store,
         registry: &mut dyn Registry,
     ) -> Result<Option<Status>, QueryError> {
-        let next = self.inputs.next(registry, &mut self.memory.cx);
+        // State that only serves records which are out of order must not pause the query.
+        let has_space = self.memory.cache.state_bytes <= self.plan.options.state_limit / 2;
+        let has_history = has_space && self.plan.options.table_history.is_some();
+        let next = self.inputs.next(has_history, registry, &mut self.memory.cx);
         if let Next::Ready(index) = next {
-            self.inputs.observe(index);
+            self.memory.stream_time = self.inputs.observe(index);
         }
-        if !self.pipeline.close_windows(&mut self.inputs, now.elapsed, &mut self.memory, store)? {
+        if !self.pipeline.advance(&mut self.inputs, now.elapsed, has_space, &mut self.memory, store)? {
             return Ok(Some(Status::StepFull));
         }
         let (index, skipped) = match next {
@@ -197,6 +223,7 @@ impl Engine {
         let mut work = self.memory.work(store);
         work.origin = Some((&self.plan.inputs[index.0].source.topic, record.partition, record.offset));
         work.headers = record.headers;
+        work.timestamp = record.timestamp;
         if let Some((problem, message)) = skipped {
             work.skip(problem, message)?;
         }

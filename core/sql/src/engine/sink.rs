@@ -166,7 +166,7 @@ impl Topic {
         }
         let bounds =
             self.window.as_ref().map(|bounds| bounds.each_ref().map(|bound| evaluate(bound, row, work.cx).as_i64()));
-        let mut record = match self.encode(values, bounds, is_tombstone, time) {
+        let mut record = match self.encode(values, bounds, is_tombstone, work.limit.apply(time)) {
             Ok(record) => record,
             Err(error) => return work.skip(Problem::Unencodable, format!("cannot encode the result: {error}")),
         };
@@ -180,10 +180,11 @@ impl Topic {
                 format!("the result has {size} bytes, and the topic allows {}", self.record_bytes),
             );
         }
+        let merges = work.merges_updates();
         let records = &mut work.step.records;
         let position = match (&mut self.positions, &record.key) {
             (_, None) if self.source.is_table() => return work.skip(Problem::NullKey, "the key of the result is NULL"),
-            (Some(positions), Some(key)) => *positions.entry(key.clone()).or_insert(records.len()),
+            (Some(positions), Some(key)) if merges => *positions.entry(key.clone()).or_insert(records.len()),
             _ => records.len(),
         };
         match records.get_mut(position) {

@@ -1,5 +1,5 @@
-//! The local copy of a table that pull queries read. It maps each decoded key to its last record, so keys whose bytes
-//! differ only in their formatting are one key.
+//! The local copy of a table that pull queries read. It maps each decoded key and partition to the last record, so keys
+//! whose bytes differ only in their formatting are one key. If a key is in several partitions, its latest record counts.
 
 use bytes::Bytes;
 
@@ -51,7 +51,7 @@ impl TableCopy {
         row.extend(record.headers.iter().flat_map(|(name, value)| [Value::string(name), bytes(value)]));
         let mut value = Vec::new();
         binary::write_all(&row, &mut value);
-        Ok((key.into(), record.value.as_ref().map(|_| value.into())))
+        Ok((key.into(), Some(value.into())))
     }
 
     fn key(&mut self, record: &Record, registry: &mut dyn Registry) -> Result<Vec<u8>, CodecError> {
@@ -64,6 +64,7 @@ impl TableCopy {
         }
         let mut key = prefix(&values);
         key.extend(self.window.iter().flat_map(|_| bounds).flat_map(time_bytes));
+        key.extend(record.partition.to_be_bytes());
         Ok(key)
     }
 }
@@ -78,6 +79,8 @@ fn prefix(values: &[Value]) -> Vec<u8> {
 pub struct TableScan {
     /// The remaining ranges of keys. The next one is last.
     ranges: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The last key that was read, and its latest record so far.
+    last: Option<(Bytes, Record)>,
 }
 
 impl TableScan {
@@ -86,21 +89,31 @@ impl TableScan {
         let everything = [Vec::new()];
         let keys = plan.client().and_then(|client| client.lookups.as_deref()).unwrap_or(&everything);
         let range = |key: &Vec<Value>| (prefix(key), [prefix(key), vec![u8::MAX; 17]].concat());
-        Self { ranges: keys.iter().rev().map(range).collect() }
+        Self { ranges: keys.iter().rev().map(range).collect(), last: None }
     }
 
-    /// Returns up to `limit` records for [`Engine::push`](super::Engine::push), or none at the end.
+    /// Returns about `limit` records for [`Engine::push`](super::Engine::push), or none at the end.
     pub fn next(&mut self, store: &mut dyn Store, limit: usize) -> Result<Vec<Record>, StoreError> {
-        while let Some((from, to)) = self.ranges.pop() {
+        let mut records = Vec::new();
+        while records.is_empty() {
+            let Some((from, to)) = self.ranges.pop() else { break };
             let batch = store.scan(&from, &to, limit)?;
-            let Some((last, _)) = batch.last() else { continue };
-            if batch.len() == limit {
-                self.ranges.push((successor(last), to));
+            let next = batch.get(limit - 1).map(|(last, _)| (successor(last), to));
+            for (mut key, value) in batch {
+                let record = read(&value).ok_or_else(|| StoreError("a row cannot be decoded".to_owned()))?;
+                key.truncate(key.len().saturating_sub(size_of::<u32>()));
+                records.extend(self.last.take_if(|(last, _)| *last != key).map(|(_, record)| record));
+                if self.last.as_ref().is_none_or(|(_, last)| last.timestamp <= record.timestamp) {
+                    self.last = Some((key, record));
+                }
             }
-            let damaged = || StoreError("a row cannot be decoded".to_owned());
-            return batch.iter().map(|(_, value)| read(value).ok_or_else(damaged)).collect();
+            match next {
+                Some(range) => self.ranges.push(range),
+                None => records.extend(self.last.take().map(|(_, record)| record)),
+            }
+            records.retain(|record| record.value.is_some());
         }
-        Ok(Vec::new())
+        Ok(records)
     }
 }
 

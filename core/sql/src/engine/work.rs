@@ -4,7 +4,7 @@ use super::cache::{Cache, State};
 use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
 use super::store::Store;
 use crate::context::Context;
-use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES};
+use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES, UNMERGED_RESULTS};
 use crate::value::Value;
 
 pub(super) type Outcome<T = ()> = Result<T, QueryError>;
@@ -28,6 +28,24 @@ pub(super) struct Memory {
     pub(super) output_bytes: usize,
     pub(super) sequence: i64,
     pub(super) tolerates_errors: bool,
+    pub(super) writes_every_update: bool,
+    pub(super) ahead_ms: i64,
+    /// That of the partition of the latest record.
+    pub(super) stream_time: i64,
+}
+
+/// The latest timestamp that the output topic accepts.
+#[derive(Clone, Copy)]
+pub(super) struct TimeLimit {
+    latest: i64,
+    /// The stream time if there is one, because the clock would make the next results of a backlog late.
+    replacement: i64,
+}
+
+impl TimeLimit {
+    pub(super) fn apply(self, time: i64) -> i64 {
+        if time > self.latest { self.replacement } else { time }
+    }
 }
 
 pub(super) struct Work<'a> {
@@ -37,6 +55,10 @@ pub(super) struct Work<'a> {
     /// The topic, partition and offset of the record.
     pub(super) origin: Option<(&'a str, u32, i64)>,
     pub(super) headers: Vec<Header>,
+    /// The record's own timestamp, which may differ from its ROWTIME.
+    pub(super) timestamp: i64,
+    pub(super) limit: TimeLimit,
+    writes_every_update: bool,
     output_bytes: &'a mut usize,
     sequence: &'a mut i64,
     tolerates_errors: bool,
@@ -47,7 +69,14 @@ pub(super) struct Work<'a> {
 impl Memory {
     pub(super) fn work<'a>(&'a mut self, store: &'a mut dyn Store) -> Work<'a> {
         self.cx.start_row();
+        let now = self.cx.now;
         Work {
+            timestamp: i64::MIN,
+            limit: TimeLimit {
+                latest: now.saturating_add(self.ahead_ms),
+                replacement: if self.stream_time < 0 { now } else { self.stream_time.min(now) },
+            },
+            writes_every_update: self.writes_every_update,
             state: State { cache: &mut self.cache, store },
             cx: &mut self.cx,
             step: &mut self.step,
@@ -71,6 +100,11 @@ impl Work<'_> {
     pub(super) fn next_number(&mut self) -> i64 {
         *self.sequence += 1;
         *self.sequence
+    }
+
+    /// Returns whether an update may replace an earlier one of its key in this step.
+    pub(super) fn merges_updates(&self) -> bool {
+        !self.writes_every_update && self.step.records.len() + self.step.rows.len() >= UNMERGED_RESULTS
     }
 
     /// Counts the rows that a join or a table function produces.

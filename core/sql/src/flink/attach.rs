@@ -11,6 +11,7 @@ use super::text::unsupported;
 use crate::catalog::Catalog;
 use crate::error::{Result, SqlError, excerpt};
 use crate::format::{self, FormatKind, Lookup, Part, Registry};
+use crate::limits::HISTORY_MS;
 use crate::plan::{Input, JoinMethod, Plan};
 use crate::session::{ENGINE, PARALLELISM, Session};
 use crate::source::Role;
@@ -25,6 +26,8 @@ pub(crate) fn attach(
     let (Some("flink"), Some(sink)) = (session.get(ENGINE), plan.sink()) else { return Ok(plan) };
     let options = [
         (plan.options.advance_on_idle.is_some(), "ADVANCE_ON_IDLE"),
+        (plan.options.idle_timeout.is_some(), "IDLE_TIMEOUT"),
+        (plan.options.table_history.is_some_and(|it| it != HISTORY_MS), "TABLE_HISTORY"),
         (plan.options.loads_tables_first, "LOAD_TABLE_FIRST"),
         (!plan.options.tolerates_errors, "errors.tolerance=none"),
     ];
@@ -34,6 +37,9 @@ pub(crate) fn attach(
     let spellings = plan.inputs.iter().map(|input| spelling(input, catalog, registry)).collect::<Result<Vec<_>>>()?;
     let parallelism = session.get(PARALLELISM).and_then(|it| it.parse().ok()).unwrap_or(1);
     plan.flink = Some(Box::new(select::job(&plan, sink, &spellings, parallelism)?));
+    // These concern only the native engine, and would make the plan differ from one that an earlier release has stored.
+    plan.options.table_history = None;
+    plan.options.writes_every_update = false;
     Ok(plan)
 }
 
@@ -102,8 +108,6 @@ pub(crate) fn check_replacement(old: &Plan, new: &Plan) -> Result<()> {
 pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
     let aggregates = || plan.aggregation.iter().flat_map(|aggregation| &aggregation.aggregates);
     let is_json = |input: &Input| input.source.value_format.kind == FormatKind::Json;
-    let has_time =
-        plan.window().is_some() || plan.joins.iter().any(|it| matches!(it.method, JoinMethod::StreamStream(_)));
     let warnings = [
         (
             true,
@@ -115,7 +119,10 @@ pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
             plan.inputs.iter().any(is_json),
             "On Flink, a name in JSON must be spelled as in its CREATE statement, in upper case or in lower case.",
         ),
-        (has_time, "On Flink, only the watermark decides whether a record is late, which can depend on timing."),
+        (
+            plan.has_windows(),
+            "On Flink, only the watermark decides whether a record is late, which can depend on timing.",
+        ),
         (
             plan.aggregation.as_ref().is_some_and(|aggregation| aggregation.is_final),
             "With EMIT FINAL, a window is emitted only when a later record arrives.",

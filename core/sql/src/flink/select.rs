@@ -203,6 +203,7 @@ impl Chain {
         let right_key = translate(&join.right_keys[0], &right_row)?;
         let mut from = format!("{left} {} {right} ON {left_key} = {right_key}", keyword(join.kind));
         match &join.method {
+            JoinMethod::ForeignKey { .. } => return Err(unsupported("a foreign-key join")),
             JoinMethod::TableTable { required: Some(_) } => {
                 return Err(unsupported("a further join on a column of a full join"));
             }

@@ -292,7 +292,7 @@ impl Test {
                 let has_more =
                     partition.expected > 0 || partition.end > query.cursor || is_written && self.expected > 0;
                 let fetch = if has_more { Fetch::AtOpenTransaction } else { Fetch::AtEnd };
-                for elapsed in [0, IDLE_MS] {
+                for elapsed in [0, u64::MAX] {
                     query.engine.report(
                         input,
                         number,
