@@ -64,7 +64,7 @@ pub(super) fn format_utc(millis: &str, pattern: &str) -> String {
 /// Returns a zone's offset from UTC at an instant.
 fn offset(millis: &str, zone: &Zone) -> Result<String> {
     match zone {
-        Zone::Fixed(offset) => Ok(long(*offset)),
+        Zone::Fixed(offset, _) => Ok(long(*offset)),
         Zone::Region(name, _) => fill(
             "((UNIX_TIMESTAMP(CONVERT_TZ(FROM_UNIXTIME({0} / 1000), 'UTC', {1})) - {0} / 1000) * 1000)",
             &[millis, &string(name)],
@@ -136,7 +136,7 @@ fn parse(text: &str, pattern: &str, zone: &Zone) -> Result<String> {
             let digits = format!("TRY_CAST(RPAD(REPLACE({}, ':', ''), 5, '0') AS INT)", group(2));
             fill("COALESCE(({0} / 100 * 60 + MOD({0}, 100)) * 60000, 0)", &[digits])?
         }
-        Zone::Fixed(offset) => long(*offset),
+        Zone::Fixed(offset, _) => long(*offset),
         Zone::Region(..) => {
             // As in `Zone::to_utc`.
             let at = |shift: &str| offset(&format!("({local} - {shift})"), zone);

@@ -24,6 +24,10 @@ struct Reader<'a> {
     /// Since the start of the hour.
     millis: i64,
     zone: Option<Zone>,
+    /// Whether the zone has been named by its standard time.
+    is_standard: bool,
+    /// It counts more than the zone.
+    offset: Option<i64>,
 }
 
 /// Returns the number of digits of a field that always has the same number.
@@ -83,14 +87,15 @@ impl Reader<'_> {
             'X' | 'x' | 'Z' | 'O' => {
                 let has_prefix = self.skip("GMT");
                 let (offset, rest) = read_offset(self.rest).or(has_prefix.then_some((0, self.rest)))?;
-                self.zone = Some(Zone::Fixed(offset));
+                self.offset = Some(offset);
                 self.rest = rest;
             }
-            'V' | 'z' => {
-                let is_in_name = |it: char| it.is_ascii_alphanumeric() || "/_+-:".contains(it);
-                let (name, rest) = self.rest.split_at(self.rest.find(|it| !is_in_name(it)).unwrap_or(self.rest.len()));
-                self.zone = Some(Zone::named(name).ok()?);
-                self.rest = rest;
+            'V' | 'v' | 'z' => {
+                let by_id = if letter == 'V' { Zone::read_id(self.rest, 0) } else { None };
+                let found = by_id.map(|(zone, rest)| (zone, false, rest)).or_else(|| Zone::read_name(self.rest));
+                let zone;
+                (zone, self.is_standard, self.rest) = found?;
+                self.zone = Some(zone);
             }
             _ => self.number(letter, count, following)?,
         }
@@ -134,6 +139,10 @@ impl Reader<'_> {
         };
         let hour = if self.is_afternoon && self.hour < 12 { self.hour + 12 } else { self.hour };
         let millis = hour * 3_600_000 + self.millis;
-        (millis <= DAY_MS).then(|| self.zone.as_ref().unwrap_or(zone).to_utc(days * DAY_MS + millis))
+        let local = days * DAY_MS + millis;
+        (millis <= DAY_MS).then(|| match self.offset {
+            Some(offset) => local - offset,
+            None => self.zone.as_ref().unwrap_or(zone).to_utc(local, self.is_standard),
+        })
     }
 }

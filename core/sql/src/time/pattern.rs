@@ -7,7 +7,7 @@ use crate::error::{DataError, excerpt};
 
 pub(super) const MONTHS: &str = "January February March April May June July August September October November December";
 pub(super) const WEEKDAYS: &str = "Sunday Monday Tuesday Wednesday Thursday Friday Saturday";
-const LETTERS: &str = "GyuYQqMLwWdDFEecahKkHmsSAnNVzOXxZ";
+const LETTERS: &str = "GyuYQqMLwWdDFEecahKkHmsSAnNVvzOXxZ";
 const PATTERN_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -64,11 +64,15 @@ impl TimePattern {
         for part in &self.parts {
             match *part {
                 Part::Literal(letter) => out.push(letter),
-                Part::Field('z', _) if offset == 0 && matches!(zone, Zone::Fixed(_)) => out += "UTC",
-                Part::Field('z', _) => out += &zone.abbreviation(millis).unwrap_or_else(|| offset_text(offset, 'X', 3)),
-                Part::Field('V', _) => match zone {
-                    Zone::Region(name, _) => out += name,
-                    Zone::Fixed(_) => out += &offset_text(offset, 'X', 3),
+                Part::Field(letter @ ('V' | 'v' | 'z'), count) => match zone {
+                    Zone::Fixed(0, "") if letter != 'V' => out += "UTC",
+                    Zone::Fixed(0, prefix) if !prefix.is_empty() => out += prefix,
+                    Zone::Fixed(_, prefix) => out.extend([*prefix, &offset_text(offset, 'X', 3)]),
+                    Zone::Region(id, _) if letter == 'V' => out += id,
+                    Zone::Region(..) => match zone.name(millis, count > 3, letter == 'v') {
+                        Some(name) => out += name,
+                        None => out += &offset_text(offset, 'O', 4),
+                    },
                 },
                 Part::Field(letter @ ('O' | 'X' | 'x' | 'Z'), count) => out += &offset_text(offset, letter, count),
                 Part::Field(letter, count) => out += &field_text(&civil, letter, count),
