@@ -203,7 +203,7 @@ fn query_runs_after_the_bootstrap_broker_has_left() {
 #[test]
 fn pull_query_on_a_derived_table_reads_the_results_of_its_query() {
     let mut it = Fixture::new(|_| {});
-    let create = "CREATE OR REPLACE TABLE t AS SELECT k, SUM(v) AS v FROM s GROUP BY k;";
+    let create = "CREATE OR REPLACE TABLE t AS SELECT k, SUM(CAST(v AS BIGINT)) AS v FROM s GROUP BY k;";
     assert_eq!(it.ok(create)["warnings"], json!([]));
     it.produce("_tidelog-sql-test-CTAS_T_0-0-results", "own", Some(r#"{"V":1}"#));
     it.ok("INSERT INTO t VALUES ('foreign', 2);");

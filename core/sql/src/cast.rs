@@ -126,16 +126,19 @@ fn parse(text: &str, to: &SqlType) -> Result<Value, DataError> {
     value.ok_or_else(|| not_a(text, to))
 }
 
-/// Parses a field of a record. Unlike CAST, it never rounds, and expects a number for a date or time.
+/// Parses a field of a record. Unlike CAST, it never rounds, and also accepts a number for a date or time.
 pub(crate) fn parse_field(text: &str, to: &SqlType) -> Result<Value, DataError> {
+    if *to == SqlType::String {
+        return Ok(Value::string(text));
+    }
+    let text = text.trim();
     match to {
-        SqlType::String => Ok(Value::string(text)),
         SqlType::Boolean => Ok(Value::Boolean(text.eq_ignore_ascii_case("true"))),
-        SqlType::Double => text.trim().parse().map(Value::Double).map_err(|_| not_a(text, to)),
+        SqlType::Double => text.parse().map(Value::Double).map_err(|_| not_a(text, to)),
         SqlType::Decimal(precision, scale) => {
             decimal::fit(&decimal::parse(text).ok_or_else(|| not_a(text, to))?, *precision, *scale).map(Value::decimal)
         }
-        _ if to.is_temporal() => from_integer(text.parse().map_err(|_| not_a(text, to))?, to),
+        _ if to.is_temporal() => text.parse().map_or_else(|_| parse(text, to), |number| from_integer(number, to)),
         _ => parse(text, to),
     }
 }

@@ -28,6 +28,9 @@ pub struct Definition {
     pub statement: String,
     /// Whether that has `AS SELECT`.
     pub is_derived: bool,
+    /// Whether the sums of decimals in its query have more digits than their arguments. A replacement keeps that.
+    #[serde(default)]
+    pub(crate) has_wide_sums: bool,
 }
 
 /// A persistent query.

@@ -57,7 +57,7 @@ pub fn write_object(values: &[Value], fields: &[Field], style: Style, out: &mut 
     });
 }
 
-fn write_list<T>(
+pub(crate) fn write_list<T>(
     brackets: [u8; 2],
     items: impl Iterator<Item = T>,
     out: &mut Vec<u8>,
@@ -73,12 +73,12 @@ fn write_list<T>(
     out.push(brackets[1]);
 }
 
-fn write_string(text: &str, out: &mut Vec<u8>) {
+pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     serde_json::to_writer(out, text).expect("writing to a Vec cannot fail");
 }
 
-/// Reads JSON that a person or a client wrote as a value of type `ty`. The names of fields match in any case, and dates
-/// and times may have either [`Style`].
+/// Reads JSON that a person or a client wrote as a value of type `ty`. The names of fields match in any case. As in
+/// records, dates and times may have either [`Style`].
 pub fn read(json: &str, ty: &SqlType) -> Result<Value, DataError> {
     Reader::of_text(json, true)?.value(ty)
 }
@@ -134,13 +134,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn value(&mut self, ty: &SqlType) -> Result<Value, DataError> {
         match (self.json.peek().unwrap_or(0), ty) {
-            (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => {
-                let text = self.string()?;
-                match cast::parse_field(&text, ty) {
-                    Err(_) if self.is_lenient && ty.is_temporal() => cast::cast(&Value::string(text), ty, ty),
-                    result => result,
-                }
-            }
+            (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => cast::parse_field(&self.string()?, ty),
             (b'n', _) | (b't' | b'f', SqlType::Boolean) => Ok(self.json.literal()?.map_or(Value::Null, Value::Boolean)),
             (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => {
                 let start = self.json.at;

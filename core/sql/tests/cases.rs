@@ -93,6 +93,16 @@ fn surprising_statements_get_a_warning() {
              INSERT INTO s (n) VALUES (1)",
             "Queries will skip this record, because its TIMESTAMP column PLACED is NULL.",
         ),
+        ("CREATE TABLE o AS SELECT k, SUM(1), SUM(v) FROM a GROUP BY k", "SUM(V) has the type INTEGER"),
+        (
+            "CREATE STREAM o WITH (KAFKA_TOPIC='b') AS SELECT k, 'text' AS w FROM a",
+            "The stream B has the same topic with other columns",
+        ),
+        (
+            "CREATE STREAM s (x INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='DELIMITED');
+             CREATE STREAM o AS SELECT * FROM s; ALTER STREAM s ADD COLUMN y INT",
+            "These queries skip records with the new fields until they are replaced: CSAS_O_0.",
+        ),
     ];
     for (script, start) in cases {
         let warnings = testing::run(&format!("{SOURCES}{script}"), "", Options::default()).unwrap().warnings;

@@ -1,6 +1,8 @@
 //! The changes that statements make to the catalog.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tidelog_sql::analyze::{Action, Change, Environment, Partitions, analyze};
+use tidelog_sql::catalog::Edit;
 use tidelog_sql::plan::{Plan, StoredError};
 use tidelog_sql::syntax;
 
@@ -123,4 +125,63 @@ fn a_query_stores_only_the_settings_that_have_an_effect() {
     server.execute("CREATE STREAM o AS SELECT * FROM a").unwrap();
     assert!(server.session.reads_from_start());
     assert_eq!(Vec::from_iter(server.catalog.queries()["CSAS_O_0"].settings.keys()), ["auto.offset.reset"]);
+}
+
+#[test]
+fn a_replacement_only_appends_columns_even_after_terminate() {
+    for before in ["", "TERMINATE ALL"] {
+        let mut server = Server::with_sources();
+        server.execute(&format!("CREATE STREAM o AS SELECT k, v AS x, -v AS y FROM a; {before}")).unwrap();
+        let mut replace = |items| server.execute(&format!("CREATE OR REPLACE STREAM o AS SELECT {items} FROM a"));
+        for items in ["k, v AS x", "k, v AS x, -v AS z", "k, -v AS y, v AS x", "k, v AS x, v * 1.0 AS y"] {
+            assert!(replace(items).unwrap_err().message.contains("its value column"), "{items}");
+        }
+        replace("v AS x, v + 1 AS y, 1 AS z, k").unwrap();
+    }
+}
+
+#[test]
+fn a_replacement_keeps_the_encoding_and_the_headers() {
+    let query = |with: &str| format!("CREATE OR REPLACE STREAM o WITH ({with}) AS SELECT * FROM a");
+    let declared =
+        |name| format!("CREATE OR REPLACE STREAM o (h BYTES HEADER('{name}')) WITH (KAFKA_TOPIC='o', FORMAT='JSON')");
+    let cases = [
+        (query("FORMAT='AVRO'"), query("FORMAT='AVRO', KEY_SCHEMA_FULL_NAME='Other'")),
+        (
+            query("FORMAT='PROTOBUF_NOSR'"),
+            query("FORMAT='PROTOBUF_NOSR', VALUE_PROTOBUF_NULLABLE_REPRESENTATION='WRAPPER'"),
+        ),
+        (declared("from"), declared("to")),
+    ];
+    for (old, new) in cases {
+        let error = Server::with_sources().execute(&format!("{old}; {new}")).unwrap_err();
+        assert!(error.message.contains("cannot be replaced"), "{error}");
+    }
+}
+
+#[test]
+fn delimited_fields_are_added_only_while_their_readers_are_paused() {
+    let query = |more| format!("CREATE OR REPLACE STREAM o WITH (VALUE_FORMAT='DELIMITED') AS SELECT *{more} FROM a");
+    let mut server = Server::with_sources();
+    server.execute(&format!("{}; CREATE STREAM p AS SELECT * FROM o", query(""))).unwrap();
+    assert!(server.execute(&query(", 1")).unwrap_err().message.ends_with("these queries read it: CSAS_P_1"));
+    server.execute(&format!("PAUSE CSAS_P_1; {}", query(", 1"))).unwrap();
+    assert_eq!(change(&mut server, &query(", 1")).edits, []);
+}
+
+#[test]
+fn a_stored_sum_keeps_its_type() {
+    let query = "CREATE OR REPLACE TABLE o AS SELECT k, SUM(CAST(v AS DECIMAL(5, 2))) AS total FROM a GROUP BY k";
+    let mut server = Server::with_sources();
+    let edits = change(&mut server, query).edits;
+    assert_eq!(change(&mut server, query).edits, []);
+    // Release 0.3.0 has stored these entries.
+    for (key, value) in edits.iter().map(Edit::encode) {
+        let json = String::from_utf8(BASE64_STANDARD.decode(&value.unwrap()[2..]).unwrap()).unwrap();
+        let json = json.replace("[15,2]", "[5,2]").replace(r#","has_wide_sums":true"#, "");
+        server.catalog.apply(Edit::decode(&key, Some(&format!("1:{}", BASE64_STANDARD.encode(json)))).unwrap());
+    }
+    assert_eq!(change(&mut server, query).edits, []);
+    let plan = server.plan(&format!("TERMINATE ALL; {query}"));
+    assert_eq!(plan.sink().unwrap().columns[1].field.ty.to_string(), "DECIMAL(5, 2)");
 }

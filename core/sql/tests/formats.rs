@@ -1,6 +1,7 @@
 //! The bytes of records, and the wait for schemas.
 
 use tidelog_schemas::client::Client;
+use tidelog_schemas::{Schema, SchemaType};
 use tidelog_sql::analyze::{Action, Environment, analyze};
 use tidelog_sql::engine::{Record, Settings, Status};
 use tidelog_sql::format::ClientRegistry;
@@ -69,4 +70,29 @@ fn inference_waits_for_the_registry_or_reports_that_there_is_none() {
     };
     assert_eq!(error(Some(&mut Client::default())).kind, ErrorKind::NeedsSchema);
     assert!(error(None).message.ends_with("no schema registry is configured"));
+}
+
+#[test]
+fn queries_insert_with_the_schema_of_a_producer() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"int"},{"name":"at","type":"string"},
+        {"name":"note","type":["null","string"]}]}"#;
+    let protobuf = r#"syntax = "proto3"; message R { int32 n = 1; string at = 2; string note = 3; }"#;
+    let json =
+        r#"{"type":"object","properties":{"n":{"type":"integer"},"at":{"type":"string"},"note":{"type":"string"}}}"#;
+    let cases: [(_, _, _, &[u8]); 3] = [
+        ("AVRO", SchemaType::Avro, avro, b"\x02\x301970-01-01T00:00:00.001Z\x00"),
+        ("PROTOBUF", SchemaType::Protobuf, protobuf, b"\x00\x08\x01\x12\x181970-01-01T00:00:00.001Z"),
+        ("JSON_SR", SchemaType::Json, json, br#"{"n":1,"at":"1970-01-01T00:00:00.001Z"}"#),
+    ];
+    for (format, schema_type, text, payload) in cases {
+        let mut server = Server::with_sources();
+        server.registry.add("s-value", Some(7), Schema::parse(schema_type, text, &[]).unwrap());
+        let script = format!(
+            "CREATE STREAM s (k STRING KEY, n INT, at TIMESTAMP, note STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='{format}');
+             INSERT INTO s SELECT k, v, FROM_UNIXTIME(v), CAST(NULL AS STRING) FROM a"
+        );
+        let mut task = Task::on(server, &script, 1, Settings::default());
+        task.push(0, 0, 0, "x", r#"{"v":1}"#);
+        assert_eq!(task.step().records[0].value.as_deref().unwrap(), [b"\0\0\0\0\x07", payload].concat(), "{format}");
+    }
 }

@@ -8,6 +8,9 @@ const INTRODUCTION: &str = "\
 These are the functions of [streaming SQL](../use/sql.md). A function of NULL is NULL unless its description says
 otherwise. A call that fails is NULL too, and the query writes an error record. Results are shown as JSON.
 
+Aggregates that compute with numbers or compare them treat NaN as NULL, and the query writes an error record. The same
+holds for an infinity in SUM and AVG, and for a value beyond ±1E140 in CORRELATION and the standard deviations.
+
 | Notation | Meaning |
 |---|---|
 | `?` | An optional parameter |
@@ -61,6 +64,16 @@ fn times_follow_the_calendar_and_changes_of_offset() {
             "FORMAT_TIMESTAMP(TIMESTAMP '2024-12-30T20:00', 'YYYY-ww D z', 'America/Los_Angeles')",
             r#""2025-01 365 PST""#,
         ),
+        ("PARSE_TIMESTAMP('2024-11-03 01:30 EST', 'yyyy-MM-dd HH:mm z')", r#""2024-11-03T06:30:00.000""#),
+        ("PARSE_TIMESTAMP('2024-11-03 01:30 edt', 'yyyy-MM-dd HH:mm z')", r#""2024-11-03T05:30:00.000""#),
+        ("PARSE_TIMESTAMP('2024-10-27 02:30+01:00 CET', 'yyyy-MM-dd HH:mmXXX VV')", r#""2024-10-27T01:30:00.000""#),
+        ("PARSE_TIMESTAMP('KST-2024-07-01 09', 'z-yyyy-MM-dd HH')", r#""2024-07-01T00:00:00.000""#),
+        ("PARSE_TIMESTAMP('2024-07-01 09 GMT', 'yyyy-MM-dd HH z')", r#""2024-07-01T09:00:00.000""#),
+        ("PARSE_TIMESTAMP('2024-07-01 09 GMT+2', 'yyyy-MM-dd HH z')", r#""2024-07-01T07:00:00.000""#),
+        ("PARSE_TIMESTAMP('2024-07-01 09 China Standard Time', 'yyyy-MM-dd HH zzzz')", r#""2024-07-01T01:00:00.000""#),
+        ("FORMAT_TIMESTAMP(TIMESTAMP '2024-07-01', 'z zzzz', 'Asia/Singapore')", r#""SGT Singapore Standard Time""#),
+        ("FORMAT_TIMESTAMP(TIMESTAMP '2024-07-01', 'z v', 'America/Toronto')", r#""EDT ET""#),
+        ("FORMAT_TIMESTAMP(TIMESTAMP '2024-07-01', 'z', 'GMT-5')", r#""GMT-05:00""#),
         ("CAST(FROM_UNIXTIME(-1) AS DATE)", r#""1969-12-31""#),
         ("FROM_UNIXTIME(9223372036854775807)", r#""+292278994-08-17T07:12:55.807""#),
         ("CAST('2000-02-29T10:00+0530' AS TIMESTAMP)", r#""2000-02-29T04:30:00.000""#),

@@ -70,7 +70,10 @@ pub(crate) struct Task {
 impl Task {
     /// Starts the last query of a script on [`SOURCES`].
     pub(crate) fn new(script: &str, partitions: usize, settings: Settings) -> Self {
-        let mut server = Server::with_sources();
+        Self::on(Server::with_sources(), script, partitions, settings)
+    }
+
+    pub(crate) fn on(mut server: Server, script: &str, partitions: usize, settings: Settings) -> Self {
         let plan = server.plan(script);
         let mut store = MemoryStore::default();
         let mut engine = Engine::open(plan.clone(), Progress::default(), settings, &mut store).unwrap();

@@ -195,16 +195,17 @@ impl Changing {
             }
         }
         let Some(spec) = spec else { return Poll::Ready(Ok(())) };
-        let is_new_table = |query: &Query| {
-            query.plan.sink().is_some_and(|sink| sink.kind == SourceKind::Table)
-                && !self.before.catalog().queries().contains_key(&query.id)
-        };
+        // The existing records of a stream that is only replaced have been checked to fit its columns.
+        let catalog = self.before.catalog();
+        let is_new = |query: &&Query| !catalog.queries().contains_key(&query.id);
+        let sink = query.filter(is_new).and_then(|query| query.plan.sink());
+        let sink = sink.filter(|sink| sink.kind == SourceKind::Table || !catalog.sources().contains_key(&sink.name));
         if let Some(partitions) = partitions {
             self.warnings = ready!(topics::create(cx, spec, partitions, input.and_then(|name| topics.get(name))))?;
         } else if let Some(topic) = topics.get(&spec.name)
-            && query.is_some_and(is_new_table)
+            && let Some(sink) = sink
         {
-            self.warnings.extend(ready!(topics::check_empty(cx, topic)));
+            self.warnings.extend(ready!(topics::check_empty(cx, topic, sink.kind)));
         }
         Poll::Ready(Ok(()))
     }

@@ -4,6 +4,7 @@ use std::task::{Poll, ready};
 
 use tidelog_client::{ErrorCode, Failure, OffsetSpec, Topic, call};
 use tidelog_sql::analyze::TopicSpec;
+use tidelog_sql::source::SourceKind;
 use tidelog_sql_connect::Template;
 
 use crate::access::read_offsets;
@@ -73,13 +74,13 @@ pub(super) fn create(
     cx.call(call::list_offsets(name, 0, OffsetSpec::Latest)).map(|_| Ok(warnings))
 }
 
-/// Returns a warning if the topic of a new query's table has records already.
-pub(super) fn check_empty(cx: &mut Context<'_>, topic: &Topic) -> Poll<Option<String>> {
+/// Returns a warning if the topic of a new query's result has records already.
+pub(super) fn check_empty(cx: &mut Context<'_>, topic: &Topic, kind: SourceKind) -> Poll<Option<String>> {
     let offsets = ready!(read_offsets(cx, [topic]));
     Poll::Ready(offsets.values().any(|range| !range.is_empty()).then(|| {
         format!(
-            "The topic {} already has records, which its consumers and other queries read as rows of this table. To \
-             start without them, DROP the table with DELETE TOPIC, or choose another KAFKA_TOPIC.",
+            "The topic {} already has records, which its consumers and other queries read as rows of this {kind}. To \
+             start without them, DROP the {kind} with DELETE TOPIC, or choose another KAFKA_TOPIC.",
             topic.name
         )
     }))

@@ -4,6 +4,7 @@ use super::call::{self, find_function, wrong_arguments};
 use super::coerce::{convert, include_all, widen};
 use super::environment::{require_distinct, resolve_type};
 use super::scope::Scope;
+use super::sums::Sums;
 use crate::catalog::Catalog;
 use crate::error::{Position, Result, SqlError, excerpt};
 use crate::expr::{Arithmetic, Expr, Op};
@@ -22,6 +23,7 @@ pub(super) struct Binder<'a> {
     pub(super) scope: Scope,
     /// Whether the query has a WINDOW clause.
     pub(super) has_window: bool,
+    pub(super) sums: Sums,
     catalog: &'a Catalog,
     session: &'a Session,
     /// Where the current expression is. Only SELECT, HAVING and ORDER BY may have aggregates.
@@ -35,6 +37,7 @@ impl<'a> Binder<'a> {
         Self {
             scope: Scope::default(),
             has_window: false,
+            sums: Sums::Narrow,
             catalog,
             session,
             clause: "",
@@ -176,7 +179,11 @@ impl<'a> Binder<'a> {
         {
             args.push(literal(&Value::Int(limit)));
         }
-        call::resolve(function, args)
+        let mut call = call::resolve(function, args)?;
+        if function.name == "SUM" {
+            call.ty = self.sums.result_type(&call.ty);
+        }
+        Ok(call)
     }
 
     fn call_with_lambdas(&mut self, function: FunctionRef, nodes: &[Node]) -> Result<Expr> {

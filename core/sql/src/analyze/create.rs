@@ -7,7 +7,7 @@ use super::action::{Change, Partitions};
 use super::environment::{Environment, require_distinct, resolve_type};
 use super::joins::require_key_type;
 use super::properties::{COMMON, DECLARED, Properties};
-use super::replace::check_definition;
+use super::replace::{check_definition, keep_former_fields};
 use super::scope::is_system_column;
 use crate::catalog::{Catalog, Definition, Edit};
 use crate::error::{Position, Result, SqlError, excerpt};
@@ -39,6 +39,7 @@ pub(super) fn declare(create: &Create, statement: &str, env: &mut Environment<'_
     }
     source.timestamp = properties.timestamp(&source.columns)?;
     validate(&source, create.name.position)?;
+    keep_former_fields(&mut source, env.catalog);
     if let Some(old) = env.catalog.sources().get(&source.name) {
         require_no_query(old, env.catalog)?;
         check_definition(&old.source, &source)?;
@@ -47,7 +48,7 @@ pub(super) fn declare(create: &Create, statement: &str, env: &mut Environment<'_
     let message = if source.is_table() { "Table created" } else { "Stream created" };
     let edit = Edit::Source(
         source.name.clone(),
-        Some(Box::new(Definition { source, statement: statement.to_owned(), is_derived: false })),
+        Some(Box::new(Definition { source, statement: statement.to_owned(), is_derived: false, has_wide_sums: false })),
     );
     Ok(Change { topic, schemas, ..Change::new(message, vec![edit]) })
 }
@@ -74,6 +75,7 @@ pub(super) fn alter(old: &Definition, added: &[ColumnDefinition], name: &Name, c
     let mut new = old.clone();
     new.source.columns.extend(columns(added, catalog)?);
     validate(&new.source, name.position)?;
+    keep_former_fields(&mut new.source, catalog);
     let message = format!("{} {} altered", if new.source.is_table() { "Table" } else { "Stream" }, name.text);
     Ok(Change::new(message, vec![Edit::Source(name.text.clone(), Some(Box::new(new)))]))
 }

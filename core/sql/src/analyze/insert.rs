@@ -1,7 +1,6 @@
 //! Turns single rows into records.
 
 use bytes::Bytes;
-use tidelog_schemas::client::Query;
 
 use super::action::NewRecord;
 use super::binder::Binder;
@@ -11,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::error::{DataError, Result, SqlError, excerpt, list};
 use crate::evaluate::evaluate;
-use crate::format::{self, CodecError, Encoder, Lookup, Part, Registry};
+use crate::format::{self, CodecError, Encoder, Part, Registry};
 use crate::source::Source;
 use crate::syntax::ast::{Name, Node};
 use crate::types::{Field, SqlType};
@@ -65,44 +64,12 @@ impl RowWriter {
 
 fn encoder(source: &Source, part: Part, registry: &mut dyn Registry) -> Result<Encoder, CodecError> {
     let format = source.format(part);
-    let mut fields = source.fields(part);
+    let fields = source.fields(part);
     let subject = part.subject(&source.topic);
-    let may_use_latest = format.kind.uses_registry() && format.schema_id.is_none() && !fields.is_empty();
-    match if may_use_latest { registry.get(&Query::latest(&subject)) } else { Lookup::Refused(String::new()) } {
-        Lookup::Pending => return Err(CodecError::Pending),
-        Lookup::Found(latest) => {
-            let whole = if format.is_unwrapped { fields[0].ty.clone() } else { SqlType::Struct(fields.clone()) };
-            if let Some(renamed) =
-                format::infer_type(&latest.schema, format, true).ok().and_then(|ty| rename(&whole, &ty))
-            {
-                fields = if format.is_unwrapped {
-                    vec![Field::new(&fields[0].name, renamed)]
-                } else {
-                    renamed.fields().to_vec()
-                };
-                return Ok(Encoder::with_schema(format, fields, Some(latest))?);
-            }
-        }
-        Lookup::Refused(_) => {}
+    match format::latest_with(format, &fields, &subject, registry)? {
+        Some(latest) => Ok(Encoder::with_schema(format, fields, Some(latest))?),
+        None => Encoder::new(format, fields, &subject, registry),
     }
-    Encoder::new(format, fields, &subject, registry)
-}
-
-/// Gives the fields of a type the spelling that they have in a schema. Returns `None` if the schema lacks one.
-fn rename(ty: &SqlType, schema: &SqlType) -> Option<SqlType> {
-    Some(match (ty, schema) {
-        (SqlType::Array(item), SqlType::Array(other)) => SqlType::array(rename(item, other)?),
-        (SqlType::Map(key, value), SqlType::Map(_, other)) => SqlType::map(SqlType::clone(key), rename(value, other)?),
-        (SqlType::Struct(fields), SqlType::Struct(others)) => {
-            let field = |field: &Field| {
-                let similar = || others.iter().position(|other| other.name.eq_ignore_ascii_case(&field.name));
-                let other = &others[cast::position(others, &field.name).or_else(similar)?];
-                Some(Field::new(&other.name, rename(&field.ty, &other.ty)?))
-            };
-            SqlType::Struct(fields.iter().map(field).collect::<Option<_>>()?)
-        }
-        _ => ty.clone(),
-    })
 }
 
 fn require_writable(source: &Source) -> Result<()> {

@@ -18,6 +18,7 @@ mod replace;
 mod scope;
 mod signature;
 mod statement;
+mod sums;
 
 pub use action::{Action, Analysis, Change, NewRecord, Partitions, TopicSpec};
 pub(crate) use create::columns as declared_columns;

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tidelog_schemas::client::Submission;
+use tidelog_schemas::wire::SchemaId;
+
 use super::action::{Change, Partitions};
 use super::coerce::{convert, is_assignable};
 use super::create::{PARTS, fields_by_id, new_schema, require_own_name, validate};
@@ -10,17 +13,18 @@ use super::insert::writable;
 use super::projection::Selected;
 use super::properties::{COMMON, Properties, QUERY};
 use super::query::{Draft, Mode};
-use super::replace::{check_layout, check_replacement};
+use super::replace::{check_replacement, check_result, keep_former_fields};
+use super::sums::{self, Sums};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Result, SqlError, excerpt, list};
 use crate::expr::Expr;
 use crate::flink;
-use crate::format::{Format, FormatKind, Part};
+use crate::format::{self, Format, FormatKind, Part};
 use crate::plan::{Options, Output, Plan, Target};
 use crate::session::TOPIC_PREFIX;
 use crate::source::{Column, Role, Source, SourceKind};
 use crate::syntax::ast::{self, Create, Name, Property};
-use crate::types::Field;
+use crate::types::{Field, SqlType};
 
 /// The selected columns of the key, in its order, and those of the value.
 type Parts = [Vec<Selected>; 2];
@@ -67,8 +71,15 @@ fn finish(draft: Draft, columns: Vec<Expr>, sink: Source, options: Options, env:
 
 /// Returns the plan, and the change without its edits.
 pub(super) fn plan_create(create: &Create, query: &ast::Query, env: &mut Environment<'_>) -> Result<(Plan, Change)> {
+    if env.catalog.sources().get(&create.name.text).is_some_and(|old| !old.has_wide_sums) {
+        return plan_with(Sums::Narrow, create, query, env);
+    }
+    Sums::WideDecimals.or_narrow(|sums| plan_with(sums, create, query, env))
+}
+
+fn plan_with(sums: Sums, create: &Create, query: &ast::Query, env: &mut Environment<'_>) -> Result<(Plan, Change)> {
     let properties = Properties::new(&create.properties, &[COMMON, QUERY], env.session)?;
-    let draft = Draft::new(query, Mode::Persistent, env)?;
+    let draft = Draft::new(query, Mode::Persistent, sums, env)?;
     if draft.is_table() != (create.kind == SourceKind::Table) {
         let (result, statement) = if draft.is_table() { ("table", "TABLE") } else { ("stream", "STREAM") };
         let hint = if draft.is_table() { "" } else { ", or aggregate with GROUP BY" };
@@ -104,7 +115,7 @@ pub(super) fn plan_create(create: &Create, query: &ast::Query, env: &mut Environ
     let columns: Vec<Column> =
         roles.map(|(item, role)| Column { field: Field::new(&item.name, item.expr.ty.clone()), role }).collect();
     let [key_format, value_format] = formats;
-    let sink = Source {
+    let mut sink = Source {
         name: create.name.text.clone(),
         kind: create.kind,
         topic: properties.topic_name(Some(format!(
@@ -120,11 +131,18 @@ pub(super) fn plan_create(create: &Create, query: &ast::Query, env: &mut Environ
         value_format,
     };
     validate(&sink, create.name.position)?;
+    keep_former_fields(&mut sink, env.catalog);
     let retention = query.window.as_ref().and_then(|window| window.retention);
     let topic = Some(properties.topic(&sink, Partitions::Like(first.topic.clone()), retention)?);
-    let schemas = [new_schema(&sink, Part::Key)?, new_schema(&sink, Part::Value)?].into_iter().flatten().collect();
+    let schemas = new_schemas(&sink)?;
     let columns = parts.into_iter().flatten().map(|item| item.expr).collect();
     Ok((finish(draft, columns, sink, properties.options()?, env)?, Change { topic, schemas, ..Change::default() }))
+}
+
+fn new_schemas(sink: &Source) -> Result<Vec<Submission>> {
+    // Only a generated schema restricts the names of the columns.
+    let parts = PARTS.into_iter().filter(|part| sink.format(*part).schema_id.is_none());
+    parts.filter_map(|part| new_schema(sink, part).transpose()).collect()
 }
 
 /// Checks that the selected columns are the first ones of a schema, and gives them its types.
@@ -161,15 +179,16 @@ pub(super) fn create(
     if let Some(running) = running {
         flink::keep_script(&running.plan, &mut plan);
     }
-    match (running, env.catalog.sources().get(name)) {
-        (Some(running), _) if running.plan == plan => {
+    match running {
+        Some(running) if running.plan == plan => {
             let message = format!("The query {} is unchanged", running.id);
             return Ok(Change { query_id: Some(running.id.clone()), ..Change::new(message, Vec::new()) });
         }
-        (Some(running), _) => check_replacement(&running.plan, &plan)?,
-        (None, Some(old)) => check_layout(&old.source, &source)?,
-        (None, None) => {}
+        Some(running) => check_replacement(&running.plan, &plan)?,
+        None => {}
     }
+    check_result(&source, env.catalog)?;
+    let has_wide_sums = !sums::narrow(&plan).any(|call| call.ty != SqlType::Int);
     let prefix = if source.is_table() { "CTAS" } else { "CSAS" };
     let legal: String = name
         .chars()
@@ -180,7 +199,7 @@ pub(super) fn create(
     if let Some(running) = running {
         query = Query { id: running.id.clone(), number: running.number, is_paused: running.is_paused, ..query };
     }
-    let definition = Definition { source, statement: statement.to_owned(), is_derived: true };
+    let definition = Definition { source, statement: statement.to_owned(), is_derived: true, has_wide_sums };
     Ok(with_query(
         Change { edits: vec![Edit::Source(name.clone(), Some(Box::new(definition)))], ..change },
         query,
@@ -219,7 +238,7 @@ pub(super) fn plan_insert(
 ) -> Result<(Plan, Option<String>)> {
     let properties = Properties::new(properties, &[QUERY, "QUERY_ID"], env.session)?;
     let sink = writable(env.catalog, target)?;
-    let draft = Draft::new(query, Mode::Persistent, env)?;
+    let draft = Draft::new(query, Mode::Persistent, Sums::Narrow, env)?;
     if sink.is_table() || draft.is_table() || sink.columns.iter().any(Column::is_header) {
         let error = SqlError::new("INSERT INTO ... SELECT writes only a stream into a stream without header columns");
         return Err(error.at(target.position).hint("Use CREATE ... AS SELECT."));
@@ -265,18 +284,37 @@ pub(super) fn plan_insert(
             (is_word && !is_generated && id != "ALL").then_some(id)
         },
     )?;
-    Ok((finish(draft, columns, sink.clone(), properties.options()?, env)?, id))
+    let mut sink = sink.clone();
+    PARTS.into_iter().try_for_each(|part| adopt_schema(&mut sink, part, env))?;
+    Ok((finish(draft, columns, sink, properties.options()?, env)?, id))
+}
+
+/// Makes a query write with the schema that a producer has registered. A generated one would be incompatible with it.
+fn adopt_schema(sink: &mut Source, part: Part, env: &mut Environment<'_>) -> Result<()> {
+    let fields = sink.fields(part);
+    let format = if part == Part::Key { &mut sink.key_format } else { &mut sink.value_format };
+    if let Some(latest) = format::latest_with(format, &fields, &part.subject(&sink.topic), env.registry)?
+        && format::is_adoptable(&latest.schema, format, &fields)
+        && let SchemaId::Id(id) = latest.id
+    {
+        format.schema_id = Some(id);
+    }
+    Ok(())
 }
 
 pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &Environment<'_>) -> Result<Change> {
-    plan.sink().map_or(Ok(()), |sink| refuse_cycle(&plan, sink, env.catalog))?;
+    let mut change = Change::default();
+    if let Some(sink) = plan.sink() {
+        refuse_cycle(&plan, sink, env.catalog)?;
+        change.schemas = new_schemas(sink)?;
+    }
     let id = id.unwrap_or_else(|| format!("INSERTQUERY_{}", env.catalog.next_query()));
     if env.catalog.queries().contains_key(&id) {
         return Err(
             SqlError::new(format!("The query {id} exists already")).hint("TERMINATE it, or choose another QUERY_ID.")
         );
     }
-    Ok(with_query(Change::default(), Query { is_insert: true, ..new_query(id, plan, statement, env) }, env.catalog))
+    Ok(with_query(change, Query { is_insert: true, ..new_query(id, plan, statement, env) }, env.catalog))
 }
 
 /// Fails if the records that the plan writes would come back to it.

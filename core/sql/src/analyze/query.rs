@@ -9,6 +9,7 @@ use super::joins::{Rows, plan_from, require_key_type};
 use super::lookups::lookups;
 use super::projection::{Names, Selected, select};
 use super::scope::{Class, Scope, Visible};
+use super::sums::Sums;
 use crate::error::{Position, Result, SqlError, excerpt};
 use crate::expr::{Expr, Op};
 use crate::flink;
@@ -46,7 +47,7 @@ pub(super) enum Mode {
 /// Plans a push or pull query.
 pub(super) fn plan_transient(query: &Query, options: Options, env: &Environment<'_>) -> Result<Plan> {
     let mode = if query.emit.is_some() { Mode::Push } else { Mode::Pull };
-    let mut draft = Draft::new(query, mode, env)?;
+    let mut draft = Sums::Wide.or_narrow(|sums| Draft::new(query, mode, sums, env))?;
     let is_lookup = mode == Mode::Pull && draft.rows.first().is_table();
     let bounds = draft.window.iter().flat_map(|(_, bounds)| bounds);
     let keys: Vec<&Expr> = draft.keys.iter().chain(bounds).collect();
@@ -146,8 +147,9 @@ fn bind_order(node: &Node, selected: &[Selected], binder: &mut Binder<'_>) -> Re
 }
 
 impl Draft {
-    pub(super) fn new(query: &Query, mode: Mode, env: &Environment<'_>) -> Result<Self> {
+    pub(super) fn new(query: &Query, mode: Mode, sums: Sums, env: &Environment<'_>) -> Result<Self> {
         let mut binder = Binder::new(env.catalog, env.session);
+        binder.sums = sums;
         let rows = plan_from(query, env.catalog, &mut binder)?;
         check_clauses(query, mode, &rows)?;
         if rows.has_join_key() && rows.equivalents.iter().all(|it| it.as_column().is_none()) {

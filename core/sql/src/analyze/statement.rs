@@ -5,9 +5,9 @@ use super::call::find_function;
 use super::create::{PARTS, alter, declare};
 use super::environment::{Environment, find_source, resolve_type};
 use super::insert::insert_values;
-use super::persistent;
 use super::properties::Properties;
 use super::query::{self, plan_transient};
+use super::{persistent, replace, sums};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::plan::Plan;
@@ -20,19 +20,20 @@ use crate::types::SqlType;
 pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analysis> {
     let mut warnings = Vec::new();
     let action = action(statement, env, &mut warnings).map_err(|error| error.at(statement.position))?;
-    match &action {
-        Action::Query(plan) | Action::Explain(plan, _) => warnings.extend(query::warnings(plan)),
-        Action::Change(Change { edits, query_id: Some(_), .. }) => {
-            if let Some(Edit::Query(_, Some(query))) = edits.last() {
-                warnings.extend(query::warnings(&query.plan));
-            }
+    let edits = if let Action::Change(change) = &action { &change.edits[..] } else { &[] };
+    let plan = match (&action, edits.last()) {
+        (Action::Query(plan) | Action::Explain(plan, _), _) => Some(&**plan),
+        (Action::Change(Change { query_id: Some(_), .. }), Some(Edit::Query(_, Some(query)))) => Some(&query.plan),
+        _ => None,
+    };
+    if let Some(plan) = plan {
+        warnings.extend(query::warnings(plan).into_iter().chain(sums::warning(plan)));
+    }
+    if let Some(Edit::Source(_, Some(new))) = edits.first() {
+        warnings.extend(replace::warnings(new, env.catalog));
+        if edits.len() == 1 {
+            warnings.extend(merged_updates(&new.source, env.catalog));
         }
-        Action::Change(Change { edits, .. }) => {
-            if let [Edit::Source(_, Some(declared))] = &edits[..] {
-                warnings.extend(merged_updates(&declared.source, env.catalog));
-            }
-        }
-        _ => {}
     }
     Ok(Analysis { action, warnings })
 }

@@ -16,14 +16,15 @@ use super::records::{Header, Problem};
 use super::sink::Sink;
 use super::timers::{Timers, time_bytes};
 use super::work::{Event, Outcome, Work};
-use crate::binary;
+use crate::error::DataError;
 use crate::evaluate::{evaluate_all, passes};
 use crate::expr::{Expr, Op};
-use crate::functions::{Aggregate, Body, FunctionRef};
+use crate::functions::{Aggregate, Body, FunctionRef, double_limit};
 use crate::plan::{Aggregation, Window, WindowKind};
 use crate::time::format_timestamp;
 use crate::types::SqlType;
 use crate::value::Value;
+use crate::{binary, cast};
 
 const OPERATOR: u8 = 1;
 
@@ -60,6 +61,8 @@ pub(super) struct Aggregator {
     inputs: Vec<Expr>,
     key_count: usize,
     functions: Vec<Function>,
+    /// The positions of the doubles in a contribution that count as NULL above a magnitude, and their functions.
+    limits: Vec<(usize, f64, FunctionRef)>,
     window: Option<Window>,
     having: Option<Expr>,
     is_final: bool,
@@ -78,6 +81,7 @@ impl Aggregator {
     pub(super) fn new(plan: &Aggregation, is_pull: bool, watermark: i64) -> Self {
         let mut inputs = plan.keys.clone();
         let mut functions = Vec::new();
+        let mut limits = Vec::new();
         for call in &plan.aggregates {
             let Op::Call(function) = call.op else { continue };
             let constants = call.args.iter().map(|it| it.as_literal().cloned().unwrap_or_default()).collect();
@@ -87,6 +91,8 @@ impl Aggregator {
                 constants,
                 ty: call.ty.clone(),
             });
+            let doubles = (0..call.args.len()).filter(|index| call.args[*index].ty == SqlType::Double);
+            limits.extend(doubles.filter_map(|it| Some((inputs.len() + it, double_limit(&function, it)?, function))));
             inputs.extend_from_slice(&call.args);
         }
         let has_sessions = matches!(plan.window, Some(Window { kind: WindowKind::Session { .. }, .. }));
@@ -103,6 +109,7 @@ impl Aggregator {
             key: Vec::new(),
             inputs,
             functions,
+            limits,
             is_pull,
             watermark,
         }
@@ -126,6 +133,13 @@ impl Aggregator {
     fn contribute(&mut self, row: &[Value], work: &mut Work<'_>) -> Outcome<bool> {
         self.contribution.clear();
         evaluate_all(&self.inputs, row, work.cx, &mut self.contribution);
+        for (position, limit, function) in &self.limits {
+            let value = &mut self.contribution[*position];
+            if value.as_f64().is_nan() || value.as_f64().abs() > *limit {
+                let error = DataError::new(format!("{} is left out", cast::text(value, &SqlType::Double)));
+                *value = work.cx.or_null(Err(error.within(function.name)));
+            }
+        }
         match self.contribution[..self.key_count].iter().position(Value::is_null) {
             Some(index) => {
                 work.skip(Problem::NullKey, format!("the grouping key {} is NULL", self.inputs[index])).map(|()| false)

@@ -15,6 +15,7 @@ use crate::limits::HISTORY_MS;
 use crate::plan::{Input, JoinMethod, Plan};
 use crate::session::{ENGINE, PARALLELISM, Session};
 use crate::source::Role;
+use crate::types::SqlType;
 
 /// Adds the script to the plan of a persistent query, if the session has chosen Flink.
 pub(crate) fn attach(
@@ -108,6 +109,10 @@ pub(crate) fn check_replacement(old: &Plan, new: &Plan) -> Result<()> {
 pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
     let aggregates = || plan.aggregation.iter().flat_map(|aggregation| &aggregation.aggregates);
     let is_json = |input: &Input| input.source.value_format.kind == FormatKind::Json;
+    let reads_times = |Input { source, columns }: &Input| {
+        let mut used = columns.iter().filter_map(|position| source.columns.get(*position));
+        source.value_format.kind != FormatKind::Avro && used.any(|it| it.field.ty.contains(&SqlType::is_temporal))
+    };
     let warnings = [
         (
             true,
@@ -118,6 +123,11 @@ pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
         (
             plan.inputs.iter().any(is_json),
             "On Flink, a name in JSON must be spelled as in its CREATE statement, in upper case or in lower case.",
+        ),
+        (
+            plan.inputs.iter().any(reads_times),
+            "On Flink, a date or time in a record must be a number. ISO 8601 text is NULL, so declare such a column as \
+            a STRING, and use PARSE_TIMESTAMP or TIMESTAMP_FORMAT.",
         ),
         (
             plan.has_windows(),

@@ -113,7 +113,9 @@ impl Writer {
                 self.add(format!("{VALUE} {ty}"), encode(values, format, &fields)?);
             }
             FormatKind::Avro if format.is_unwrapped || format.schema_id.is_some() => {
-                return Err(unsupported("writing AVRO with WRAP_SINGLE_VALUE=false or VALUE_SCHEMA_ID"));
+                return Err(unsupported(
+                    "writing AVRO with WRAP_SINGLE_VALUE=false, VALUE_SCHEMA_ID or a producer's schema",
+                ));
             }
             FormatKind::Avro => {
                 // Flink's own schema would be incompatible with the one that CREATE registers.

@@ -8,10 +8,10 @@ use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Model, Value as Datum};
 
 use super::registry::{CodecError, Registry, by_id, require, submission};
-use super::schema::{generate, shape_of};
+use super::schema::{generate, latest_with, shape_of};
 use super::shape::Shape;
 use super::spec::{Format, FormatKind};
-use super::{convert, delimited, kafka};
+use super::{convert, delimited, json_schema, kafka};
 use crate::cast;
 use crate::error::{DataError, excerpt};
 use crate::json::{self, Style};
@@ -105,7 +105,7 @@ impl Decoder {
             }
             Ok(())
         })?;
-        if count != self.all.len() {
+        if count != self.all.len() && !self.format.former_fields.contains(&count) {
             return Err(DataError::new(format!("expected {} fields, but found {count}", self.all.len())));
         }
         Ok(())
@@ -187,7 +187,8 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    /// Uses the format's schema id, or registers a schema for the fields under `subject`.
+    /// Uses the format's schema id, or registers a schema for the fields under `subject`. If the registry refuses that,
+    /// it uses the latest schema that has the fields.
     pub(crate) fn new(
         format: &Format,
         fields: Vec<Field>,
@@ -198,7 +199,12 @@ impl Encoder {
             Some(id) => Some(require(registry, &by_id(SchemaId::Id(id)))?),
             None => match generate(format, &fields)? {
                 Some(schema) if format.kind.uses_registry() => {
-                    Some(require(registry, &Query::Register(submission(subject, &schema)))?)
+                    Some(match require(registry, &Query::Register(submission(subject, &schema))) {
+                        Err(refusal @ CodecError::Invalid(_)) => {
+                            latest_with(format, &fields, subject, registry)?.ok_or(refusal)?
+                        }
+                        result => result?,
+                    })
                 }
                 own => own.map(|schema| Arc::new(Registered::new(SchemaId::Id(0), schema))),
             },
@@ -223,10 +229,17 @@ impl Encoder {
         }
         match (self.format.kind, &self.schema) {
             (FormatKind::Delimited, _) => delimited::write(values, self.format.delimiter, out),
-            (FormatKind::Json, _) => self.json(values, out),
-            (FormatKind::JsonSchema, Some((registered, _))) => {
+            (FormatKind::Json, _) if self.format.is_unwrapped => {
+                json::write(first, &self.fields[0].ty, Style::Record, out);
+            }
+            (FormatKind::Json, _) => json::write_object(values, &self.fields, Style::Record, out),
+            (FormatKind::JsonSchema, Some((registered, shape))) => {
                 registered.id.write(out);
-                self.json(values, out);
+                if self.format.is_unwrapped {
+                    json_schema::write(first, &self.fields[0].ty, shape, out);
+                } else {
+                    json_schema::write_object(values, &self.fields, shape, out);
+                }
             }
             (kind, Some((registered, shape))) => {
                 let datum = match shape {
@@ -243,13 +256,5 @@ impl Encoder {
             (_, None) => kafka::write(first, out),
         }
         Ok(true)
-    }
-
-    fn json(&self, values: &[Value], out: &mut Vec<u8>) {
-        if self.format.is_unwrapped {
-            json::write(&values[0], &self.fields[0].ty, Style::Record, out);
-        } else {
-            json::write_object(values, &self.fields, Style::Record, out);
-        }
     }
 }

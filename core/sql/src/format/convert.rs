@@ -5,7 +5,7 @@ use tidelog_schemas::Value as Datum;
 
 use super::shape::{Member, Shape, find};
 use crate::error::{DataError, excerpt};
-use crate::time::{Civil, DAY_MS, days_from_date};
+use crate::time::{Civil, DAY_MS, days_from_date, format_timestamp};
 use crate::types::{Field, SqlType};
 use crate::value::Value;
 use crate::{cast, decimal};
@@ -13,7 +13,7 @@ use crate::{cast, decimal};
 pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError> {
     match (datum, shape, ty) {
         (Datum::Null, ..) => Ok(Value::Null),
-        (_, Shape::Defaulted(inner), _) => read(datum, inner, ty),
+        (_, Shape::Defaulted(inner) | Shape::Zeroed(inner), _) => read(datum, inner, ty),
         (Datum::Branch(index, inner), Shape::Union(members), _) => {
             let Some(member) = members.iter().find(|member| member.index == Some(*index)) else {
                 return Ok(Value::Null);
@@ -54,6 +54,12 @@ pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, 
 
 pub(super) fn member_of(members: &[Member], field: &Field) -> Option<usize> {
     find(members.iter().map(|member| &*member.name), &field.name)
+}
+
+/// Returns the member for a field, which is usually at the same position.
+pub(super) fn member_at<'a>(members: &'a [Member], position: usize, field: &Field) -> Option<&'a Member> {
+    let in_order = members.get(position).filter(|member| *member.name == field.name);
+    in_order.or_else(|| Some(&members[member_of(members, field)?]))
 }
 
 pub(super) fn read_member(object: &Datum, member: &Member, field: &Field) -> Result<Value, DataError> {
@@ -135,14 +141,23 @@ fn adapt(value: Value, ty: &SqlType) -> Result<Value, DataError> {
             cast::number(&value, ty)
         }
         (Value::BigInt(number), _) if ty.is_temporal() => cast::from_integer(*number, ty),
+        (Value::String(text), _) if ty.is_temporal() => cast::parse_field(text, ty),
         _ => Err(cast::not_a(&cast::text(&value, ty), ty)),
     }
 }
 
 pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum, DataError> {
     Ok(match (value, ty, shape) {
+        (Value::Null, _, Shape::Zeroed(inner)) => match &**inner {
+            Shape::Plain(SqlType::Boolean) => Datum::Bool(false),
+            Shape::Plain(SqlType::String) => "".into(),
+            Shape::Plain(SqlType::Bytes) => Datum::Bytes(Vec::new()),
+            Shape::Plain(_) => Datum::Int(0),
+            _ => Datum::Object(Vec::new()),
+        },
         (Value::Null, ..) => Datum::Null,
-        (_, _, Shape::Defaulted(inner)) => write(value, ty, inner)?,
+        (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() => time_text(value, ty).as_str().into(),
+        (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner)) => write(value, ty, inner)?,
         (_, _, Shape::Wrapper(inner)) => Datum::Object(vec![("value".into(), write(value, ty, inner)?)]),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(item)) => {
             Datum::Array(items.iter().map(|it| write(it, ty, item)).collect::<Result<_, _>>()?)
@@ -186,6 +201,15 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
     })
 }
 
+/// Returns a date or time as RFC 3339 has it, for a schema in which it is a string.
+pub(super) fn time_text(value: &Value, ty: &SqlType) -> String {
+    match value {
+        Value::Date(_) => cast::text(value, ty),
+        Value::Time(millis) => format!("{}Z", &format_timestamp((*millis).into())["1970-01-01T".len()..]),
+        _ => format!("{}Z", cast::text(value, ty)),
+    }
+}
+
 /// SQL's keys are strings, and those of a schema may be numbers.
 fn write_key(key: &Value, shape: &Shape) -> Result<Datum, DataError> {
     let ty = shape.sql_type(true)?;
@@ -199,8 +223,7 @@ fn unknown(field: &Field) -> DataError {
 pub(super) fn write_object(values: &[Value], fields: &[Field], members: &[Member]) -> Result<Datum, DataError> {
     let mut object = Vec::with_capacity(fields.len());
     for (position, (value, field)) in values.iter().zip(fields).enumerate() {
-        let in_order = members.get(position).filter(|member| *member.name == field.name);
-        let member = in_order.or_else(|| Some(&members[member_of(members, field)?])).ok_or_else(|| unknown(field))?;
+        let member = member_at(members, position, field).ok_or_else(|| unknown(field))?;
         match write(value, &field.ty, &member.shape).map_err(|error| error.within(&field.name))? {
             Datum::Object(alternatives) if member.index.is_none() => object.extend(alternatives),
             _ if member.index.is_none() => {}

@@ -4,8 +4,11 @@ use serde_json::{Map, Value as Json, json};
 use tidelog_schemas::Value as Node;
 use tidelog_schemas::json_schema::JsonSchema;
 
+use super::convert::{member_at, time_text};
 use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape};
-use crate::types::SqlType;
+use crate::json::{Style, write_list, write_string};
+use crate::types::{Field, SqlType};
+use crate::value::Value;
 
 const CONNECT: &str = "org.apache.kafka.connect.data.";
 
@@ -26,6 +29,11 @@ fn text<'a>(node: &'a Node, key: &str) -> &'a str {
 
 fn items<'a>(node: &'a Node, key: &str) -> &'a [Node] {
     if let Some(Node::Array(items)) = node.get(key) { items } else { &[] }
+}
+
+fn names_null(node: &Node) -> bool {
+    let choices = ["oneOf", "anyOf"].into_iter().flat_map(|key| items(node, key)).map(|choice| text(choice, "type"));
+    choices.chain(items(node, "type").iter().filter_map(Node::as_str)).any(|ty| ty == "null")
 }
 
 impl<'a> Document<'a> {
@@ -64,13 +72,17 @@ impl<'a> Document<'a> {
 
     fn object(self, node: &'a Node, budget: &mut Budget) -> Shape {
         let Some(Node::Object(properties)) = node.get("properties") else { return Shape::Unsupported };
+        let is_required = |name: &str| items(node, "required").iter().any(|it| it.as_str() == Some(name));
         let mut sorted: Vec<_> = properties.iter().collect();
         sorted.sort_by_key(|(_, node)| node.get("connect.index").and_then(Node::as_integer).unwrap_or(u32::MAX));
         let members = sorted.into_iter().enumerate();
         let members = members.map(|(index, (name, node))| Member {
             name: name.clone(),
             index: Some(index),
-            shape: self.shape(node, budget),
+            shape: match self.shape(node, budget) {
+                shape if names_null(node) || is_required(name) => shape,
+                shape => Shape::Defaulted(Box::new(shape)),
+            },
         });
         Shape::Struct(members.collect())
     }
@@ -104,6 +116,42 @@ fn scalar(ty: &str, node: &Node) -> SqlType {
         (_, _, "bytes") => SqlType::Bytes,
         _ => SqlType::String,
     }
+}
+
+/// Appends a value with the names of the schema. It leaves out a property that cannot be null.
+pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8>) {
+    match (value, ty, shape) {
+        (_, _, Shape::Defaulted(inner)) => write(value, ty, inner, out),
+        (Value::Struct(values), SqlType::Struct(fields), _) => write_object(values, fields, shape, out),
+        (Value::Array(items), SqlType::Array(ty), Shape::Array(shape)) => {
+            write_list(*b"[]", items.iter(), out, |item, out| write(item, ty, shape, out));
+        }
+        (Value::Map(entries), SqlType::Map(_, ty), Shape::Map(shapes)) => {
+            write_list(*b"{}", entries.iter(), out, |(key, value), out| {
+                write_string(key.as_str(), out);
+                out.push(b':');
+                write(value, ty, &shapes[1], out);
+            });
+        }
+        (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() && !value.is_null() => {
+            write_string(&time_text(value, ty), out);
+        }
+        _ => crate::json::write(value, ty, Style::Record, out),
+    }
+}
+
+pub(super) fn write_object(values: &[Value], fields: &[Field], shape: &Shape, out: &mut Vec<u8>) {
+    let members = if let Shape::Struct(members) = shape { &members[..] } else { &[] };
+    let properties = values.iter().zip(fields).enumerate().filter_map(|(position, (value, field))| {
+        let member = member_at(members, position, field);
+        let (name, shape) = member.map_or((&*field.name, &Shape::Unsupported), |it| (&*it.name, &it.shape));
+        (!value.is_null() || !matches!(shape, Shape::Defaulted(_))).then_some((name, value, &field.ty, shape))
+    });
+    write_list(*b"{}", properties, out, |(name, value, ty, shape), out| {
+        write_string(name, out);
+        out.push(b':');
+        write(value, ty, shape, out);
+    });
 }
 
 pub(super) fn generate(ty: &SqlType) -> String {

@@ -53,7 +53,7 @@ fn field_shape(field: &FieldDescriptor, budget: &mut Budget) -> Shape {
         Kind::Bytes => Shape::Plain(SqlType::Bytes),
         _ => Shape::Plain(SqlType::BigInt),
     };
-    if field.is_list() { Shape::Array(Box::new(item)) } else { item }
+    if field.is_list() { Shape::Array(Box::new(Shape::Zeroed(Box::new(item)))) } else { item }
 }
 
 fn well_known(field: &FieldDescriptor, message: &MessageDescriptor, budget: &mut Budget) -> Option<Shape> {

@@ -1,9 +1,13 @@
 //! Derives columns from a schema, and a schema from columns.
 
-use tidelog_schemas::client::Part;
+use std::sync::Arc;
+
+use tidelog_schemas::avro::Kind;
+use tidelog_schemas::client::{Part, Query, Registered};
 use tidelog_schemas::{Model, Schema, SchemaType};
 
-use super::shape::{Budget, Shape};
+use super::registry::{CodecError, Lookup, Registry};
+use super::shape::{Budget, Shape, find};
 use super::spec::{Format, FormatKind};
 use super::{avro, json_schema, protobuf};
 use crate::error::{DataError, excerpt};
@@ -69,4 +73,54 @@ pub(crate) fn generate(format: &Format, fields: &[Field]) -> Result<Option<Schem
     };
     let schema = Schema::parse(schema_type, &text, &[]);
     schema.map(Some).map_err(|error| DataError::new(format!("the columns do not fit {schema_type}: {error}")))
+}
+
+/// Returns the latest schema of a subject, if the format could write all fields with it.
+pub(crate) fn latest_with(
+    format: &Format,
+    fields: &[Field],
+    subject: &str,
+    registry: &mut dyn Registry,
+) -> Result<Option<Arc<Registered>>, CodecError> {
+    if !format.kind.uses_registry() || format.schema_id.is_some() || fields.is_empty() {
+        return Ok(None);
+    }
+    let whole = if format.is_unwrapped { fields[0].ty.clone() } else { SqlType::Struct(fields.to_vec()) };
+    match registry.get(&Query::latest(subject)) {
+        Lookup::Pending => Err(CodecError::Pending),
+        Lookup::Found(latest) if infer_type(&latest.schema, format, true).is_ok_and(|ty| has_fields(&ty, &whole)) => {
+            Ok(Some(latest))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns whether the type of a schema has all fields of `ty`, in any spelling.
+fn has_fields(schema: &SqlType, ty: &SqlType) -> bool {
+    match (schema, ty) {
+        (SqlType::Array(schema), SqlType::Array(ty)) | (SqlType::Map(_, schema), SqlType::Map(_, ty)) => {
+            has_fields(schema, ty)
+        }
+        (SqlType::Struct(members), SqlType::Struct(fields)) => fields.iter().all(|field| {
+            let position = find(members.iter().map(|member| &*member.name), &field.name);
+            position.is_some_and(|position| has_fields(&members[position].ty, &field.ty))
+        }),
+        _ => true,
+    }
+}
+
+/// Returns whether a query that inserts `fields` must write with this schema: it is not one that a statement has
+/// generated, and needs no other field.
+pub(crate) fn is_adoptable(schema: &Schema, format: &Format, fields: &[Field]) -> bool {
+    if let (Model::Avro(avro), false) = (schema.model(), format.is_unwrapped)
+        && let Kind::Record(record) = &avro.get(avro.root()).kind
+        && record
+            .fields
+            .iter()
+            .any(|it| it.default.is_none() && find(fields.iter().map(|it| &*it.name), &it.name).is_none())
+    {
+        return false;
+    }
+    let own = infer(schema, format, Part::Value).and_then(|columns| generate(format, &columns));
+    !matches!(own, Ok(Some(own)) if own.normalized() == schema.normalized())
 }

@@ -23,6 +23,8 @@ pub(super) enum Shape {
     Wrapper(Box<Shape>),
     /// A field that cannot be null, and gets its default instead.
     Defaulted(Box<Shape>),
+    /// An item of a Protobuf list. It cannot be null, and is 0 or empty instead.
+    Zeroed(Box<Shape>),
     Array(Box<Shape>),
     Map(Box<[Shape; 2]>),
     /// A map that is written as an array of `key` and `value`.
@@ -48,7 +50,7 @@ impl Shape {
         Ok(match self {
             Self::Plain(ty) | Self::Fine(ty, _) | Self::Message(ty) => ty.clone(),
             Self::Decimal(precision, scale, _) => SqlType::Decimal(*precision, *scale),
-            Self::Wrapper(inner) | Self::Defaulted(inner) => inner.sql_type(keeps_case)?,
+            Self::Wrapper(inner) | Self::Defaulted(inner) | Self::Zeroed(inner) => inner.sql_type(keeps_case)?,
             Self::Array(item) => SqlType::array(item.sql_type(keeps_case)?),
             Self::Map(entry) | Self::Entries(entry) => SqlType::map(SqlType::String, entry[1].sql_type(keeps_case)?),
             Self::Struct(members) | Self::Union(members) => {

@@ -53,6 +53,9 @@ pub struct Format {
     pub full_name: Option<String>,
     /// An option of PROTOBUF.
     pub nullable: Nullable,
+    /// For DELIMITED, the numbers of fields that records had before columns were added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_fields: Vec<usize>,
 }
 
 impl FormatKind {
@@ -153,6 +156,7 @@ impl Format {
             schema_id: None,
             full_name: None,
             nullable: Nullable::AsDefault,
+            former_fields: Vec::new(),
         }
     }
 }

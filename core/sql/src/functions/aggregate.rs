@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use super::distinct;
 use super::function::{Aggregate, Body, Function, Outcome, define};
-use crate::cast;
 use crate::types::{Field, SqlType};
 use crate::value::Value;
+use crate::{cast, decimal};
 
 const HISTOGRAM_MAX: usize = 1_000;
+/// Below this, a DOUBLE has more than two decimal places.
+const ORDINARY_MAX: f64 = 1e13;
 const COLLECT: &str = "value T, limit CONSTANT INT? -> ARRAY<T>";
 const BY_OFFSET: &str = "value T, skip_nulls CONSTANT BOOLEAN? -> T; \
     value T, count CONSTANT INT, skip_nulls CONSTANT BOOLEAN? -> ARRAY<T>";
@@ -89,8 +91,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         &["STDDEV_SAMPLE(x) OVER 1, 3, 5 == 2.0"],
         moments(|state, _, _| Ok(Value::Double(libm::sqrt(Moments::read(state).variance()))))),
     define("SUM", "x NUMBER -> NUMBER",
-        "Adds the values that are not NULL. While the sum does not fit the type of `x`, it is NULL.",
-        &["SUM(x) OVER 1.5, NULL, 2.0 == 3.5"], Body::Aggregate(Aggregate {
+        "Adds the values that are not NULL. A sum of DECIMALs has ten more digits, up to 38. A sum of INTs is a BIGINT, \
+            except in a persistent query. While a sum does not fit its type, it is NULL.",
+        &["SUM(x) OVER 9.5, NULL, 2.0 == 11.5", "SUM(x) OVER 2000000000, 2000000000 == 4000000000"], Body::Aggregate(Aggregate {
             add: |state, args, _| add_number(state, &args[0], 1),
             remove: Some(|state, args| add_number(state, &args[0], -1)),
             merge: |state, other, _| add_number(state, other, 1),
@@ -123,7 +126,10 @@ fn list(state: &Value, _: &[Value], _: &SqlType) -> Outcome {
 fn add_number(sum: &mut Value, number: &Value, sign: i64) {
     *sum = match (&*sum, number) {
         (_, Value::Null) => return,
-        (_, Value::Double(number)) => Value::Double(sum.as_f64() + number * sign as f64),
+        (Value::Null | Value::Double(_), Value::Double(number)) if number.abs() < ORDINARY_MAX => {
+            Value::Double(sum.as_f64() + number * sign as f64)
+        }
+        (Value::Double(_), _) | (_, Value::Double(_)) => add_exactly(sum, number, sign),
         (Value::Null | Value::BigInt(_), Value::Int(_) | Value::BigInt(_)) => {
             let wide = i128::from(sum.as_i64()) + i128::from(number.as_i64()) * i128::from(sign);
             i64::try_from(wide).map_or_else(|_| Value::decimal(wide.into()), Value::BigInt)
@@ -131,6 +137,28 @@ fn add_number(sum: &mut Value, number: &Value, sign: i64) {
         _ if sign < 0 => Value::decimal(sum.to_decimal() - number.to_decimal()),
         _ => Value::decimal(sum.to_decimal() + number.to_decimal()),
     };
+}
+
+/// A sum of doubles is a decimal while it is huge. Otherwise a huge value would wipe out the others for good, although
+/// its row may be corrected.
+fn add_exactly(sum: &Value, number: &Value, sign: i64) -> Value {
+    let exact = |it: &Value| if let Value::Double(it) = it { decimal::from_f64(*it) } else { Some(it.to_decimal()) };
+    let Some((sum, number)) = exact(sum).zip(exact(number)) else { return Value::Double(f64::NAN) };
+    let total = sum + number * sign;
+    let rounded = decimal::to_f64(&total);
+    if rounded.abs() < ORDINARY_MAX { Value::Double(rounded) } else { Value::decimal(total) }
+}
+
+/// Returns the largest magnitude of a DOUBLE that an aggregate accepts, if it has a limit. A larger value or NaN would
+/// decide all later results of its group.
+pub(crate) fn double_limit(function: &Function, argument: usize) -> Option<f64> {
+    match (function.name, argument) {
+        ("SUM" | "AVG", _) => Some(f64::MAX),
+        // These add up squares.
+        ("CORRELATION" | "STDDEV_SAMP" | "STDDEV_SAMPLE", _) => Some(1e140),
+        ("MIN" | "MAX" | "TOPK" | "TOPKDISTINCT", 0) => Some(f64::INFINITY),
+        _ => None,
+    }
 }
 
 fn sum(state: &Value, _: &[Value], ty: &SqlType) -> Outcome {
