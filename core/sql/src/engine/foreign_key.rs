@@ -42,19 +42,20 @@ impl ForeignKey {
         prefix
     }
 
-    /// Stores a left row, or deletes it if its foreign key is NULL.
-    pub(super) fn set(&self, row: Vec<Value>, foreign_key: &Value, work: &mut Work<'_>) -> Outcome {
+    /// Stores a left row, or deletes it if its foreign key is NULL. Returns whether it has referred to another key before.
+    pub(super) fn set(&self, row: Vec<Value>, foreign_key: &Value, work: &mut Work<'_>) -> Outcome<bool> {
         let mut key = vec![self.operator, b'l'];
         self.left_key.iter().for_each(|part| binary::write(&evaluate(part, &row, work.cx), &mut key));
         let entry = |foreign_key: &Value| [&self.prefix(foreign_key), &key[2..]].concat();
         let new = (!foreign_key.is_null()).then(|| Arc::new(vec![foreign_key.clone()]));
-        if let Some(former) = work.state.replace(&key, new)? {
+        let former = work.state.replace(&key, new)?.filter(|former| entry(&former[0]) != entry(foreign_key));
+        if let Some(former) = &former {
             work.state.replace(&entry(&former[0]), None)?;
         }
         if !foreign_key.is_null() {
             work.state.replace(&entry(foreign_key), Some(Arc::new(row)))?;
         }
-        Ok(())
+        Ok(former.is_some())
     }
 
     /// Returns the first batch for a changed right row.

@@ -208,9 +208,12 @@ impl Joiner {
         };
         let mut result = self.refer(&event.row, right.as_ref(), event.time);
         result.is_tombstone |= event.is_tombstone;
-        results.push(result);
         event.row.push(Value::BigInt(event.time));
-        self.foreign_key.as_ref().map_or(Ok(()), |it| it.set(event.row, &self.values[0], work))
+        let has_moved = self.foreign_key.as_ref().map_or(Ok(false), |it| it.set(event.row, &self.values[0], work))?;
+        if !result.is_tombstone || has_moved || self.keeps_unmatched(Hand::Left) {
+            results.push(result);
+        }
+        Ok(())
     }
 
     /// Appends the results for some of the left rows that refer to a changed right row.

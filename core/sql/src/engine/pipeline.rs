@@ -11,7 +11,7 @@ use crate::binary;
 use crate::evaluate::{evaluate, passes};
 use crate::expr::Expr;
 use crate::limits::HISTORY_MS;
-use crate::plan::Plan;
+use crate::plan::{Join, Plan};
 use crate::value::Value;
 
 /// The first byte of the keys that mark the rows of a table which are in the output.
@@ -49,8 +49,12 @@ impl Pipeline {
             joins.push(Joiner::new(plan, index, width, watermark(index)));
             width += plan.inputs[index + 1].columns.len() + join.left_keys.len();
         }
-        let is_plain =
-            joins.is_empty() && plan.filter.is_none() && plan.table_functions.is_empty() && plan.aggregation.is_none();
+        // As in ksqlDB, a foreign-key join also deletes a row that had no match.
+        let is_plain = plan.joins.len() <= 1
+            && plan.joins.iter().all(Join::is_on_foreign_key)
+            && plan.filter.is_none()
+            && plan.table_functions.is_empty()
+            && plan.aggregation.is_none();
         Self {
             filter: plan.filter.clone(),
             table_functions: plan.table_functions.clone(),
