@@ -104,6 +104,18 @@ impl Cluster {
         QueryStatus::new(query, self.state.tasks.get(&connector_name(query)).unwrap_or(&SharedTask::default()))
     }
 
+    /// Returns the queries that this server reports in its metrics: those that it runs, and on the leader also those that
+    /// no server runs.
+    pub fn own_queries(&self) -> impl Iterator<Item = (&Query, QueryStatus)> {
+        let all = self.catalog.queries().values().map(|query| (query, self.status(query)));
+        all.filter(|(_, status)| status.worker.as_ref().map_or(self.is_leader(), |it| it == self.own_worker()))
+    }
+
+    /// Returns the offset at which a query starts in a partition of an input, unless that is the oldest one.
+    pub fn start_offset(&self, query: &Query, input: usize, partition: u32) -> Option<i64> {
+        self.bindings.get(&query.id)?.inputs.get(input)?.offsets.as_ref()?.get(partition as usize).copied()
+    }
+
     /// Returns the topic that pull queries on a table read, unless that is the table's own.
     pub fn results_topic(&self, table: &str) -> Option<ResultsTopic> {
         let query = self.catalog.writers(table).next()?;

@@ -24,6 +24,7 @@ use crate::catalog_view::CatalogView;
 use crate::clients::{Batch, Clients, Results};
 use crate::copies::Copies;
 use crate::effect::{Audit, Caller, Effect, HttpRequest, SERVER_LOGIN, Status};
+use crate::lag::Measurement;
 use crate::response::{Error, Response, Result};
 use crate::settings::{Settings, Stores};
 
@@ -80,6 +81,8 @@ pub(crate) struct Shared {
     /// The jobs that must advance before the step ends.
     pub(crate) ready: BTreeSet<u64>,
     pub(crate) status: Status,
+    /// The latest measurement for the metrics.
+    pub(crate) lags: Option<Measurement>,
     pub(crate) rng: Rng,
     /// The addresses in the latest metadata. The configured brokers may have left the cluster.
     pub(crate) brokers: Vec<(String, u16)>,
@@ -100,6 +103,7 @@ impl Shared {
             http_jobs: BTreeMap::new(),
             ready: BTreeSet::new(),
             status: Status::default(),
+            lags: None,
             rng: Rng::stream(settings.client.seed, &[]),
             brokers: Vec::new(),
             last_number: 0,

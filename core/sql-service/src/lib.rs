@@ -31,6 +31,7 @@ mod endpoints;
 mod flink;
 mod inserts;
 mod job;
+mod lag;
 mod maintenance;
 mod queries;
 mod response;

@@ -8,13 +8,14 @@ use tidelog_client::link::CONN_IDS;
 use tidelog_connect::shared::SharedResponse;
 use tidelog_protocol::time::{Instant, Now};
 use tidelog_schemas::client as registry;
-use tidelog_sql_connect::Cluster;
+use tidelog_sql_connect::{Cluster, QueryStatus};
 
 use crate::call::{Call, Endpoint};
 use crate::context::{Context, JobState, QueryKind, Shared};
 use crate::effect::{Caller, Effect, Status};
 use crate::inserts::Inserts;
 use crate::job::Job;
+use crate::lag::{self, LagMeter};
 use crate::maintenance::Maintenance;
 use crate::queries::{Copier, QueryRequest};
 use crate::response::{Error, Result, code};
@@ -60,8 +61,11 @@ impl Service {
     pub fn new(settings: Settings, stores: Box<dyn Stores>) -> Self {
         let mut service =
             Self { shared: Shared::new(settings, stores), jobs: BTreeMap::new(), requests: BTreeMap::new() };
-        let number = service.shared.next_number();
-        service.add(JobState::new(number, None, Caller::default()), Box::<Maintenance>::default());
+        let jobs: [Box<dyn Job>; 2] = [Box::<Maintenance>::default(), Box::<LagMeter>::default()];
+        for job in jobs {
+            let number = service.shared.next_number();
+            service.add(JobState::new(number, None, Caller::default()), job);
+        }
         service
     }
 
@@ -82,6 +86,18 @@ impl Service {
     /// they are a few seconds old at most.
     pub fn cluster(&self) -> &Cluster {
         &self.shared.view.cluster
+    }
+
+    /// Returns the id and the status of each persistent query that this server reports in its metrics.
+    pub fn own_queries(&self) -> impl Iterator<Item = (String, QueryStatus)> {
+        self.cluster().own_queries().map(|(query, mut status)| {
+            if let Some(lags) = &self.shared.lags
+                && lag::needs_measuring(query, &status)
+            {
+                lags.apply(query, &mut status);
+            }
+            (query.id.clone(), status)
+        })
     }
 
     /// Returns the logins that effects can have before a request names another. The host may forget all others.

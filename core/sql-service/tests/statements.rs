@@ -1,7 +1,7 @@
 //! `/ksql` and the endpoints without statements.
 
 use serde_json::{Value as Json, json};
-use tidelog_client::{Operation, Outcome};
+use tidelog_client::{Offset, Operation, Outcome};
 use tidelog_connect::shared::SharedResponse;
 use tidelog_sql_service::Input;
 
@@ -238,5 +238,22 @@ fn derived_topic_inherits_from_its_first_input() {
         entries.retain(|entry| overrides.contains(&entry.name) && inherited.iter().any(|it| it.0 == entry.name));
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         assert_eq!(Vec::from_iter(entries.into_iter().flat_map(|entry| entry.value)).join(" "), expected, "{topic}");
+    }
+}
+
+#[test]
+fn lag_is_measured_for_paused_queries_and_those_on_flink() {
+    let mut it = Fixture::new(|settings| settings.has_flink = true);
+    it.worker.state.is_leader = true;
+    it.ok("INSERT INTO s VALUES ('a', 1); CREATE STREAM a AS SELECT * FROM s; PAUSE ALL;");
+    it.ok("SET 'auto.offset.reset'='earliest'; SET 'tidelog.engine'='flink'; CREATE STREAM b AS SELECT * FROM s;");
+    it.ok("INSERT INTO s VALUES ('a', 2); INSERT INTO s VALUES ('a', 3);");
+    for on_flink in [3, 1] {
+        let listed = it.ok("SHOW QUERIES;")["queries"].take();
+        assert_eq!([&listed[0]["tidelog"]["lag"], &listed[1]["tidelog"]["lag"]], [2, on_flink]);
+        it.pass(6_000);
+        assert_eq!(Vec::from_iter(it.service.own_queries().flat_map(|(_, status)| status.lag)), [2, on_flink]);
+        let positions = vec![("s".to_owned(), 0, Offset(2))];
+        it.admin(Operation::SetGroupPositions { group: "_tidelog-sql-test-CSAS_B_1-1".to_owned(), positions });
     }
 }

@@ -18,7 +18,7 @@ use tidelog_worker::connect::SharedHandle;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::exchange::{Message, Pending, Reply};
-use crate::metrics::{self, Metrics, Values};
+use crate::metrics::{Metrics, Values};
 use crate::neighbors::Clients;
 use crate::store::StateDir;
 use crate::task::wait_or_yield;
@@ -223,7 +223,7 @@ impl<'a> Driver<'a> {
         self.values.service = self.service.status();
         if self.measured.elapsed() >= METRICS_INTERVAL {
             self.measured = Instant::now();
-            self.values.queries = metrics::own_queries(self.service.cluster());
+            self.values.queries = self.service.own_queries().collect();
         }
         self.resources.metrics.set_status(self.values.clone());
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use tidelog_service::metrics::{Metric, Sample, number};
 use tidelog_service::rest::{ServiceMetrics, Snapshot, Source, metric};
-use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
+use tidelog_sql_connect::{QueryState, QueryStatus};
 use tidelog_sql_service::Status;
 
 pub(crate) type Metrics = ServiceMetrics<Values>;
@@ -23,12 +23,6 @@ pub struct Values {
     pub(crate) service: Status,
     /// The persistent queries of this server, each with its id.
     pub(crate) queries: Arc<[(String, QueryStatus)]>,
-}
-
-/// Each query is reported by one server: the one that runs it, or else the leader.
-pub(crate) fn own_queries(cluster: &Cluster) -> Arc<[(String, QueryStatus)]> {
-    let all = cluster.catalog().queries().values().map(|query| (query.id.clone(), cluster.status(query)));
-    all.filter(|(_, it)| it.worker.as_ref().map_or(cluster.is_leader(), |it| it == cluster.own_worker())).collect()
 }
 
 fn per_query(snapshot: &Snapshot<Values>, value: fn(&QueryStatus) -> Option<u64>) -> Vec<Sample<'static>> {
@@ -78,7 +72,7 @@ pub static METRICS: &[Metric<Source<Values>>] = &[
         |it| per_query_and(it, |query| STATES.map(|(state, name)| (name.to_owned(), u64::from(query.state == state)))),
     )
     .by(&["query", "state"]),
-    metric::<Values>("tidelog_sql_query_lag", Gauge, "The offsets that a running query has yet to process.", |it| {
+    metric::<Values>("tidelog_sql_query_lag", Gauge, "The offsets that a query has yet to process.", |it| {
         per_query(it, |query| query.lag)
     })
     .by(&["query"]),

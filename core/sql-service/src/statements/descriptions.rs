@@ -14,8 +14,9 @@ use tidelog_sql::source::{Column, Role, Source};
 use tidelog_sql::{Field, SqlType, syntax};
 use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 
-use crate::access::{self, Offsets, Right, Topics};
+use crate::access::{self, Right, Topics};
 use crate::context::{Context, QueryKind, Transient};
+use crate::lag::{self, Measurement};
 use crate::response::{Error, Result, excerpt};
 
 /// The catalog as a caller sees it.
@@ -23,27 +24,33 @@ pub(super) struct View {
     pub(super) catalog: Arc<Catalog>,
     cluster: Cluster,
     topics: Topics,
-    /// The offsets that each partition has, for the inputs of the queries whose lag is measured.
-    offsets: Offsets,
+    measurement: Measurement,
     is_extended: bool,
 }
 
 impl View {
     pub(super) fn read(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Self>> {
-        Self::read_measuring(cx, is_extended, |_| is_extended)
+        Self::read_measuring(cx, is_extended, false)
     }
 
-    /// Also reads the offsets of the inputs of the queries for which `is_measured` returns true.
-    pub(super) fn read_measuring(
-        cx: &mut Context<'_>,
-        is_extended: bool,
-        is_measured: impl Fn(&Query) -> bool,
-    ) -> Poll<Result<Self>> {
+    /// With `shows_lag`, it also measures the queries that do not report their lag. An extended view measures all.
+    pub(super) fn read_measuring(cx: &mut Context<'_>, is_extended: bool, shows_lag: bool) -> Poll<Result<Self>> {
         let catalog = cx.catalog();
-        let topics = ready!(Topics::describe(cx, catalog.sources().values().map(|it| &*it.source.topic)))?;
-        let inputs = catalog.queries().values().filter(|query| is_measured(query)).flat_map(|query| &query.plan.inputs);
-        let offsets = ready!(access::read_offsets(cx, inputs.filter_map(|it| topics.get(&it.source.topic))));
-        Poll::Ready(Ok(Self { catalog, cluster: cx.cluster().clone(), topics, offsets, is_extended }))
+        let cluster = cx.cluster().clone();
+        let inputs = catalog.queries().values().flat_map(|query| &query.plan.inputs).map(|input| &input.source);
+        let sources = catalog.sources().values().map(|it| &it.source).chain(inputs);
+        let topics = ready!(Topics::describe(cx, sources.map(|source| &*source.topic)))?;
+        let is_measured =
+            |query: &&Query| is_extended || shows_lag && lag::needs_measuring(query, &cluster.status(query));
+        let queries: Vec<_> = catalog.queries().values().filter(is_measured).collect();
+        let measurement = ready!(Measurement::read(cx, &cluster, &topics, &queries));
+        Poll::Ready(Ok(Self { catalog, cluster, topics, measurement, is_extended }))
+    }
+
+    fn status(&self, query: &Query) -> QueryStatus {
+        let mut status = self.cluster.status(query);
+        self.measurement.apply(query, &mut status);
+        status
     }
 
     pub(super) fn sources(&self) -> impl Iterator<Item = &Definition> {
@@ -76,7 +83,7 @@ impl View {
         let writers: Vec<_> = self.catalog.writers(&source.name).filter(|query| self.shows(query)).collect();
         let partitions = self.topics.get(&source.topic).map_or(&[][..], |topic| &topic.partitions);
         let measured = if self.is_extended { &writers[..] } else { &[] };
-        let statuses: Vec<_> = measured.iter().map(|query| (*query, self.cluster.status(query))).collect();
+        let statuses: Vec<_> = measured.iter().map(|query| (*query, self.status(query))).collect();
         let lines = |line: fn(&Query, &QueryStatus) -> String| {
             statuses.iter().map(|(query, status)| line(query, status)).collect::<Vec<_>>().join("\n")
         };
@@ -108,7 +115,7 @@ impl View {
     }
 
     fn range(&self, topic: &str, partition: u32) -> Option<&Range<Offset>> {
-        self.offsets.get(&(topic.to_owned(), partition as i32))
+        self.measurement.offsets.get(&(topic.to_owned(), partition as i32))
     }
 
     fn offset_summary(&self, query: &Query, status: &QueryStatus) -> Json {
@@ -125,7 +132,7 @@ impl View {
 
     /// Returns an item of SHOW QUERIES, or with `has_plan` the result of EXPLAIN.
     pub(super) fn query(&self, query: &Query, has_plan: bool) -> Json {
-        let status = self.cluster.status(query);
+        let status = self.status(query);
         let (state, phase) = match status.state {
             QueryState::Starting => ("RUNNING", "starting"),
             QueryState::Running => ("RUNNING", "running"),
@@ -138,10 +145,6 @@ impl View {
             let end = self.range(topic, *partition).map(|range| range.end.0);
             json!({ "topic": topic, "partition": partition, "offset": offset, "endOffset": end })
         });
-        let lag = |(topic, partition, offset): &(String, u32, i64)| {
-            Some(self.range(topic, *partition)?.end.0.saturating_sub(*offset).max(0).unsigned_abs())
-        };
-        let measured_lag = if status.positions.is_empty() { None } else { status.positions.iter().map(lag).sum() };
         let engine = query.settings.get("tidelog.engine").map_or("native", String::as_str);
         json["tidelog"] = json!({
             "engine": engine,
@@ -149,7 +152,7 @@ impl View {
             "worker": status.worker,
             "error": status.problem,
             "errorTopic": (engine == "native").then(|| self.cluster.service().error_topic(query)),
-            "lag": measured_lag.or(status.lag),
+            "lag": status.lag,
             "stateBytes": status.state_bytes,
             "records": status.counters.read,
             "written": status.counters.written,

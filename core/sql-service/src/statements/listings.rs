@@ -46,8 +46,7 @@ pub(super) fn sources(
 }
 
 pub(super) fn queries(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Json>> {
-    // A paused query has no task that reports its lag.
-    let view = ready!(View::read_measuring(cx, is_extended, |query| is_extended || query.is_paused))?;
+    let view = ready!(View::read_measuring(cx, is_extended, true))?;
     let persistent = view.catalog.queries().values().filter(|it| view.shows(it)).map(|it| view.query(it, is_extended));
     let push = descriptions::own_push_queries(cx).map(|(id, query)| descriptions::push_query(id, query, is_extended));
     let all: Json = persistent.chain(push).collect();
