@@ -10,8 +10,9 @@ use tidelog_connect::{
     Settings, Task, TaskEffect, TaskId, TaskInput, TaskSpec, Worker, WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_protocol::time::Instant;
+use tidelog_sql::ProcessingLog;
 use tidelog_sql::engine::{self, Change, MemoryStore, Store, StoreError};
-use tidelog_sql_connect::{Input, LocalStore, QueryConnector, QueryTask, Service};
+use tidelog_sql_connect::{Input, LocalStore, LogSettings, QueryConnector, QueryTask, Service};
 
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
@@ -107,8 +108,9 @@ impl Running {
                 TaskEffect::Worker(message) => out.push(WorkerInput::Task(self.spec.id.clone(), message)),
                 TaskEffect::Launch { attempt } => {
                     let connector: &QueryConnector = self.spec.builtin.downcast_ref().unwrap();
-                    let query =
+                    let mut query =
                         QueryTask::new(connector, &self.spec.client, true, engine::Settings::default()).unwrap();
+                    query.set_processing_log(LogSettings::new(ProcessingLog::default()));
                     self.attempt = Some((attempt, query, Port::new(net, Input::Net)));
                 }
                 TaskEffect::Connector { message, .. } => {

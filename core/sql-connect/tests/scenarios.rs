@@ -450,3 +450,29 @@ fn results_of_old_windows_expire_by_the_time_of_their_writing() {
     let Outcome::TopicConfigs { entries, .. } = world.run(Operation::DescribeTopicConfigs { name }) else { panic!() };
     assert!(entries.iter().any(|it| it.name == "retention.ms" && it.value.as_deref() == Some("7200000")));
 }
+
+#[test]
+fn processing_log_is_created_again_and_never_stops_a_query() {
+    const LOG: &str = "default_ksql_processing_log";
+    let mut world = running(FILTER);
+    assert!(!topics(&mut world).contains(&LOG.to_owned()));
+    let skip = |world: &mut World, count| {
+        let record = Record { value: Some("{".into()), ..Record::default() };
+        world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
+        world.wait_for(|status| status.counters.read == count);
+        world.pass(100);
+    };
+    for count in [2, 3] {
+        skip(&mut world, count);
+        let entries = world.read(LOG);
+        let entry: serde_json::Value = serde_json::from_slice(entries[0].value.as_ref().unwrap()).unwrap();
+        assert_eq!((entries.len(), entry["message"]["deserializationError"]["recordB64"].as_str()), (1, Some("ew==")));
+        world.run(Operation::DeleteTopic { name: LOG.to_owned() });
+    }
+    let configs = vec![("cleanup.policy".to_owned(), "compact".to_owned())];
+    world.run(Operation::CreateTopic { name: LOG.to_owned(), partitions: 1, replication_factor: 1, configs });
+    skip(&mut world, 4);
+    process(&mut world, 2, 5);
+    assert_eq!(world.output(), [1, 2]);
+    assert!(world.process.log.contains("lacks entries"));
+}

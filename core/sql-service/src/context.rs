@@ -17,7 +17,7 @@ use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_schemas::client as registry;
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::plan::Plan;
-use tidelog_sql_connect::{Cluster, Round};
+use tidelog_sql_connect::{Cluster, LogWriter, Round};
 
 use crate::buffers::Buffers;
 use crate::catalog_view::CatalogView;
@@ -83,6 +83,8 @@ pub(crate) struct Shared {
     pub(crate) status: Status,
     /// The latest measurement for the metrics.
     pub(crate) lags: Option<Measurement>,
+    /// The entries for the processing log, and the job that writes them.
+    pub(crate) log_writer: Option<(u64, LogWriter)>,
     pub(crate) rng: Rng,
     /// The addresses in the latest metadata. The configured brokers may have left the cluster.
     pub(crate) brokers: Vec<(String, u16)>,
@@ -104,6 +106,7 @@ impl Shared {
             ready: BTreeSet::new(),
             status: Status::default(),
             lags: None,
+            log_writer: None,
             rng: Rng::stream(settings.client.seed, &[]),
             brokers: Vec::new(),
             last_number: 0,

@@ -33,6 +33,7 @@ mod inserts;
 mod job;
 mod lag;
 mod maintenance;
+mod processing_log;
 mod queries;
 mod response;
 mod script;

@@ -10,6 +10,7 @@ use tidelog_sql::{Session, SqlError};
 use crate::access::{self, Right};
 use crate::call::Submission;
 use crate::context::Context;
+use crate::processing_log;
 use crate::response::{Error, Result};
 use crate::settings::BODY_BYTES_MAX;
 
@@ -59,11 +60,14 @@ pub(crate) fn analyze_statement(
     statement: &Statement,
 ) -> Poll<Result<Analysis>> {
     ready!(cx.refresh_catalog())?;
-    let catalog = cx.catalog();
+    let catalog = processing_log::catalog_for(cx, statement);
     // An error may quote the columns of any stream or table that the statement names.
     let sources = statement.sources().into_iter().filter_map(|name| catalog.sources().get(name));
     let topics: Vec<_> = sources.map(|it| (&*it.source.topic, Right::Describe)).collect();
     ready!(access::require(cx, topics))?;
+    let read = statement.reads().into_iter().filter_map(|name| Some(&*catalog.sources().get(name)?.source.topic));
+    let printed = if let Some(Command::Print { topic, .. }) = statement.command() { Some(&**topic) } else { None };
+    ready!(processing_log::ensure_topic(cx, read.chain(printed)));
     let now = cx.now.wall.0;
     let seed = cx.shared.rng.next_u64();
     let analysis = ready!(access::with_schemas(cx, |registry| {

@@ -8,7 +8,7 @@ use tidelog_client::link::CONN_IDS;
 use tidelog_connect::shared::SharedResponse;
 use tidelog_protocol::time::{Instant, Now};
 use tidelog_schemas::client as registry;
-use tidelog_sql_connect::{Cluster, QueryStatus};
+use tidelog_sql_connect::{Cluster, LogWriter, QueryStatus};
 
 use crate::call::{Call, Endpoint};
 use crate::context::{Context, JobState, QueryKind, Shared};
@@ -17,6 +17,7 @@ use crate::inserts::Inserts;
 use crate::job::Job;
 use crate::lag::{self, LagMeter};
 use crate::maintenance::Maintenance;
+use crate::processing_log::Logger;
 use crate::queries::{Copier, QueryRequest};
 use crate::response::{Error, Result, code};
 use crate::settings::{Settings, Stores};
@@ -65,6 +66,11 @@ impl Service {
         for job in jobs {
             let number = service.shared.next_number();
             service.add(JobState::new(number, None, Caller::default()), job);
+        }
+        if let Some(settings) = service.shared.settings.processing_log.clone() {
+            let number = service.shared.next_number();
+            service.shared.log_writer = Some((number, LogWriter::new(settings)));
+            service.add(JobState::new(number, None, Caller::default()), Box::<Logger>::default());
         }
         service
     }

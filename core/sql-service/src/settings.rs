@@ -23,6 +23,8 @@ pub struct Settings {
     pub session: Session,
     /// The further properties that `SHOW PROPERTIES` lists. They must hold no secret.
     pub properties: BTreeMap<String, String>,
+    /// The processing log, if the server has one.
+    pub processing_log: Option<tidelog_sql_connect::LogSettings>,
     /// Whether the host can send requests to a schema registry.
     pub has_registry: bool,
     /// Whether it can send them to a Connect worker.
@@ -46,6 +48,7 @@ impl Settings {
             client,
             session: Session::default(),
             properties: BTreeMap::new(),
+            processing_log: None,
             has_registry: false,
             has_connect: false,
             has_flink: false,

@@ -2,6 +2,8 @@
 
 use serde_json::{Value as Json, json};
 use tidelog_client::{Operation, TransactionConfig};
+use tidelog_sql::ProcessingLog;
+use tidelog_sql_connect::LogSettings;
 use tidelog_sql_service::Input;
 
 use crate::fixture::{EVENTS, Fixture, SILENCE};
@@ -214,4 +216,26 @@ fn pull_query_on_a_derived_table_reads_the_results_of_its_query() {
     assert_eq!(it.rows("SELECT * FROM t;"), json!([]));
     it.pass(6_000);
     assert_eq!(it.service.status().table_copies, 1);
+}
+
+#[test]
+fn processing_log_appears_when_it_is_used() {
+    let mut it = Fixture::new(|settings| settings.processing_log = Some(LogSettings::new(ProcessingLog::new("test"))));
+    assert_eq!(it.ok("DESCRIBE ksql_processing_log;")["sourceDescription"]["topic"], "testksql_processing_log");
+    assert_eq!(it.topics(), ["s"]);
+    let details = "message->deserializationError";
+    let id = it.open(
+        &format!("SELECT {details}->topic, {details}->recordB64 FROM ksql_processing_log EMIT CHANGES LIMIT 1;"),
+        "",
+    );
+    it.produce("s", "a", Some("not JSON"));
+    it.rows("SELECT * FROM s;");
+    assert_eq!(it.response(id).lines()[1], json!(["s", null]));
+
+    it.ok("CREATE STREAM copied AS SELECT * FROM ksql_processing_log;");
+    assert_eq!(it.ok("SHOW QUERIES;")["queries"][0]["sources"], json!(["KSQL_PROCESSING_LOG"]));
+    assert_eq!(it.ok("SHOW STREAMS;")["streams"].as_array().unwrap().len(), 2);
+    it.fails("INSERT INTO ksql_processing_log (level) VALUES ('x');", 40001);
+    it.ok("CREATE STREAM ksql_processing_log (k STRING KEY, v INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');");
+    assert_eq!(it.ok("DESCRIBE ksql_processing_log;")["sourceDescription"]["topic"], "s");
 }

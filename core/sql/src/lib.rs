@@ -27,6 +27,7 @@ pub mod json;
 pub mod limits;
 mod operators;
 pub mod plan;
+mod processing_log;
 mod session;
 pub mod source;
 pub mod syntax;
@@ -36,6 +37,7 @@ mod types;
 mod value;
 
 pub use error::{DataError, ErrorKind, Position, SqlError};
+pub use processing_log::ProcessingLog;
 pub use session::Session;
 pub use types::{Field, SqlType};
 pub use value::Value;

@@ -8,8 +8,8 @@ use tidelog_service::client::ClientProperties;
 use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
 use tidelog_service::tls;
-use tidelog_sql::Session;
-use tidelog_sql_connect::{Service as Names, flink};
+use tidelog_sql::{ProcessingLog, Session};
+use tidelog_sql_connect::{LogSettings, Service as Names, flink};
 use tidelog_sql_service::Settings;
 
 /// The address of the REST API unless the operator chooses another.
@@ -43,6 +43,16 @@ const UNSUPPORTED_KEYS: [&str; 3] =
     ["ksql.security.extension.class", "ksql.authentication.plugin.class", "ksql.resource.extension.class"];
 const FAIL_ON_BAD_RECORD: &str = "ksql.fail.on.deserialization.error";
 const QUERIES_FILE: &str = "ksql.queries.file";
+const LOG_PREFIX: &str = "ksql.logging.processing.";
+const LOG_KEYS: [&str; 7] = [
+    "topic.auto.create",
+    "topic.name",
+    "topic.partitions",
+    "topic.replication.factor",
+    "stream.auto.create",
+    "stream.name",
+    "rows.include",
+];
 
 /// How the server reaches the schema registry or a Connect worker.
 #[derive(Default)]
@@ -65,6 +75,8 @@ pub struct Config {
     pub port: PortConfig,
     pub state_dir: Option<PathBuf>,
     pub(crate) settings: Settings,
+    /// Whether the operator has chosen if the processing log includes rows.
+    pub(crate) sets_log_rows: bool,
     pub(crate) worker: tidelog_connect::Settings,
     /// The `HOST:PORT` by which the other servers name this one.
     pub(crate) advertised: Option<String>,
@@ -99,6 +111,12 @@ impl Config {
         let mut settings = Settings::new(names, default_client());
         settings.queries_max = reader.optional_number(QUERIES_MAX, 0..=500).unwrap_or(settings.queries_max);
         settings.session = session(&reader);
+        let log_reader = reader.nested(LOG_PREFIX);
+        let log = processing_log(&log_reader, &settings.names);
+        settings.properties.insert(format!("{LOG_PREFIX}topic.name"), log.log.topic.clone());
+        settings.properties.extend(log.log.stream.clone().map(|name| (format!("{LOG_PREFIX}stream.name"), name)));
+        settings.processing_log = Some(log);
+        let sets_log_rows = log_reader.get("rows.include").is_some();
         if reader.is_set(QUERIES_FILE) {
             reader.reject(QUERIES_FILE, "is not supported: remove it, and run the file with `tidelog apply`");
         }
@@ -119,7 +137,7 @@ impl Config {
         if let Some(id) = client.get("client.id").filter(|id| id.len() <= i16::MAX as usize) {
             id.clone_into(&mut settings.client.client_id);
         }
-        Ok(Self { client, port, state_dir, settings, worker, advertised, registry, connect, flink })
+        Ok(Self { client, port, state_dir, settings, sets_log_rows, worker, advertised, registry, connect, flink })
     }
 }
 
@@ -132,6 +150,30 @@ fn default_client() -> tidelog_client::Config {
         batch_bytes: 256 * 1024,
         ..tidelog_client::Config::new(Vec::new())
     }
+}
+
+fn processing_log(reader: &Reader<'_>, names: &Names) -> LogSettings {
+    let flag = |key| reader.get(key).map(|_| reader.flag_or(key, false));
+    let mut log = ProcessingLog::new(names.id());
+    if let Some(topic) = reader.get("topic.name") {
+        topic.clone_into(&mut log.topic);
+    }
+    if names.owns_topic(&log.topic) {
+        reader.reject("topic.name", "names a topic that the server uses otherwise: choose another");
+    }
+    if let Some(name) = reader.get("stream.name") {
+        let quoted = name.strip_prefix('`').and_then(|name| name.strip_suffix('`'));
+        log.stream = Some(quoted.map_or_else(|| name.to_uppercase(), str::to_owned));
+    }
+    let creates_stream = flag("stream.auto.create");
+    log.stream.take_if(|_| creates_stream == Some(false));
+    log.includes_rows = flag("rows.include") == Some(true);
+    let mut settings = LogSettings::new(log);
+    settings.creates_topic = flag("topic.auto.create");
+    settings.lists_stream = creates_stream == Some(true);
+    settings.partitions = reader.optional_number("topic.partitions", 1..=i32::MAX).unwrap_or(settings.partitions);
+    settings.replicas = reader.optional_number("topic.replication.factor", -1..=i16::MAX).unwrap_or(settings.replicas);
+    settings
 }
 
 /// Returns the settings that each request starts with.
@@ -158,6 +200,7 @@ fn is_used(key: &str) -> bool {
     remote.is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
         || ClientProperties::is_known(plain)
         || flink::Settings::is_known(key)
+        || key.strip_prefix(LOG_PREFIX).is_some_and(|name| LOG_KEYS.contains(&name))
         || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
         || ["state.dir", FAIL_ON_BAD_RECORD].contains(&plain)
         || WORKER_KEYS.iter().any(|(known, _)| *known == plain)

@@ -12,10 +12,11 @@ use tidelog_service::clock::Clock;
 use tidelog_service::host::random;
 use tidelog_service::http::StatusCode;
 use tidelog_service::{error, info, warn};
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::Store;
 use tidelog_sql_service::{Audit, Effect, HttpRequest, Input, SERVER_LOGIN, Service, Settings, Stores};
 use tidelog_worker::connect::SharedHandle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::exchange::{Message, Pending, Reply};
 use crate::metrics::{Metrics, Values};
@@ -43,6 +44,8 @@ pub(crate) struct Resources {
     pub(crate) access: Access,
     pub(crate) state_dir: StateDir,
     pub(crate) worker: SharedHandle,
+    /// Passes the catalog on to the persistent queries.
+    pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     pub(crate) neighbors: Arc<Clients>,
     pub(crate) metrics: Metrics,
     pub(crate) connections_max: usize,
@@ -113,6 +116,10 @@ impl<'a> Driver<'a> {
                     effect => self.execute(effect),
                 }
             }
+            let catalog = self.service.cluster().catalog();
+            self.resources
+                .catalog
+                .send_if_modified(|known| !Arc::ptr_eq(&std::mem::replace(known, catalog.clone()), catalog));
             self.measure();
             self.sweep();
             let wait = wake.map(|at| clock.until(at));

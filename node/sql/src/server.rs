@@ -10,7 +10,7 @@ use tidelog_service::caller::Identity;
 use tidelog_service::client::Security;
 use tidelog_service::rest::{CallerTarget, Endpoint, ServiceMetrics};
 use tidelog_worker::connect::Prepared;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::{CONNECT_URL, Config, REGISTRY_URL};
 use crate::driver::{self, Resources};
@@ -86,6 +86,11 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     settings.has_connect = neighbors.connect.is_some();
     settings.callers_bootstrap.clone_from(&callers.bootstrap);
     settings.client.bootstrap.clone_from(&bootstrap);
+    // Without security, whoever can read the processing log can also read the topics that it quotes.
+    let is_open = !callers.has_acls && security.is_plaintext() && security.mechanism().is_none();
+    if let Some(settings) = &mut settings.processing_log {
+        settings.log.includes_rows |= is_open && !config.sets_log_rows;
+    }
 
     let (mut worker_config, _) = WorkerConfig::read(&config.worker).map_err(io::Error::other)?;
     worker_config.bootstrap = bootstrap;
@@ -96,7 +101,9 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
             .map_err(io::Error::other)?;
     }
     let id = config.advertised.unwrap_or(worker_id(endpoint.listener.local_addr()?));
-    let launcher = crate::task::launcher(state_dir.clone(), neighbors.registry.clone());
+    let (catalog, catalogs) = watch::channel(Arc::default());
+    let log = settings.processing_log.clone();
+    let launcher = crate::task::launcher(state_dir.clone(), neighbors.registry.clone(), log, catalogs);
     let (prepared, shared) =
         Prepared::for_service(worker_config, security.clone(), &id, launcher).map_err(io::Error::other)?;
     let is_beside_broker = endpoint.node.is_some();
@@ -120,6 +127,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
             access,
             state_dir,
             worker: shared,
+            catalog,
             neighbors,
             metrics: own_metrics,
             connections_max,

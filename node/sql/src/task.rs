@@ -12,10 +12,11 @@ use tidelog_service::clock::Clock;
 use tidelog_service::host::random;
 use tidelog_service::registry_client::RegistryHttp;
 use tidelog_spi::contract::{Class, FromConnector};
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::Settings;
-use tidelog_sql_connect::{Input, LocalStore as _, QueryConnector, QueryTask};
+use tidelog_sql_connect::{Input, LocalStore as _, LogSettings, QueryConnector, QueryTask};
 use tidelog_worker::connect::{Attempt, Launcher};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::store::{DiskStore, StateDir};
 
@@ -23,13 +24,23 @@ use crate::store::{DiskStore, StateDir};
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// Returns what a worker needs to run persistent queries.
-pub fn launcher(dir: StateDir, registry: Option<Arc<RegistryHttp>>) -> Launcher {
+pub fn launcher(
+    dir: StateDir,
+    registry: Option<Arc<RegistryHttp>>,
+    log: Option<LogSettings>,
+    catalog: watch::Receiver<Arc<Catalog>>,
+) -> Launcher {
     Arc::new(move |builtin: &Builtin, attempt: Attempt| {
         let Some(connector) = builtin.downcast_ref::<QueryConnector>() else { return Some(attempt) };
         let replies = attempt.replies.clone();
         let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
-        let host =
-            Host { connector: connector.clone(), store: dir.persistent(connector.name()), registry: registry.clone() };
+        let host = Host {
+            connector: connector.clone(),
+            store: dir.persistent(connector.name()),
+            registry: registry.clone(),
+            log: log.clone(),
+            catalog: catalog.clone(),
+        };
         if let Err(error) = thread.spawn(move || host.run(attempt)) {
             let why = format!("cannot start a thread: {error}");
             // The channel is still empty.
@@ -43,6 +54,8 @@ struct Host {
     connector: QueryConnector,
     store: DiskStore,
     registry: Option<Arc<RegistryHttp>>,
+    log: Option<LogSettings>,
+    catalog: watch::Receiver<Arc<Catalog>>,
 }
 
 impl Host {
@@ -75,6 +88,8 @@ impl Host {
             Ok(task) => task,
             Err(error) => return Some((Class::Config, format!("cannot read the stored query: {error}"))),
         };
+        self.log.take().into_iter().for_each(|log| task.set_processing_log(log));
+        self.catalog.mark_changed();
         let mut connections = Connections::new(move |_| security.clone());
         let (response_sender, mut responses) = mpsc::unbounded_channel();
         let clock = Clock::start();
@@ -88,6 +103,9 @@ impl Host {
                 input = connections.next() => Input::Net(input),
                 () = wait_or_yield(wait) => Input::Wake,
             };
+            if self.catalog.has_changed().unwrap_or(false) {
+                task.set_catalog(Arc::clone(&self.catalog.borrow_and_update()));
+            }
             let output = task.step(clock.now(), input, &mut self.store);
             wake_at = output.wake_at;
             output.net.into_iter().for_each(|effect| connections.execute(effect));

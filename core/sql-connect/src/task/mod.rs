@@ -8,9 +8,12 @@ mod commits;
 mod failure;
 mod limits;
 mod local;
+mod log;
 mod records;
 mod restore;
 mod running;
+
+use std::sync::Arc;
 
 use tidelog_client as client;
 use tidelog_client::link::Link;
@@ -18,6 +21,7 @@ use tidelog_protocol::rng::mix;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_schemas::client::{Request, Response};
 use tidelog_spi::{Class, FromConnector, Outbox, ToConnector};
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::{QueryError, Settings};
 use tidelog_sql::plan::StoredError;
 
@@ -26,11 +30,13 @@ use self::failure::Failure;
 pub(crate) use self::failure::GAP_HINT;
 use self::local::Checkpoint;
 pub use self::local::LocalStore;
+use self::log::Log;
 use self::restore::{Restore, Restored};
 use self::running::{Opening, Running};
 use crate::class::{QueryConnector, QuerySpec};
 use crate::committed::Committed;
 use crate::feed::feed_config;
+use crate::log_writer::LogSettings;
 use crate::schemas::Schemas;
 use crate::status::Report;
 
@@ -83,6 +89,7 @@ pub struct QueryTask {
     settings: Settings,
     outbox: Outbox,
     admin: Admin,
+    log: Option<Log>,
     phase: Phase,
     check_at: Instant,
     /// Why the store must not grow.
@@ -110,11 +117,24 @@ impl QueryTask {
             settings,
             outbox: Outbox::default(),
             admin,
+            log: None,
             phase: Phase::Unopened,
             check_at: Instant(0),
             shortage: None,
             reported: Report::default(),
         })
+    }
+
+    /// Makes the task also write its error records to a processing log. Call it before the first step.
+    pub fn set_processing_log(&mut self, settings: LogSettings) {
+        self.log = Some(Log::new(self.new_link(), settings));
+    }
+
+    /// Passes on the current catalog, from which the task learns whether it reads the processing log through other queries.
+    pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
+        if let Some(log) = &mut self.log {
+            log.catalog = catalog;
+        }
     }
 
     /// Processes one input, and at most a few thousand records. Every call must get the same store. After
@@ -147,8 +167,11 @@ impl QueryTask {
                 running.deadline(now.mono)
             }
         };
-        out.wake_at =
-            [phase, Some(self.check_at), self.admin.deadline(), self.admin.link.deadline()].into_iter().flatten().min();
+        let log = self.log.as_ref().and_then(|log| log.link.deadline());
+        out.wake_at = [phase, log, Some(self.check_at), self.admin.deadline(), self.admin.link.deadline()]
+            .into_iter()
+            .flatten()
+            .min();
         out
     }
 
@@ -158,7 +181,7 @@ impl QueryTask {
             Phase::Running(running) => Some(&mut running.runner.feed.link),
             Phase::Unopened | Phase::Describing(_) | Phase::Ended => None,
         };
-        feed.into_iter().chain([&mut self.admin.link])
+        feed.into_iter().chain([&mut self.admin.link]).chain(self.log.as_mut().map(|log| &mut log.link))
     }
 
     fn new_link(&mut self) -> Link {
@@ -202,6 +225,7 @@ impl QueryTask {
         while again {
             self.admin.drive(now.mono, &mut out.messages)?;
             again = self.drive(now, store, out)?;
+            self.log.iter_mut().for_each(|log| log.drive(now, &mut out.messages));
             for link in self.links() {
                 again |= link.flush(now, &mut |effect| out.net.push(effect));
             }
@@ -258,7 +282,9 @@ impl QueryTask {
                     self.admin.copy_positions(&self.spec, &positions);
                 }
                 let runtime = (&mut self.outbox, &mut out.messages);
-                running.drive(now, &self.spec, runtime, store, self.shortage.is_some()).map(|()| false)
+                running
+                    .drive(now, &self.spec, runtime, store, self.log.as_mut(), self.shortage.is_some())
+                    .map(|()| false)
             }
             Phase::Unopened | Phase::Ended => Ok(false),
         }

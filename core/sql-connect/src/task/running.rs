@@ -11,6 +11,7 @@ use super::commits::Commits;
 use super::failure::Failure;
 use super::limits::Limits;
 use super::local::Checkpoint;
+use super::log::Log;
 use super::records::Records;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
@@ -104,6 +105,7 @@ impl Running {
         spec: &QuerySpec,
         (outbox, messages): (&mut Outbox, &mut Vec<FromConnector>),
         store: &mut dyn Store,
+        log: Option<&mut Log>,
         is_paused: bool,
     ) -> Result<(), Failure> {
         let may_run = !is_paused && outbox.credit() > 0;
@@ -120,6 +122,7 @@ impl Running {
             self.records.truncations.push(truncation);
         }
         if let Some(step) = step {
+            log.into_iter().for_each(|log| log.add(now, &spec.query, &step.errors));
             self.records.state.leader_epochs = self.runner.feed.leader_epochs(&step.progress.inputs);
             self.records.state.counters.read = self.read_before + self.runner.records_read();
             messages.push(outbox.send(self.records.of_step(step, now.wall.0)));

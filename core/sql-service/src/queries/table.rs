@@ -10,6 +10,7 @@ use super::reading::{self, Report, Rows, SchemaRequest};
 use super::writer::Writer;
 use crate::context::Context;
 use crate::copies::LocalCopy;
+use crate::processing_log;
 use crate::response::Result;
 
 /// A batch for the engine ends at either size.
@@ -81,6 +82,7 @@ impl TableQuery {
         self.status = self.engine.run(now, store, &mut self.schemas).map_err(reading::query_failed)?;
         if let Some(step) = self.engine.end_step(store).map_err(reading::query_failed)? {
             writer.step(cx.now.mono, &step);
+            processing_log::add(cx, &step.errors);
             self.engine.flush(step.progress.step, store).map_err(reading::query_failed)?;
         }
         if self.status == Status::StateLimit { Err(reading::state_too_large()) } else { Ok(()) }

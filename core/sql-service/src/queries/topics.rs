@@ -8,6 +8,7 @@ use tidelog_sql_connect::{Feed, RunError, Runner, Schemas};
 use super::reading::{self, Report, Rows, SchemaRequest};
 use super::writer::Writer;
 use crate::context::Context;
+use crate::processing_log;
 use crate::response::Result;
 
 pub(super) struct TopicQuery {
@@ -40,6 +41,7 @@ impl Rows for TopicQuery {
         })?;
         if let Some(step) = step {
             writer.step(cx.now.mono, &step);
+            processing_log::add(cx, &step.errors);
             runner.engine.flush(step.progress.step, &mut **store).map_err(reading::query_failed)?;
         }
         if runner.status() == Status::StateLimit {

@@ -10,7 +10,7 @@ use tidelog_connect::shared::{SharedResponse, SharedWrite};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::{Query as SchemaQuery, encoded};
-use tidelog_sql::analyze::Change;
+use tidelog_sql::analyze::{Change, Partitions};
 use tidelog_sql::catalog::{Edit, Query};
 use tidelog_sql::format::Lookup;
 use tidelog_sql::plan::Plan;
@@ -24,6 +24,7 @@ use crate::context::Context;
 use crate::effect::{HttpRequest, HttpTarget};
 use crate::flink::{self, Sweeper};
 use crate::maintenance::Cleaner;
+use crate::processing_log;
 use crate::response::{Error, Result, excerpt};
 
 /// How long a statement waits for its queries to stop, pause or restart.
@@ -171,6 +172,8 @@ impl Changing {
         ready!(access::require(cx, self.rights()))?;
         flink::require(cx, &self.change)?;
         let spec = self.change.topic.as_ref();
+        let declared = spec.filter(|spec| spec.partitions == Partitions::Existing);
+        ready!(processing_log::ensure_topic(cx, declared.into_iter().map(|spec| &*spec.name)));
         let query = self
             .change
             .edits

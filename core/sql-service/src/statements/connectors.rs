@@ -130,7 +130,7 @@ pub(super) fn describe(cx: &mut Context<'_>, name: &str) -> Poll<Result<Json>> {
     // A worker need not track topics.
     let tracked = ready!(get(cx, format!("{path}/topics"))).unwrap_or_default();
     let topics = tracked[name]["topics"].as_array().cloned().unwrap_or_default();
-    let view = ready!(View::read(cx, false))?;
+    let view = ready!(View::read(cx, None, false))?;
     let sources = view.sources().filter(|it| topics.iter().any(|topic| *topic == it.source.topic));
     Poll::Ready(Ok(json!({
         "@type": "connector_description",

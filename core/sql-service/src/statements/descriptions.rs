@@ -17,6 +17,7 @@ use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
 use crate::access::{self, Right, Topics};
 use crate::context::{Context, QueryKind, Transient};
 use crate::lag::{self, Measurement};
+use crate::processing_log;
 use crate::response::{Error, Result, excerpt};
 
 /// The catalog as a caller sees it.
@@ -29,13 +30,18 @@ pub(super) struct View {
 }
 
 impl View {
-    pub(super) fn read(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Self>> {
-        Self::read_measuring(cx, is_extended, false)
+    pub(super) fn read(cx: &mut Context<'_>, described: Option<&str>, is_extended: bool) -> Poll<Result<Self>> {
+        let catalog = processing_log::listed_catalog(cx, described);
+        Self::read_measuring(cx, catalog, is_extended, false)
     }
 
     /// With `shows_lag`, it also measures the queries that do not report their lag. An extended view measures all.
-    pub(super) fn read_measuring(cx: &mut Context<'_>, is_extended: bool, shows_lag: bool) -> Poll<Result<Self>> {
-        let catalog = cx.catalog();
+    pub(super) fn read_measuring(
+        cx: &mut Context<'_>,
+        catalog: Arc<Catalog>,
+        is_extended: bool,
+        shows_lag: bool,
+    ) -> Poll<Result<Self>> {
         let cluster = cx.cluster().clone();
         let inputs = catalog.queries().values().flat_map(|query| &query.plan.inputs).map(|input| &input.source);
         let sources = catalog.sources().values().map(|it| &it.source).chain(inputs);
@@ -249,7 +255,7 @@ fn column(column: &Column) -> Json {
 }
 
 pub(super) fn describe(cx: &mut Context<'_>, name: &str, is_extended: bool) -> Poll<Result<Json>> {
-    let view = ready!(View::read(cx, is_extended))?;
+    let view = ready!(View::read(cx, Some(name), is_extended))?;
     let dropped = || Error::bad_statement(format!("The stream or table {} does not exist", excerpt(name)));
     let definition = view.sources().find(|it| it.source.name == name).ok_or_else(dropped)?;
     Poll::Ready(Ok(json!({ "@type": "sourceDescription", "sourceDescription": view.source(definition) })))
@@ -260,7 +266,7 @@ pub(super) fn explain(cx: &mut Context<'_>, plan: &Plan, id: Option<&str>, state
     let description = match id.and_then(|id| catalog.queries().get(id)) {
         Some(query) => {
             ready!(access::require(cx, access::rights_for(&query.plan).map(|(topic, _)| (topic, Right::Describe))))?;
-            ready!(View::read(cx, true))?.query(query, true)
+            ready!(View::read(cx, None, true))?.query(query, true)
         }
         None if id.is_some() => return Poll::Ready(Err(Error::bad_statement("The query has been terminated"))),
         None => {

@@ -24,7 +24,7 @@ pub(super) fn sources(
     describes: bool,
     is_extended: bool,
 ) -> Poll<Result<Json>> {
-    let view = ready!(View::read(cx, is_extended))?;
+    let view = ready!(View::read(cx, None, is_extended))?;
     let (kind, key) =
         if listing == Listing::Streams { (SourceKind::Stream, "streams") } else { (SourceKind::Table, "tables") };
     let listed = view.sources().filter(|it| it.source.kind == kind);
@@ -46,7 +46,7 @@ pub(super) fn sources(
 }
 
 pub(super) fn queries(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Json>> {
-    let view = ready!(View::read_measuring(cx, is_extended, true))?;
+    let view = ready!(View::read_measuring(cx, cx.catalog(), is_extended, true))?;
     let persistent = view.catalog.queries().values().filter(|it| view.shows(it)).map(|it| view.query(it, is_extended));
     let push = descriptions::own_push_queries(cx).map(|(id, query)| descriptions::push_query(id, query, is_extended));
     let all: Json = persistent.chain(push).collect();

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::store::{Change, StoreError};
+use crate::format::Part;
 use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX};
 use crate::value::Value;
 
@@ -103,6 +104,8 @@ pub struct ErrorRecord {
     pub message: String,
     /// The topic, partition and offset of the record. The result of an aggregation has none.
     pub origin: Option<(String, u32, i64)>,
+    /// The part of the record that cannot be decoded.
+    pub(crate) undecodable: Option<(Part, Bytes)>,
 }
 
 impl ErrorRecord {

@@ -226,6 +226,7 @@ impl Engine {
         work.timestamp = record.timestamp;
         if let Some((problem, message)) = skipped {
             work.skip(problem, message)?;
+            work.quote(record.key, record.value);
         }
         if let Some(event) = event {
             self.inputs.spare = self.pipeline.process(index.0, event, &mut work)?;

@@ -1,9 +1,12 @@
 //! The state that the operators share while they process one record or close one window.
 
+use bytes::Bytes;
+
 use super::cache::{Cache, State};
 use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
 use super::store::Store;
 use crate::context::Context;
+use crate::format::Part;
 use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES, UNMERGED_RESULTS};
 use crate::value::Value;
 
@@ -123,13 +126,23 @@ impl Work<'_> {
     /// Explains why a row is skipped.
     pub(super) fn skip(&mut self, problem: Problem, message: impl Into<String>) -> Outcome {
         let origin = self.origin.map(|(topic, partition, offset)| (topic.to_owned(), partition, offset));
-        let error = ErrorRecord { problem, message: message.into(), origin };
+        let error = ErrorRecord { problem, message: message.into(), origin, undecodable: None };
         if !self.tolerates_errors && problem != Problem::Expression {
             return Err(QueryError::Skipped(error));
         }
         *self.output_bytes += error.message.len() + 128;
         self.step.errors.push(error);
         Ok(())
+    }
+
+    /// Adds the key or the value that the last error could not decode.
+    pub(super) fn quote(&mut self, key: Option<Bytes>, value: Option<Bytes>) {
+        if let Some(error) = self.step.errors.last_mut().filter(|error| error.problem == Problem::Undecodable) {
+            let is_key = error.message.starts_with("cannot decode the key");
+            let (part, bytes) = if is_key { (Part::Key, key) } else { (Part::Value, value) };
+            *self.output_bytes += bytes.as_ref().map_or(0, Bytes::len);
+            error.undecodable = bytes.map(|bytes| (part, bytes));
+        }
     }
 
     /// Reports the expressions that have failed, and starts the limits of one record again.

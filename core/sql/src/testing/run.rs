@@ -20,6 +20,7 @@ use crate::error::SqlError;
 use crate::format::Registry as _;
 use crate::limits::IDLE_MS;
 use crate::plan::Plan;
+use crate::processing_log::ProcessingLog;
 use crate::session::Session;
 use crate::syntax::{self, Assertion, Command, Piece, Statement};
 
@@ -90,6 +91,7 @@ struct Test {
     session: Session,
     registry: MemoryRegistry,
     producer: Producer,
+    processing_log: ProcessingLog,
     /// The records of all topics, in the order in which they were written.
     log: Vec<(String, Record)>,
     topics: BTreeMap<String, Vec<Partition>>,
@@ -126,6 +128,8 @@ impl Test {
             Assertion::Source(wanted) => return assert::source(&wanted, catalog),
             Assertion::Record { insert, is_tombstone } => (insert, is_tombstone),
         };
+        let with_log = self.processing_log.catalog_for(&insert, catalog);
+        let catalog = with_log.as_ref().unwrap_or(catalog);
         let env = &mut Environment { catalog, session, registry, now: options.now, seed: options.settings.seed };
         assert::record(&insert, is_tombstone, env, |topic| {
             let start = asserted.entry(topic.to_owned()).or_default();
@@ -171,10 +175,9 @@ impl Test {
         let statement = syntax::parse(piece, &self.session.variables)?;
         let Self { report, session, registry, options, .. } = self;
         let seed = options.settings.seed.wrapping_add(self.log.len() as u64);
-        let analysis = analyze(
-            &statement,
-            &mut Environment { catalog: &report.catalog, session, registry, now: options.now, seed },
-        )?;
+        let with_log = self.processing_log.catalog_for(&statement, &report.catalog);
+        let catalog = with_log.as_ref().unwrap_or(&report.catalog);
+        let analysis = analyze(&statement, &mut Environment { catalog, session, registry, now: options.now, seed })?;
         self.report.warnings.extend(analysis.warnings);
         match analysis.action {
             Action::Change(change) => self.change(change)?,
@@ -305,8 +308,22 @@ impl Test {
         }
     }
 
+    fn log_errors(&mut self, index: usize, errors: &[ErrorRecord]) {
+        let Running { id, engine, .. } = &self.queries[index];
+        if errors.is_empty() || self.processing_log.feeds(engine.plan(), &self.report.catalog) {
+            return;
+        }
+        let timestamp = self.options.now;
+        let entries = errors.iter().map(|error| self.processing_log.entry(id, engine.plan(), error, timestamp));
+        let topic = self.processing_log.topic.clone();
+        for entry in entries.collect::<Vec<_>>() {
+            self.append(&topic, Record { timestamp, value: Some(entry.into()), ..Record::default() });
+        }
+    }
+
     fn drain(&mut self, index: usize) -> Result<(), TestError> {
         for step in self.queries[index].drain(Now { wall: self.options.now, elapsed: IDLE_MS }, &mut self.registry)? {
+            self.log_errors(index, &step.errors);
             let query = &self.queries[index];
             self.report.errors.extend(step.errors.into_iter().map(|error| (query.id.clone(), error)));
             let fields = query.engine.plan().client().map_or(&[][..], |client| &client.fields);

@@ -37,6 +37,8 @@ struct Existing {
     defaults: Session,
     types: Vec<String>,
     sources: BTreeMap<String, String>,
+    /// The stream of the processing log, which need not be listed.
+    log_stream: Option<String>,
     /// The settings of the query of each derived stream or table that still has one.
     query_settings: BTreeMap<String, BTreeMap<String, String>>,
     /// The id, the target and the statement of each `INSERT INTO` query.
@@ -71,6 +73,9 @@ impl Existing {
         let mut existing = Self::default();
         for entity in &entities {
             for setting in items(&entity["properties"]) {
+                if setting["name"] == "ksql.logging.processing.stream.name" {
+                    existing.log_stream = Some(text(&setting["value"]));
+                }
                 // Only those of a session matter here.
                 _ = existing
                     .defaults
@@ -145,8 +150,11 @@ pub(super) fn plan_all(
     let existing = Existing::read(client)?;
     let declares = |subject: Subject| declared.iter().any(|it| it.subject == subject);
     for statement in &declared {
-        let is_unknown =
-            |name: &&str| !existing.sources.contains_key(*name) && !declares(Subject::Source((*name).to_owned()));
+        let is_unknown = |name: &&str| {
+            !existing.sources.contains_key(*name)
+                && existing.log_stream.as_deref() != Some(name)
+                && !declares(Subject::Source((*name).to_owned()))
+        };
         if let Some(name) = statement.needs().find(is_unknown) {
             errors.push(format!(
                 "{}: the stream or table {name} does not exist, and no file declares it",
