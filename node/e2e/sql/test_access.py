@@ -151,6 +151,14 @@ def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
             INSERT INTO a2 VALUES ('x', 4);
         """)
         alice.await_rows("SELECT * FROM a2_sums;", [["x", 4]])
+        # The server may not write to the processing log, and alice may not read it.
+        alice.run("""
+            CREATE TABLE a2_ratios AS SELECT k, SUM(1 / n) AS total FROM a2 GROUP BY k;
+            INSERT INTO a2 VALUES ('y', 0); INSERT INTO a2 VALUES ('y', 1);
+        """)
+        alice.await_rows("SELECT * FROM a2_ratios;", [["y", 1]])
+        wait_until(lambda: "the processing log ownksql_processing_log lacks entries" in server.log())
+        assert is_denied(alice, "SELECT * FROM ksql_processing_log;")
         assert is_denied(client(server.address, "bob"), "SELECT * FROM a2_sums;")
         assert "secret" not in json.dumps(alice.run("SHOW PROPERTIES;")) + server.log()
         alice.run("DROP TABLE a2_sums DELETE TOPIC;")

@@ -173,3 +173,22 @@ def test_large_results_arrive_whole_and_release_their_memory(node: Node) -> None
     for _ in range(5):
         result = node.sql.run(f"DEFINE a = '{value}';" + "SHOW VARIABLES;" * 30)
         assert result["variables"][0]["value"] == value
+
+
+@pytest.mark.parametrize("is_configured", [False, True])
+def test_processing_log_shows_a_bad_record(is_configured: bool, tmp_path: Path) -> None:
+    names = {"topic.name": "log", "stream.name": "problems", "topic.auto.create": "true", "stream.auto.create": "true",
+             "rows.include": "false"}
+    settings = {f"ksql.logging.processing.{name}": value for name, value in names.items() if is_configured}
+    sql = SqlClient(free_address())
+    with Broker(f"--sql={sql.address}", f"--sql-config={write_properties(tmp_path / 'sql', settings)}", settings=SMALL):
+        assert [it["name"] for it in sql.run("SHOW STREAMS;")["streams"]] == ["PROBLEMS"] * is_configured
+        sql.run("""
+            CREATE STREAM raw (text STRING) WITH (KAFKA_TOPIC='raw', VALUE_FORMAT='KAFKA', PARTITIONS=1);
+            CREATE STREAM parsed (n INT) WITH (KAFKA_TOPIC='raw', VALUE_FORMAT='JSON');
+            CREATE STREAM copied AS SELECT * FROM parsed;
+            INSERT INTO raw VALUES ('{oops');
+        """)
+        select = f"""SELECT logger, ENCODE(message->deserializationError->recordB64, 'base64', 'utf8')
+                     FROM {"problems" if is_configured else "ksql_processing_log"};"""
+        sql.await_rows(select, [["processing.CSAS_COPIED_0.undecodable", None if is_configured else "{oops"]])
