@@ -147,6 +147,15 @@ impl Connections {
         self.addresses.extend(brokers.iter().map(|(node, address)| (*node, address.clone())));
     }
 
+    pub(super) fn broker_addresses(&self) -> impl Iterator<Item = &(String, u16)> {
+        self.addresses.iter().filter(|(node, _)| **node >= 0).map(|(_, address)| address)
+    }
+
+    /// Replaces the first bootstrap addresses.
+    pub(super) fn set_bootstrap(&mut self, addresses: &[(String, u16)]) {
+        self.addresses.extend(addresses.iter().enumerate().map(|(i, address)| (-1 - i as i32, address.clone())));
+    }
+
     /// Returns the candidates for a request that any broker can serve. They include the bootstrap addresses only while
     /// every known broker is failing.
     pub(super) fn candidates(&self) -> Vec<Node> {

@@ -257,6 +257,19 @@ impl Client {
         &self.config
     }
 
+    /// Returns the configured bootstrap addresses, and then those of the other brokers that the client knows.
+    #[doc(hidden)]
+    pub fn known_addresses(&self) -> Vec<(String, u16)> {
+        let configured = &self.config.bootstrap;
+        configured.iter().chain(self.net.broker_addresses().filter(|it| !configured.contains(it))).cloned().collect()
+    }
+
+    /// Makes the client use these addresses to find the cluster, in case that the configured brokers have left it.
+    #[doc(hidden)]
+    pub fn set_bootstrap(&mut self, addresses: &[(String, u16)]) {
+        self.net.set_bootstrap(addresses);
+    }
+
     /// Returns the state of the membership that [`Operation::StartMembership`] has started.
     pub fn membership(&self) -> Option<&Membership> {
         self.membership.as_ref().map(GroupMembership::state)

@@ -214,6 +214,10 @@ impl Connectors {
         &self.config
     }
 
+    pub(super) fn set_bootstrap(&mut self, addresses: Vec<(String, u16)>) {
+        self.client.bootstrap = addresses;
+    }
+
     /// Returns the base configuration of the tasks' Kafka clients.
     pub(super) fn client(&self) -> &client::Config {
         &self.client

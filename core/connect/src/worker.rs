@@ -98,7 +98,10 @@ impl Worker {
             (WorkerInput::Saved(result), Mode::Standalone(it)) => it.offset_writer.saved(now.mono, result, out),
             (WorkerInput::Stop, Mode::Standalone(standalone)) => standalone.stop(),
             (WorkerInput::LookedUp(values), Mode::Distributed(herder)) => herder.on_looked_up(values),
-            (WorkerInput::Shared { id, request }, Mode::Distributed(herder)) => herder.on_shared(now.mono, id, request),
+            (WorkerInput::Shared { id, request }, Mode::Distributed(herder)) => {
+                herder.follow_brokers(&mut self.connectors);
+                herder.on_shared(now.mono, id, request);
+            }
             (WorkerInput::Shared { id, .. }, Mode::Standalone(_)) => {
                 let response = SharedResponse::Failed("a standalone worker has no config topic".to_owned());
                 out.push(WorkerEffect::Shared { id, response });

@@ -28,6 +28,8 @@ pub(crate) struct Port<I> {
 pub(crate) struct Network {
     pub(crate) cluster: TestCluster,
     pub(crate) wires: u64,
+    /// The host that refuses new connections.
+    pub(crate) refusing: &'static str,
 }
 
 impl<I> Port<I> {
@@ -37,6 +39,11 @@ impl<I> Port<I> {
     }
 
     pub(crate) fn execute(&mut self, net: &mut Network, effect: client::Effect) {
+        if let client::Effect::Connect { conn, host, .. } = &effect
+            && host == net.refusing
+        {
+            return self.inbox.push((self.wrap)(client::Input::Disconnected { conn: *conn }));
+        }
         self.inbox.extend(self.wire.execute(&mut net.cluster, effect).map(self.wrap));
     }
 
@@ -135,8 +142,9 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(net: &mut Network, service: &Service) -> Self {
+        // `host01` is another name of the broker that advertises `host1`.
         let lines =
-            "bootstrap.servers=host1:9092\ntidelog.restart.pause.max.ms=100\ntask.shutdown.graceful.timeout.ms=500";
+            "bootstrap.servers=host01:9092\ntidelog.restart.pause.max.ms=100\ntask.shutdown.graceful.timeout.ms=500";
         let mut settings = Settings::read(lines).unwrap();
         service.worker_settings().iter().for_each(|(key, value)| settings.set(key, value));
         settings.set("offset.storage.partitions", "1");

@@ -476,3 +476,12 @@ fn processing_log_is_created_again_and_never_stops_a_query() {
     assert_eq!(world.output(), [1, 2]);
     assert!(world.process.log.contains("lacks entries"));
 }
+
+#[test]
+fn query_starts_after_the_bootstrap_broker_has_left() {
+    let mut world = World::new();
+    world.net.refusing = "host01";
+    world.sql(SUM);
+    process(&mut world, 1, 1);
+    assert_eq!(world.output(), [1]);
+}

@@ -50,7 +50,7 @@ impl World {
         (1..=brokers).for_each(|node| cluster.start(NodeId(node), Default::default(), 1));
         cluster.settle();
         cluster.ready();
-        let mut net = Network { cluster, wires: 0 };
+        let mut net = Network { cluster, wires: 0, refusing: "" };
         let service = Service::new("test").unwrap();
         let mut world = Self {
             process: Process::start(&mut net, &service),

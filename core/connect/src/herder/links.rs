@@ -29,6 +29,10 @@ impl Links {
         Self { config, last: 0 }
     }
 
+    pub(super) fn set_bootstrap(&mut self, addresses: Vec<(String, u16)>) {
+        self.config.bootstrap = addresses;
+    }
+
     pub(super) fn open(&mut self, purpose: &str) -> Link {
         self.open_with_timeout(purpose, REQUEST_TIMEOUT)
     }

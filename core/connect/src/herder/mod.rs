@@ -165,6 +165,16 @@ impl Herder {
         self.requests.submit(now, request, &mut self.cluster);
     }
 
+    /// Passes the brokers that the worker knows on to its idle and future clients, since the configured ones may leave.
+    pub(crate) fn follow_brokers(&mut self, connectors: &mut Connectors) {
+        let addresses = self.cluster.store.table.link.client.known_addresses();
+        if addresses != connectors.client().bootstrap {
+            self.cluster.links().chain([&mut self.leader.link]).for_each(|link| link.client.set_bootstrap(&addresses));
+            self.cluster.links.set_bootstrap(addresses.clone());
+            connectors.set_bootstrap(addresses);
+        }
+    }
+
     pub(crate) fn on_shared(&mut self, now: Instant, id: u64, request: SharedRequest) {
         self.shared.submit(now, id, request, &mut self.cluster);
     }

@@ -219,6 +219,10 @@ impl QueryTask {
         let is_check_due = self.check_at <= now.mono;
         if is_check_due {
             self.check_at = now.mono + CHECK_INTERVAL;
+            // The log's client may stay unused until the brokers that the task started with have left.
+            self.log
+                .iter_mut()
+                .for_each(|log| log.link.client.set_bootstrap(&self.admin.link.client.known_addresses()));
             self.shortage = if self.spec.query.plan.is_stateful() { store.shortage() } else { None };
         }
         let mut again = true;
