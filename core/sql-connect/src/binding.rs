@@ -28,8 +28,8 @@ pub struct Binding {
     /// For a query on Flink, the id of the Kafka cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_id: String,
-    /// The topic that pull queries read in place of the output. Only a table of the native engine has one, and none that
-    /// release 0.3.0 has created.
+    /// The topic that pull queries read in place of the output. Only a table of the native engine has one, and none
+    /// that release 0.3.0 has created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<BoundResults>,
 }

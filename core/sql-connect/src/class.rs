@@ -21,8 +21,8 @@ pub(crate) const KEYS: [Key; 3] = [
     Key::new(BINDING, Type::String, Importance::High, "The encoded ids and start offsets of its topics.").required(),
 ];
 
-/// The names have a version, so that the leader assigns a query only to workers that can run it. The second is for plans
-/// of version 2, and for queries with a results topic.
+/// The names have a version, so that the leader assigns a query only to workers that can run it. The second is for
+/// plans of version 2, and for queries with a results topic.
 static NATIVE: [Descriptor; 2] =
     [Descriptor::source("tidelog.sql.QueryV1", &KEYS), Descriptor::source("tidelog.sql.QueryV2", &KEYS)];
 pub(crate) static FLINK: Descriptor = Descriptor::source("tidelog.sql.FlinkQueryV1", &KEYS);

@@ -104,8 +104,8 @@ impl Cluster {
         QueryStatus::new(query, self.state.tasks.get(&connector_name(query)).unwrap_or(&SharedTask::default()))
     }
 
-    /// Returns the queries that this server reports in its metrics: those that it runs, and on the leader also those that
-    /// no server runs.
+    /// Returns the queries that this server reports in its metrics: those that it runs, and on the leader also those
+    /// that no server runs.
     pub fn own_queries(&self) -> impl Iterator<Item = (&Query, QueryStatus)> {
         let all = self.catalog.queries().values().map(|query| (query, self.status(query)));
         all.filter(|(_, status)| status.worker.as_ref().map_or(self.is_leader(), |it| it == self.own_worker()))

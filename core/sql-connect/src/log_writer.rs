@@ -1,7 +1,7 @@
 //! Writes error records to the processing log.
 //!
-//! It takes no part in a query's transactions, and drops the entries that it cannot write. A log that is missing, slow or
-//! forbidden therefore never stops a query.
+//! It takes no part in a query's transactions, and drops the entries that it cannot write. A log that is missing, slow
+//! or forbidden therefore never stops a query.
 
 use tidelog_client::{ErrorCode, Failure, Operation, Outcome, Record};
 use tidelog_protocol::time::{Duration, Instant, Now};

@@ -179,8 +179,8 @@ impl Item {
         [errors, changelog, results].into_iter().flatten()
     }
 
-    /// Returns how long pull queries find a window: as long as the statement or else the output says, and at least while
-    /// the window is open. -1 is forever.
+    /// Returns how long pull queries find a window: as long as the statement or else the output says, and at least
+    /// while the window is open. -1 is forever.
     fn results_retention(&self, stated: Option<i64>, output: &Template) -> i64 {
         let is_kept = output.value("cleanup.policy").is_some_and(|policy| !policy.contains("delete"));
         let of_output = if is_kept { None } else { output.value("retention.ms").and_then(|it| it.parse().ok()) };

@@ -42,7 +42,8 @@ impl Service {
         self.replicas = replicas;
     }
 
-    /// Returns the highest replication factor that a topic inherits if the server cannot see whether replicas are moving.
+    /// Returns the highest replication factor that a topic inherits if the server cannot see whether replicas are
+    /// moving.
     pub(crate) fn replicas_max(&self) -> i16 {
         self.replicas.unwrap_or_default().max(DEFAULT_REPLICAS)
     }

@@ -1,7 +1,7 @@
 //! ksqlDB's processing log: one topic with the error records of all queries, and a stream on it.
 //!
-//! The stream is not stored. A host adds it to the catalog for a statement that names it, unless a user's stream or table
-//! has its name.
+//! The stream is not stored. A host adds it to the catalog for a statement that names it, unless a user's stream or
+//! table has its name.
 
 use std::collections::BTreeSet;
 

@@ -130,7 +130,8 @@ impl QueryTask {
         self.log = Some(Log::new(self.new_link(), settings));
     }
 
-    /// Passes on the current catalog, from which the task learns whether it reads the processing log through other queries.
+    /// Passes on the current catalog, from which the task learns whether it reads the processing log through other
+    /// queries.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
         if let Some(log) = &mut self.log {
             log.catalog = catalog;

@@ -13,6 +13,8 @@ use crate::effect::SERVER_LOGIN;
 use crate::response::{Error, Result};
 
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+const TIME_AHEAD: &str = "message.timestamp.after.max.ms";
+const DEFAULT_TIME_AHEAD_MS: i64 = 60 * 60 * 1_000;
 
 /// Returns the warnings.
 pub(super) fn create(
@@ -40,6 +42,8 @@ pub(super) fn create(
             }
         }
         configs.extend(template.message_bytes(0));
+        let ahead = template.number(TIME_AHEAD).filter(|millis| *millis > DEFAULT_TIME_AHEAD_MS);
+        configs.extend(ahead.map(|millis| (TIME_AHEAD.to_owned(), millis.to_string())));
         if spec.replicas.is_none() {
             let configs = configs.iter().cloned().chain(template.min_in_sync()).collect();
             match ready!(cx.call(call::create_topic(name, partitions, template.replicas, configs))) {
