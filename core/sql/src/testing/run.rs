@@ -273,7 +273,14 @@ impl Test {
                 .filter(|it| query.engine.plan().inputs[*it].source.topic == *topic)
                 .collect();
             inputs.iter().for_each(|input| query.engine.push(*input, record.clone()));
-            if !inputs.is_empty() || self.expected == 0 && query.cursor == self.log.len() {
+            let plan = query.engine.plan();
+            let is_read = |topic: &str| plan.inputs.iter().any(|input| input.source.topic == topic);
+            // A join merges a backlog by time. The clock stands still, so equal times keep their order.
+            let is_merged = !inputs.is_empty()
+                && !plan.joins.is_empty()
+                && (self.log[query.cursor..].iter().find(|(topic, _)| is_read(topic)))
+                    .is_some_and(|(_, next)| next.timestamp != record.timestamp || plan.options.loads_tables_first);
+            if !inputs.is_empty() && !is_merged || self.expected == 0 && query.cursor == self.log.len() {
                 self.report_fetches(index);
                 self.drain(index)?;
             }
