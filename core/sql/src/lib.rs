@@ -21,6 +21,7 @@ mod evaluate;
 pub mod expr;
 pub mod flink;
 mod flink_job;
+mod foreign_settings;
 pub mod format;
 pub mod functions;
 pub mod json;

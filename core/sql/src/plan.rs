@@ -207,6 +207,9 @@ pub struct Options {
     /// `TABLE_HISTORY`. Without it, the records of a stream meet the current rows of a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table_history: Option<i64>,
+    /// The names of the problems for which the query fails although it tolerates errors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fatal_problems: Vec<String>,
 }
 
 /// The reason that a stored plan or catalog entry cannot be read.
@@ -247,11 +250,16 @@ impl Plan {
         encode(self.version(), self)
     }
 
-    /// Returns the earliest version that has all its features. Version 2 adds foreign-key joins and the last three options.
+    /// Returns the earliest version that has all its features. Version 2 adds foreign-key joins and the last four
+    /// options.
     pub fn version(&self) -> u32 {
         let Options { writes_every_update, idle_timeout, table_history, .. } = self.options;
         let has_options = writes_every_update || idle_timeout.is_some() || table_history.is_some();
-        if has_options || self.joins.iter().any(Join::is_on_foreign_key) { 2 } else { 1 }
+        if has_options || !self.options.fatal_problems.is_empty() || self.joins.iter().any(Join::is_on_foreign_key) {
+            2
+        } else {
+            1
+        }
     }
 
     /// Reads the result of [`Self::encode`].

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::error::{Result, SqlError, excerpt, list};
 use crate::flink_job::PARALLELISM_MAX;
+use crate::foreign_settings::{FAILING, Foreign};
 use crate::format::FormatKind;
+use crate::plan::Plan;
 use crate::syntax::Statement;
 use crate::syntax::ast::Body;
 
@@ -12,17 +14,24 @@ pub(crate) const KEY_FORMAT: &str = "ksql.persistence.default.format.key";
 pub(crate) const VALUE_FORMAT: &str = "ksql.persistence.default.format.value";
 pub(crate) const WRAP: &str = "ksql.persistence.wrap.single.values";
 pub(crate) const TOPIC_PREFIX: &str = "ksql.output.topic.name.prefix";
+pub(crate) const SINK_PARTITIONS: &str = "ksql.sink.partitions";
+pub(crate) const SINK_REPLICAS: &str = "ksql.sink.replicas";
 pub(crate) const TOLERANCE: &str = "errors.tolerance";
 pub(crate) const ENGINE: &str = "tidelog.engine";
 pub(crate) const PARALLELISM: &str = "tidelog.flink.parallelism";
-const OFFSET_RESET: &str = "auto.offset.reset";
+pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 /// The settings with which Kafka Streams writes every update if one of them is 0.
 const RECORD_CACHE: [&str; 3] = ["cache.max.bytes.buffering", "statestore.cache.max.bytes", "commit.interval.ms"];
 
 /// The settings that have an effect, and their values if there are only a few.
-const SETTINGS: [(&str, &[&str]); 18] = [
+const SETTINGS: [(&str, &[&str]); 23] = [
     (OFFSET_RESET, &["earliest", "latest"]),
     (TOLERANCE, &["all", "none"]),
+    (FAILING[0].0, &["true", "false"]),
+    (FAILING[1].0, &["true", "false"]),
+    (FAILING[2].0, &["true", "false"]),
+    (SINK_PARTITIONS, &[]),
+    (SINK_REPLICAS, &[]),
     (KEY_FORMAT, &[]),
     (VALUE_FORMAT, &[]),
     (WRAP, &["true", "false"]),
@@ -45,6 +54,17 @@ const SETTINGS: [(&str, &[&str]); 18] = [
 const IGNORED: &str = "ksql. cache. commit. consumer. producer. processing. statestore. max. num. fetch. topology. \
     default. compression. linger. batch. replication. isolation.";
 
+/// Returns the name of a known setting without the prefixes with which ksqlDB and Kafka Streams pass it on.
+fn canonical(name: &str) -> &str {
+    let prefixes = ["ksql.", "streams.", "main.", "consumer.", "producer.", "default."];
+    let plain = prefixes.iter().fold(name, |name, prefix| name.strip_prefix(prefix).unwrap_or(name));
+    match plain {
+        _ if name.starts_with("ksql.") && name.ends_with(OFFSET_RESET) => OFFSET_RESET,
+        _ if plain == OFFSET_RESET || RECORD_CACHE.contains(&plain) || Foreign::named(plain).is_some() => plain,
+        _ => name,
+    }
+}
+
 /// The settings and variables that `SET` and `DEFINE` change. A REST request carries both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Session {
@@ -54,19 +74,20 @@ pub struct Session {
 }
 
 impl Session {
-    /// Returns the settings that have been set and have an effect.
+    /// Returns the settings that have been set and have an effect, if only a warning.
     pub fn settings(&self) -> &BTreeMap<String, String> {
         &self.settings
     }
 
     /// Sets or unsets a setting. Fails if the name or the value is unknown.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
-        let name = if name.starts_with("ksql.") && name.ends_with(OFFSET_RESET) { OFFSET_RESET } else { name };
-        let name = name
-            .strip_prefix("ksql.streams.")
-            .or(name.strip_prefix("ksql."))
-            .filter(|it| RECORD_CACHE.contains(it))
-            .unwrap_or(name);
+        let name = canonical(name);
+        if let Some(foreign) = Foreign::named(name) {
+            self.settings.retain(|known, _| known != name && (value.is_some() || Some(&**known) != foreign.flag()));
+            let entry = value.and_then(|value| foreign.entry(value));
+            self.settings.extend(entry.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            return Ok(());
+        }
         let known = SETTINGS.iter().find(|(known, _)| *known == name);
         if known.is_none() && !IGNORED.split(' ').any(|prefix| name.starts_with(prefix)) {
             let error =
@@ -87,6 +108,9 @@ impl Session {
             KEY_FORMAT | VALUE_FORMAT => FormatKind::named(value)?.name(),
             PARALLELISM if !matches!(value.parse(), Ok(1..=PARALLELISM_MAX)) => {
                 return Err(invalid().hint(format!("Use a whole number from 1 to {PARALLELISM_MAX}.")));
+            }
+            SINK_PARTITIONS | SINK_REPLICAS if !matches!(value.parse(), Ok(1..=i16::MAX)) => {
+                return Err(invalid().hint("Use a whole number above 0."));
             }
             _ if name.contains(".collect_") && !matches!(value.parse(), Ok(0..=i32::MAX)) => {
                 return Err(invalid().hint("Use a whole number."));
@@ -120,6 +144,17 @@ impl Session {
 
     pub(crate) fn writes_every_update(&self) -> bool {
         RECORD_CACHE.iter().any(|name| self.get(name).is_some_and(|value| value.trim().parse() == Ok(0_u64)))
+    }
+
+    /// Returns the names of the problems for which a query fails, unless `errors.tolerance` decides that for all.
+    pub(crate) fn fatal_problems(&self) -> Vec<String> {
+        let set = FAILING.iter().filter(|(flag, _)| self.get(flag) == Some("true") && self.get(TOLERANCE).is_none());
+        set.flat_map(|(_, problems)| *problems).map(|problem| problem.name().to_owned()).collect()
+    }
+
+    /// Returns a warning for each setting that would change the results of a plan in ksqlDB, and does not here.
+    pub(crate) fn warnings(&self, plan: &Plan) -> impl Iterator<Item = String> {
+        self.settings.keys().filter_map(|name| Foreign::named(name)?.warning(plan))
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {

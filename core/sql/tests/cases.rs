@@ -93,6 +93,12 @@ fn surprising_statements_get_a_warning() {
              INSERT INTO s (n) VALUES (1)",
             "Queries will skip this record, because its TIMESTAMP column PLACED is NULL.",
         ),
+        ("INSERT INTO a VALUES ('x', 1); CREATE STREAM o AS SELECT * FROM a", "Query CSAS_O_0 reads earlier records"),
+        (
+            "SET 'ksql.streams.consumer.isolation.level'='read_committed'; SET 'ksql.cast.strings.preserve.nulls'='false';
+             SELECT v FROM a; SELECT CAST(v AS STRING) FROM a",
+            "The value of ksql.cast.strings.preserve.nulls has no effect",
+        ),
         ("CREATE TABLE o AS SELECT k, SUM(1), SUM(v) FROM a GROUP BY k", "SUM(V) has the type INTEGER"),
         (
             "CREATE STREAM o WITH (KAFKA_TOPIC='b') AS SELECT k, 'text' AS w FROM a",

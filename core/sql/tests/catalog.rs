@@ -185,3 +185,11 @@ fn a_stored_sum_keeps_its_type() {
     let plan = server.plan(&format!("TERMINATE ALL; {query}"));
     assert_eq!(plan.sink().unwrap().columns[1].field.ty.to_string(), "DECIMAL(5, 2)");
 }
+
+#[test]
+fn a_setting_gives_the_partitions_of_a_new_result() {
+    let script = "SET 'ksql.sink.partitions'='4'; CREATE STREAM o AS SELECT * FROM a";
+    let topic = change(&mut Server::with_sources(), script).topic.unwrap();
+    assert_eq!(topic.partitions_to_create(|name| (name == "a").then_some(6)), Ok(Some(4)));
+    assert_eq!(topic.partitions_to_create(|_| Some(2)), Ok(None));
+}

@@ -41,7 +41,6 @@ pub(crate) const BEARER_TOKEN: &str = "bearer.auth.token";
 pub(crate) const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
 const UNSUPPORTED_KEYS: [&str; 3] =
     ["ksql.security.extension.class", "ksql.authentication.plugin.class", "ksql.resource.extension.class"];
-const FAIL_ON_BAD_RECORD: &str = "ksql.fail.on.deserialization.error";
 const QUERIES_FILE: &str = "ksql.queries.file";
 const LOG_PREFIX: &str = "ksql.logging.processing.";
 const LOG_KEYS: [&str; 7] = [
@@ -179,8 +178,7 @@ fn processing_log(reader: &Reader<'_>, names: &Names) -> LogSettings {
 /// Returns the settings that each request starts with.
 fn session(reader: &Reader<'_>) -> Session {
     let mut session = Session::default();
-    let strict = reader.flag_or(FAIL_ON_BAD_RECORD, false).then_some(("errors.tolerance", "none"));
-    for (key, value) in strict.into_iter().chain(reader.iter().filter(|(key, _)| is_session_setting(key))) {
+    for (key, value) in reader.iter().filter(|(key, _)| is_session_setting(key)) {
         if let Err(error) = session.set(key, Some(value)) {
             reader.fail(key, error.to_string().trim_end_matches('.'));
         }
@@ -202,7 +200,7 @@ fn is_used(key: &str) -> bool {
         || flink::Settings::is_known(key)
         || key.strip_prefix(LOG_PREFIX).is_some_and(|name| LOG_KEYS.contains(&name))
         || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
-        || ["state.dir", FAIL_ON_BAD_RECORD].contains(&plain)
+        || plain == "state.dir"
         || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
         || is_session_setting(key)
 }

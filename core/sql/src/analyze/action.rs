@@ -70,6 +70,8 @@ pub struct TopicSpec {
     pub name: String,
     /// The number of partitions.
     pub partitions: Partitions,
+    /// Takes the place of the number that [`Partitions::Like`] gives.
+    pub(super) default_partitions: Option<i32>,
     /// The replication factor, if it is not the broker's default.
     pub replicas: Option<i16>,
     /// The configs with which it is created.
@@ -99,6 +101,7 @@ impl TopicSpec {
             }
             (_, Some(_)) => Ok(None),
             (Partitions::Exactly(wanted), None) => Ok(Some(*wanted)),
+            (Partitions::Like(_), None) if self.default_partitions.is_some() => Ok(self.default_partitions),
             (Partitions::Like(other), None) => {
                 partitions(other).map(Some).ok_or_else(|| missing(other).hint("Create it first."))
             }

@@ -7,7 +7,7 @@ use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::format::{Format, FormatKind, KeyWindow, Nullable, Part};
 use crate::limits::{HISTORY_MS, STATE_BYTES};
 use crate::plan::Options;
-use crate::session::{KEY_FORMAT, Session, TOLERANCE, VALUE_FORMAT, WRAP};
+use crate::session::{KEY_FORMAT, SINK_PARTITIONS, SINK_REPLICAS, Session, TOLERANCE, VALUE_FORMAT, WRAP};
 use crate::source::{Column, Source, TimestampColumn};
 use crate::syntax::ast::Property;
 use crate::time::{TimePattern, unit_millis};
@@ -103,6 +103,7 @@ impl<'a> Properties<'a> {
             advance_on_idle: self.duration("ADVANCE_ON_IDLE")?.map(i64::cast_unsigned),
             loads_tables_first,
             state_limit: state_limit.unwrap_or(STATE_BYTES),
+            fatal_problems: self.session.fatal_problems(),
             tolerates_errors: self.session.get(TOLERANCE) != Some("none"),
         })
     }
@@ -129,6 +130,8 @@ impl<'a> Properties<'a> {
         let hint = "Use a whole number above 0.";
         let count = self.parse("PARTITIONS", hint, |value| value.parse().ok().filter(|count| *count > 0))?;
         let replicas = self.parse("REPLICAS", hint, |value| value.parse().ok().filter(|count| *count > 0))?;
+        let is_derived = partitions != Partitions::Existing;
+        let default = |name: &str| if is_derived { self.session.get(name)?.parse::<i16>().ok() } else { None };
         let given =
             self.parse("RETENTION_MS", "Use milliseconds, or -1.", |value| value.parse().ok().filter(|it| *it >= -1))?;
         let policy = match (source.is_table(), source.window) {
@@ -150,7 +153,8 @@ impl<'a> Properties<'a> {
         Ok(TopicSpec {
             name: source.topic.clone(),
             partitions: count.map_or(partitions, Partitions::Exactly),
-            replicas,
+            default_partitions: default(SINK_PARTITIONS).map(i32::from),
+            replicas: replicas.or(default(SINK_REPLICAS)),
             configs,
         })
     }

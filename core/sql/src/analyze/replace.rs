@@ -30,7 +30,10 @@ pub(super) fn check_definition(old: &Source, new: &Source) -> Result<()> {
         layout_facts(source).into_iter().chain(columns).collect()
     });
     compare(&old_facts, &new_facts, &format!("The {} {}", old.kind, excerpt(&old.name))).map_err(|error| {
-        error.hint("Only columns can be added, at the end. For any other change, use another name and topic, or DROP it with DELETE TOPIC.")
+        error.hint(
+            "Only columns can be added, at the end. For any other change, use another name and topic, or \
+            DROP it with DELETE TOPIC.",
+        )
     })
 }
 

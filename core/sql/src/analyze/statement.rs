@@ -28,6 +28,7 @@ pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analy
     };
     if let Some(plan) = plan {
         warnings.extend(query::warnings(plan).into_iter().chain(sums::warning(plan)));
+        warnings.extend(env.session.warnings(plan));
     }
     if let Some(Edit::Source(_, Some(new))) = edits.first() {
         warnings.extend(replace::warnings(new, env.catalog));

@@ -188,7 +188,7 @@ pub enum QueryError {
         /// The step in the store, or 0.
         found: u64,
     },
-    /// A record would be skipped, but `errors.tolerance` is `none`.
+    /// A record would be skipped, but a setting such as `errors.tolerance` forbids that.
     #[error("{0}. To skip such records, set errors.tolerance to all")]
     Skipped(ErrorRecord),
     /// One record has produced too much.

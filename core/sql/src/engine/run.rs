@@ -238,6 +238,10 @@ impl Engine {
     pub fn end_step(&mut self, store: &mut dyn Store) -> Result<Option<Step>, QueryError> {
         self.pipeline.end_step(&mut self.memory.work(store))?;
         let mut step = std::mem::take(&mut self.memory.step);
+        let fatal = &self.plan.options.fatal_problems;
+        if let Some(error) = step.errors.iter().find(|error| fatal.iter().any(|name| name == error.problem.name())) {
+            return Err(QueryError::Skipped(error.clone()));
+        }
         step.progress = Progress {
             inputs: self.inputs.progress(),
             watermarks: self.pipeline.watermarks(),

@@ -125,6 +125,10 @@ pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
             "On Flink, a name in JSON must be spelled as in its CREATE statement, in upper case or in lower case.",
         ),
         (
+            !plan.options.fatal_problems.is_empty(),
+            "On Flink, the settings that make a query fail for an invalid record have no effect.",
+        ),
+        (
             plan.inputs.iter().any(reads_times),
             "On Flink, a date or time in a record must be a number. ISO 8601 text is NULL, so declare such a column as \
             a STRING, and use PARSE_TIMESTAMP or TIMESTAMP_FORMAT.",

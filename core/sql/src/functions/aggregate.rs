@@ -91,9 +91,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
         &["STDDEV_SAMPLE(x) OVER 1, 3, 5 == 2.0"],
         moments(|state, _, _| Ok(Value::Double(libm::sqrt(Moments::read(state).variance()))))),
     define("SUM", "x NUMBER -> NUMBER",
-        "Adds the values that are not NULL. A sum of DECIMALs has ten more digits, up to 38. A sum of INTs is a BIGINT, \
-            except in a persistent query. While a sum does not fit its type, it is NULL.",
-        &["SUM(x) OVER 9.5, NULL, 2.0 == 11.5", "SUM(x) OVER 2000000000, 2000000000 == 4000000000"], Body::Aggregate(Aggregate {
+        "Adds the values that are not NULL. A sum of DECIMALs has ten more digits, up to 38. A sum of INTs is a \
+            BIGINT, except in a persistent query. While a sum does not fit its type, it is NULL.",
+        &["SUM(x) OVER 9.5, NULL, 2.0 == 11.5", "SUM(x) OVER 2000000000, 2000000000 == 4000000000"],
+        Body::Aggregate(Aggregate {
             add: |state, args, _| add_number(state, &args[0], 1),
             remove: Some(|state, args| add_number(state, &args[0], -1)),
             merge: |state, other, _| add_number(state, other, 1),

@@ -21,7 +21,7 @@ use crate::format::Registry as _;
 use crate::limits::IDLE_MS;
 use crate::plan::Plan;
 use crate::processing_log::ProcessingLog;
-use crate::session::Session;
+use crate::session::{OFFSET_RESET, Session};
 use crate::syntax::{self, Assertion, Command, Piece, Statement};
 
 /// The statements that change neither the catalog nor a topic.
@@ -56,7 +56,8 @@ pub struct Report {
 /// Runs a script. The schemas at the start of `input` are registered first. Its records are produced after the last
 /// statement that changes something, and each is processed in a step of its own.
 ///
-/// Every query reads its topics from the start. A partition is idle once the input has no more records for it.
+/// A query reads its topics from the start unless `auto.offset.reset` is set to `latest`. A partition is idle once the
+/// input has no more records for it.
 pub fn run(script: &str, input: &str, options: Options) -> Result<Report, TestError> {
     let pieces: Vec<Piece<'_>> = syntax::split(script).collect();
     let (report, result) = run_lines(&pieces, &documents::parse(input, "inputs")?.lines, Session::default(), options);
@@ -99,6 +100,8 @@ struct Test {
     expected: usize,
     queries: Vec<Running>,
     selects: usize,
+    /// The length of the log before the records of the input.
+    input_start: Option<usize>,
     /// By topic, the length of the log up to the last record that an assertion has read.
     asserted: BTreeMap<String, usize>,
 }
@@ -118,6 +121,7 @@ impl Test {
         };
         let (before, after) = pieces.split_at(pieces.len() - pieces.iter().rev().take_while(only_reads).count());
         before.iter().try_for_each(|piece| self.execute(piece))?;
+        self.input_start = Some(self.log.len());
         self.feed(records)?;
         after.iter().try_for_each(|piece| self.execute(piece))
     }
@@ -226,8 +230,29 @@ impl Test {
         }
         let mut settings = self.options.settings;
         settings.seed = settings.seed.wrapping_add((self.queries.len() as u64 + 1) << 32);
-        self.queries.push(Running::new(id, plan, settings, self.options.restarts)?);
+        let start = self.start_of(&id, &plan);
+        let mut query = Running::new(id, plan, settings, self.options.restarts)?;
+        query.start = start;
+        self.queries.push(query);
         Ok(())
+    }
+
+    /// Returns where a new query starts to read streams. The records of the input count as later than any statement.
+    fn start_of(&mut self, id: &str, plan: &Plan) -> usize {
+        let end = self.input_start.unwrap_or(self.log.len());
+        let has_records = |topic: &String| self.log[..end].iter().any(|(known, _)| known == topic);
+        let mut sources = plan.inputs.iter().map(|input| &input.source);
+        match self.session.get(OFFSET_RESET) {
+            Some("latest") => return end,
+            None if !plan.is_pull() && sources.any(|it| !it.is_table() && has_records(&it.topic)) => {
+                self.report.warnings.push(format!(
+                    "Query {id} reads earlier records, which a server skips by default. \
+                    SET '{OFFSET_RESET}'='earliest' before it."
+                ));
+            }
+            _ => {}
+        }
+        0
     }
 
     fn select(&mut self, plan: Plan) -> Result<(), TestError> {
@@ -271,6 +296,7 @@ impl Test {
             query.cursor += 1;
             let inputs: Vec<usize> = (0..query.engine.plan().inputs.len())
                 .filter(|it| query.engine.plan().inputs[*it].source.topic == *topic)
+                .filter(|it| query.cursor > query.start || query.engine.plan().inputs[*it].source.is_table())
                 .collect();
             inputs.iter().for_each(|input| query.engine.push(*input, record.clone()));
             let plan = query.engine.plan();

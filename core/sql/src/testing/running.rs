@@ -13,6 +13,8 @@ pub(super) struct Running {
     pub(super) renderer: Option<Renderer>,
     /// The number of the log's records that the query has got.
     pub(super) cursor: usize,
+    /// The position in the log before which it reads only tables.
+    pub(super) start: usize,
     /// The positions in the log of the records that it has written.
     pub(super) written: Vec<usize>,
     pub(super) is_paused: bool,
@@ -37,6 +39,7 @@ impl Running {
             engine,
             renderer,
             cursor: 0,
+            start: 0,
             written: Vec::new(),
             is_paused: false,
             is_finished: false,

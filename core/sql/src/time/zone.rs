@@ -98,8 +98,8 @@ impl Zone {
         BY_REGION.get(region)?.get(season + 3 * usize::from(is_long)).copied()
     }
 
-    /// Converts a local time. As in Java, one that is skipped or repeated gets the offset from before the change, unless
-    /// it is repeated and known to be in standard time.
+    /// Converts a local time. As in Java, one that is skipped or repeated gets the offset from before the change,
+    /// unless it is repeated and known to be in standard time.
     pub(super) fn to_utc(&self, local: i64, is_standard: bool) -> i64 {
         let before = self.offset(local - DAY_MS);
         let after = self.offset(local + DAY_MS);

@@ -18,7 +18,7 @@ use crate::error::CommandError;
 use crate::sql::connection::with_login_hint;
 
 /// The prefixes of the settings that can differ between a query and its replacement.
-const REPLACEABLE_SETTINGS: [&str; 3] = ["errors.", "ksql.functions.", "tidelog."];
+const REPLACEABLE_SETTINGS: [&str; 5] = ["errors.", "ksql.fail.", "ksql.functions.", "ksql.timestamp.", "tidelog."];
 /// The values that mean the same as no value.
 const DEFAULTS: [(&str, &str); 3] =
     [("errors.tolerance", "all"), ("tidelog.engine", "native"), ("tidelog.flink.parallelism", "1")];
