@@ -88,8 +88,7 @@ pub enum Step {
 
 /// Parses a statement, and runs it if it only changes the session.
 pub fn prepare(piece: &Piece<'_>, session: &mut Session) -> Result<Step, Failure> {
-    // Published scripts set the column width of ksqlDB's own shell.
-    if piece.text.split_whitespace().map(str::to_ascii_uppercase).take(2).eq(["SET", "CLI"]) {
+    if piece.is_cli_setting() {
         return Ok(Step::Done);
     }
     let statement = syntax::parse(piece, &session.variables)?;

@@ -14,6 +14,18 @@ pub struct Piece<'a> {
     pub is_terminated: bool,
 }
 
+impl Piece<'_> {
+    /// Returns whether this is `SET CLI`, with which published scripts configure ksqlDB's own shell. It has no effect.
+    pub fn is_cli_setting(&self) -> bool {
+        sets_cli(self.text)
+    }
+}
+
+fn sets_cli(text: &str) -> bool {
+    let mut words = text.split_whitespace();
+    ["SET", "CLI"].iter().all(|wanted| words.next().is_some_and(|word| word.eq_ignore_ascii_case(wanted)))
+}
+
 /// Decodes a file in any encoding that editors use, and converts its line ends to LF.
 pub fn decode(file: &[u8]) -> Result<String, tidelog_text::NotText> {
     Ok(tidelog_text::decode(file)?.replace("\r\n", "\n").replace('\r', "\n"))
@@ -40,11 +52,14 @@ pub fn split(script: &str) -> impl Iterator<Item = Piece<'_>> {
 }
 
 fn statement_length(text: &str) -> usize {
+    let is_cli_setting = sets_cli(text);
     let mut at = 0;
     while let Some(next) = text[at..].chars().next() {
         let rest = &text[at..];
         at += match next {
             ';' => break,
+            // After its name and its value, it needs no semicolon.
+            '\n' if is_cli_setting && at < 200 && text[..at].split_whitespace().nth(3).is_some() => break,
             '\'' | '"' | '`' => quoted_length(rest).unwrap_or(rest.len()),
             '/' if rest.starts_with("/*") => blank_length(rest).unwrap_or(rest.len()),
             _ => blank_length(rest).unwrap_or(next.len_utf8()),

@@ -173,6 +173,9 @@ impl Test {
     }
 
     fn execute(&mut self, piece: &Piece<'_>) -> Result<(), TestError> {
+        if piece.is_cli_setting() {
+            return Ok(());
+        }
         if syntax::is_assertion(piece) {
             return Ok(self.assert(piece)?);
         }
