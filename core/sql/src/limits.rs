@@ -40,5 +40,7 @@ pub(crate) const HISTORY_MS: i64 = 86_400_000;
 pub(crate) const UNMERGED_RESULTS: usize = 1_000;
 /// How far the time of a record may be ahead of the clock and still advance the stream time.
 pub(crate) const CLOCK_SKEW_MS: i64 = 60_000;
-/// How far the time of a record may be ahead of the clock in a windowed query.
+/// How far the time of a record may be ahead of the clock in a windowed query, since its windows use state until then.
+pub(crate) const WINDOW_AHEAD_MS: i64 = 365 * 86_400_000;
+/// How far the time of a record may be ahead of the clock and still make a query emit its windows.
 pub const FUTURE_MS: i64 = 3_600_000;

@@ -88,9 +88,11 @@ fn windows_stay_open_for_an_idle_partition_unless_a_setting_or_the_state_limit_c
 
 #[test]
 fn a_record_from_the_future_does_not_stop_its_key() {
-    for (query, ahead, last) in
-        [(COUNTS, YEAR, r#"{"N":3}"#), (&format!("CREATE TABLE o {MINUTES}"), 1_800_000, r#"{"N":2}"#)]
-    {
+    for (query, ahead, last) in [
+        (COUNTS, YEAR, r#"{"N":3}"#),
+        (&format!("CREATE TABLE o {MINUTES}"), 1_800_000, r#"{"N":2}"#),
+        (&format!("CREATE TABLE o {MINUTES}"), YEAR, r#"{"N":2}"#),
+    ] {
         let mut task = task(query, 1);
         [NOW, NOW + ahead, NOW].into_iter().for_each(|time| task.push(0, 0, time, "x", "{}"));
         let step = task.step();

@@ -13,7 +13,7 @@ use super::records::{PartitionProgress, Progress, Record};
 use super::work::Event;
 use crate::context::Context;
 use crate::format::Registry;
-use crate::limits::{CLOCK_SKEW_MS, IDLE_MS, INPUT_BYTES};
+use crate::limits::{CLOCK_SKEW_MS, FUTURE_MS, IDLE_MS, INPUT_BYTES};
 use crate::plan::{JoinMethod, Plan};
 use crate::value::Value;
 
@@ -154,7 +154,7 @@ impl Inputs {
             is_lookup: plan.joins.iter().any(|join| join.method == JoinMethod::StreamTable),
             has_loaded_tables: progress.has_loaded_tables || !plan.options.loads_tables_first,
             // A record from the future is the usual way to make a query emit its last windows.
-            skew: if plan.has_windows() && !plan.can_close_late() { i64::MAX } else { CLOCK_SKEW_MS },
+            skew: if plan.has_windows() && !plan.can_close_late() { FUTURE_MS } else { CLOCK_SKEW_MS },
             idle_timeout: plan.options.idle_timeout.unwrap_or(IDLE_MS),
             queued_bytes: 0,
             spare: Vec::new(),

@@ -5,7 +5,7 @@ use super::work::Event;
 use crate::context::Context;
 use crate::error::DataError;
 use crate::format::{CodecError, Decoder, KeyWindow, Part, Registry};
-use crate::limits::FUTURE_MS;
+use crate::limits::WINDOW_AHEAD_MS;
 use crate::plan::Input;
 use crate::source::{Role, TimestampColumn};
 use crate::time::{self, Zone};
@@ -131,9 +131,9 @@ impl Reader {
         if time < 0 {
             return Err(DataError::new(format!("the time {time} is before 1970")));
         }
-        if self.refuses_future && time > cx.now.saturating_add(FUTURE_MS) {
+        if self.refuses_future && time > cx.now.saturating_add(WINDOW_AHEAD_MS) {
             return Err(DataError::new(format!(
-                "the time {} is more than an hour ahead of the clock",
+                "the time {} is more than a year ahead of the clock",
                 time::format_timestamp(time)
             )));
         }
