@@ -43,7 +43,9 @@ impl ProducersOracle {
                     let id = ProducerId(header.producer_id);
                     let sequence = (id.0 >= 0).then_some((id, header.producer_epoch, header.base_sequence));
                     let batch = StoredBatch { base: header.base_offset, count: header.record_count, sequence };
-                    self.gaps.seen(topic.topic_id, partition.partition_index, batch);
+                    // The marker of a transaction has a producer, but no sequence.
+                    let numbered = StoredBatch { sequence: sequence.filter(|(.., first)| *first >= 0), ..batch };
+                    self.gaps.seen(topic.topic_id, partition.partition_index, numbered);
                     self.checker.shown(topic.topic_id, partition.partition_index, batch);
                 }
             }
