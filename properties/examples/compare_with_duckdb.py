@@ -17,6 +17,8 @@ Json = Any
 Translation = tuple[str, str]
 
 ORIGIN = "l.topic, l.part, l.pos"
+#: A time from which a record is far ahead of the clock.
+FUTURE = 7_260_000_000_000
 NOTHING_SKIPPED = "SELECT 1 WHERE false"
 AGGREGATES = {
     "COUNT": "count({0})",
@@ -25,23 +27,25 @@ AGGREGATES = {
     "MAX": "max({0})",
     "COUNT_DISTINCT": "count(DISTINCT {0})",
     "TOPK": "coalesce(max({0}, 2), [])",
-    "EARLIEST_BY_OFFSET": "arg_min({0}, l.id)",
-    "LATEST_BY_OFFSET": "arg_max({0}, l.id)",
+    "EARLIEST_BY_OFFSET": "arg_min({0}, [l.seen, l.id])",
+    "LATEST_BY_OFFSET": "arg_max({0}, [l.seen, l.id])",
 }
-#: Decodes the records. `seen` is the largest time so far in a row's partition.
-RECORDS = """
+#: Decodes the records. `seen` is the largest time so far in a row's partition, unless it is in the future.
+RECORDS = f"""
 CREATE OR REPLACE TABLE records AS
 SELECT *, CASE WHEN is_table AND k IS NULL THEN 'null_key'
                WHEN value IS NULL THEN NULL
                WHEN NOT json_valid(value) THEN 'undecodable'
-               WHEN json_type(value, '$.v') NOT IN ('BIGINT', 'UBIGINT', 'NULL') THEN 'undecodable' END AS problem
+               WHEN json_type(value, '$.v') NOT IN ('BIGINT', 'UBIGINT', 'NULL') THEN 'undecodable'
+               WHEN $has_windows AND ts >= {FUTURE} THEN 'invalid_time' END AS problem
 FROM (SELECT r->>0 AS topic, (r->>1)::BIGINT AS part, (r->>2)::BIGINT AS pos, (r->>3)::BIGINT AS ts, r->>4 AS k,
              r->>5 AS value, list_contains($tables::TEXT[], r->>0) AS is_table
       FROM unnest(from_json($records, '["JSON"]')) AS t(r))
 """
-ROWS = """
+ROWS = f"""
 CREATE OR REPLACE TABLE rows AS
-SELECT *, part * 1000000 + pos AS id, max(ts) OVER (PARTITION BY topic, part ORDER BY pos) AS seen,
+SELECT *, part * 1000000 + pos AS id,
+       max(if(ts < {FUTURE}, ts, 0)) OVER (PARTITION BY topic, part ORDER BY pos) AS seen,
        value->>'g' AS g, (value->>'v')::BIGINT AS v, (value->>'w')::BIGINT AS w,
        pos = max(pos) OVER (PARTITION BY topic, k) AS is_latest
 FROM (SELECT * FROM records WHERE problem IS NULL)
@@ -80,6 +84,7 @@ class Query:
         self.filter = expression(tree["filter"]) if self.has_filter else "true"
         self.is_table = [topic["is_table"] for topic in tree["inputs"]]
         self.tables = [topic["name"] for topic in tree["inputs"] if topic["is_table"]]
+        self.has_windows = bool(self.body.get("window") or self.body.get("within"))
         self.names = [topic["name"] for topic in tree["inputs"]]
 
     def rows(self, side: int, condition: str = "true") -> str:
@@ -161,18 +166,17 @@ class Query:
 
     def table_join(self) -> Translation:
         left, right = (self.rows(side, "is_latest") for side in (0, 1))
+        key = expression(self.body["keys"][0])
         rows = f"""SELECT coalesce(l.k, r.k) AS KK, {self.columns()}
-                   FROM {left} l {self.body["kind"]} JOIN {right} r ON l.k = r.k WHERE {self.filter}"""
+                   FROM {left} l {self.body["kind"]} JOIN {right} r ON {key} = r.k WHERE {self.filter}"""
         return rows, NOTHING_SKIPPED
 
     def stream_table_join(self) -> Translation:
         key = expression(self.body["keys"][0])
-        # Of the versions that have the same stream time, the last one counts.
-        versions = f"""(SELECT * FROM rows WHERE topic = '{self.names[1]}'
-                        QUALIFY pos = max(pos) OVER (PARTITION BY k, seen))"""
         is_inner = self.body["kind"] == "INNER"
-        matched = f"""(SELECT l.*, r.id AS version FROM {self.rows(0)} l
-                       ASOF LEFT JOIN {versions} r ON {key} = r.k AND l.seen >= r.seen)"""
+        matched = f"""(SELECT l.*, (SELECT max(r.id) FROM rows r
+                                    WHERE r.topic = '{self.names[1]}' AND r.k = {key} AND r.ts <= l.ts) AS version
+                       FROM {self.rows(0)} l)"""
         rows = f"""SELECT {key} AS KK, {self.columns()}, l.id AS ID, l.ts AS ROWTIME
                    FROM {matched} l {self.body["kind"]} JOIN {self.rows(1)} r ON l.version = r.id WHERE {self.filter}"""
         return rows, f"SELECT {ORIGIN}, 'null_key' FROM {self.rows(0)} l WHERE {is_inner} AND {key} IS NULL"
@@ -185,9 +189,10 @@ class Query:
             key = self.body["keys"][side]["Column"][1]
             source = f"""(SELECT *, {key} AS kk, ts + {ahead + (10**8 if grace is None else grace)} AS open_until
                           FROM {self.rows(side)})"""
-            sides.append(f"(SELECT * FROM {source} WHERE kk IS NULL OR open_until >= seen)")
-            skipped.append(f"SELECT {ORIGIN}, 'late' FROM {source} l WHERE kk IS NOT NULL AND open_until < seen")
-            if kind not in ("FULL", ("LEFT", "RIGHT")[side]):
+            is_preserved = kind in ("FULL", ("LEFT", "RIGHT")[side])
+            sides.append(f"(SELECT * FROM {source} WHERE {is_preserved} OR open_until >= seen)")
+            if not is_preserved:
+                skipped.append(f"SELECT {ORIGIN}, 'late' FROM {source} l WHERE kk IS NOT NULL AND open_until < seen")
                 skipped.append(f"SELECT {ORIGIN}, 'null_key' FROM {source} l WHERE kk IS NULL")
         is_written = f"""{grace is None} OR l.id IS NOT NULL AND r.id IS NOT NULL OR coalesce(l.kk, r.kk) IS NULL
                          OR coalesce(l.open_until, r.open_until) < {WATERMARK}"""
@@ -195,8 +200,9 @@ class Query:
                           greatest(l.ts, r.ts) AS ROWTIME
                    FROM {sides[0]} l {kind} JOIN {sides[1]} r
                      ON l.kk = r.kk AND r.ts BETWEEN l.ts - {before} AND l.ts + {after}
+                     AND l.open_until >= l.seen AND r.open_until >= r.seen
                    WHERE ({is_written}) AND {self.filter}"""
-        return rows, " UNION ALL ".join(skipped)
+        return rows, " UNION ALL ".join(skipped) or NOTHING_SKIPPED
 
 
 def sessions(rows: str, gap: int) -> str:
@@ -217,7 +223,8 @@ def compare(database: Any, case: Json) -> int:
     """Fails unless DuckDB agrees. Returns the number of its rows."""
     query = Query(case["query"])
     rows_sql, skipped_sql = query.translate()
-    database.execute(RECORDS, {"records": json.dumps(case["records"]), "tables": query.tables})
+    parameters = {"records": json.dumps(case["records"]), "tables": query.tables, "has_windows": query.has_windows}
+    database.execute(RECORDS, parameters)
     database.execute(ROWS)
     result = database.execute(rows_sql)
     rows = [dict(zip([column[0] for column in result.description], values)) for values in result.fetchall()]

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `sql-row-missing`, `sql-row-unexpected`, `sql-row-wrong` | The output differs from the evaluation. |
 //! | `sql-row-repeated` | A row of a stream, or a final window, was written more than once. |
+//! | `sql-row-order` | A stream's rows are not in the order of their partition, or in a backlog not in that of time. |
 //! | `sql-key-spread` | A key of a table is in several partitions, so it has no last value. |
 //! | `sql-error-missing`, `sql-error-unexpected` | The error records are not exactly those of the skipped records. |
 

@@ -1,6 +1,9 @@
 //! Compares the SQL engine with the batch evaluator, and checks that the checker notices wrong output.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use proptest::prelude::*;
+use serde_json::Value;
 use tidelog_core::rng::Rng;
 use tidelog_properties::sql::{Arrival, Case, KINDS, Record};
 use tidelog_sql::analyze::{Action, Environment, analyze};
@@ -15,14 +18,15 @@ const START: i64 = 1_700_000_000_000;
 
 fn plan(case: &Case) -> Plan {
     let mut catalog = Catalog::default();
-    let session = Session::default();
+    let mut session = Session::default();
     for piece in syntax::split(&case.statements().concat()) {
         let registry = &mut MemoryRegistry::default();
         let mut environment = Environment { catalog: &catalog, session: &session, registry, now: START, seed: 0 };
-        let analysis = syntax::parse(&piece, &session.variables).and_then(|it| analyze(&it, &mut environment));
-        let action = analysis.unwrap_or_else(|error| panic!("{error}\n{}", piece.text)).action;
-        let Action::Change(change) = action else { panic!("{} changes nothing", piece.text) };
-        change.edits.into_iter().for_each(|edit| catalog.apply(edit));
+        let statement = syntax::parse(&piece, &session.variables).unwrap();
+        match analyze(&statement, &mut environment).unwrap_or_else(|error| panic!("{error}\n{}", piece.text)).action {
+            Action::Change(change) => change.edits.into_iter().for_each(|edit| catalog.apply(edit)),
+            _ => assert!(session.apply(&statement).unwrap(), "{} changes nothing", piece.text),
+        }
     }
     catalog.queries().values().next().unwrap().plan.clone()
 }
@@ -41,6 +45,8 @@ struct Host<'a> {
     offsets: Vec<Vec<i64>>,
     steps: Vec<Step>,
     committed: usize,
+    /// The records of a round wait until every partition has been at its end in that round or a later one.
+    round: u64,
 }
 
 impl<'a> Host<'a> {
@@ -50,8 +56,19 @@ impl<'a> Host<'a> {
         let mut store = MemoryStore::default();
         let engine = Engine::open(plan(case), Progress::default(), settings, &mut store).unwrap();
         let now = Now { wall: START, elapsed: 0 };
-        let mut host =
-            Self { case, rng, engine, settings, store, now, log: vec![], offsets: vec![], steps: vec![], committed: 0 };
+        let mut host = Self {
+            case,
+            rng,
+            engine,
+            settings,
+            store,
+            now,
+            log: vec![],
+            offsets: vec![],
+            steps: vec![],
+            committed: 0,
+            round: 0,
+        };
         host.restart();
         host
     }
@@ -74,6 +91,7 @@ impl<'a> Host<'a> {
         let offset = &mut self.offsets[input][partition as usize];
         let topic = &self.case.inputs()[input].name;
         let from = *offset;
+        self.engine.start_round(self.round);
         let mut rest =
             self.log.iter().filter(|it| it.topic == *topic && it.partition == partition && it.offset >= from);
         for record in rest.by_ref().take(limit) {
@@ -84,6 +102,16 @@ impl<'a> Host<'a> {
         }
         let fetch = if rest.next().is_some() { Fetch::Behind } else { Fetch::AtEnd };
         self.engine.report(input, partition, *offset, fetch, self.now);
+        if fetch == Fetch::AtEnd {
+            self.engine.reach_round(input, partition, self.round);
+        }
+    }
+
+    fn fetch_all(&mut self) {
+        self.round += 1;
+        for (input, topic) in self.case.inputs().iter().enumerate() {
+            (0..topic.partitions).for_each(|partition| self.fetch(input, partition, usize::MAX));
+        }
     }
 
     fn run(&mut self) -> Status {
@@ -94,7 +122,12 @@ impl<'a> Host<'a> {
         let input = self.rng.below(self.offsets.len() as u64) as usize;
         let partition = self.rng.below(self.offsets[input].len() as u64) as u32;
         let limit = self.rng.below(20) as usize;
-        self.fetch(input, partition, limit);
+        self.round += 1;
+        if self.rng.per_mille(250) {
+            self.fetch_all()
+        } else {
+            self.fetch(input, partition, limit)
+        }
         let status = if self.rng.per_mille(700) { self.run() } else { Status::Drained };
         if status == Status::StepFull || self.rng.per_mille(500) {
             self.steps.extend(self.engine.end_step(&mut self.store).unwrap());
@@ -111,9 +144,7 @@ impl<'a> Host<'a> {
     /// Reads everything, and lets all partitions become idle.
     fn finish(&mut self) {
         for _ in 0..2 {
-            for (input, topic) in self.case.inputs().iter().enumerate() {
-                (0..topic.partitions).for_each(|partition| self.fetch(input, partition, usize::MAX));
-            }
+            self.fetch_all();
             self.now.elapsed += IDLE_MS;
         }
         loop {
@@ -163,16 +194,25 @@ fn run(case: &Case, seed: u64, arrival: Arrival) -> Outcome {
     Outcome { output: records.collect(), errors: errors.collect(), inputs: host.log }
 }
 
+/// Returns a case as the simulator draws it, with about `count` records. It is not the second query of a chain.
+fn varied(seed: u64, count: usize) -> Case {
+    let kind = KINDS[(seed % KINDS.len() as u64) as usize];
+    let mut cases = Case::draw_varied(&[kind], seed, "q", START, 3 * count);
+    cases.retain(|case| case.inputs().iter().all(|input| !input.is_derived));
+    cases.pop().unwrap()
+}
+
 proptest! {
     #[test]
     fn engine_equals_the_batch_evaluator_in_any_read_order_and_with_restarts(
         seed: u64,
         count in 1..120_usize,
         arrival in prop::sample::select(vec![Arrival::BeforeQuery, Arrival::Promptly, Arrival::AfterPause]),
+        shares_inputs: bool,
     ) {
-        let case = Case::draw(seed, "q", START, count);
+        let case = if shares_inputs { varied(seed, count) } else { Case::draw(seed, "q", START, count) };
         let Outcome { inputs, output, errors } = run(&case, seed, arrival);
-        let violations = case.check(&inputs, &output, &errors);
+        let violations = case.check_transactional(&inputs, &Vec::from_iter(0..inputs.len() as u64), &output, &errors);
         prop_assert!(violations.is_empty(), "{violations:#?}");
     }
 }
@@ -212,6 +252,33 @@ fn repeated_rows_of_streams_and_final_windows_are_reported() {
 }
 
 #[test]
+fn backlog_that_is_read_one_partition_at_a_time_is_reported() {
+    assert_reported("sql-row-order", "stream", |outcome| {
+        outcome.output.sort_by_key(|record| {
+            let value: Value = serde_json::from_slice(record.value.as_deref().unwrap_or(b"{}")).unwrap();
+            value["ID"].as_i64()
+        });
+    });
+}
+
+#[test]
+fn merged_updates_are_reported_only_without_buffering() {
+    let mut reported = BTreeSet::new();
+    for seed in 0..600 {
+        let case = Case::draw(seed, "q", START, 40);
+        if case.statements().concat().contains("CREATE TABLE q_out") && !reported.contains(case.kind()) {
+            let Outcome { inputs, output, errors } = run(&case, seed, Arrival::BeforeQuery);
+            let last: BTreeMap<_, _> = output.into_iter().map(|record| (record.key.clone(), record)).collect();
+            if !case.check(&inputs, &Vec::from_iter(last.into_values()), &errors).is_empty() {
+                assert!(case.statements().concat().contains("buffering"), "seed {seed}");
+                reported.insert(case.kind());
+            }
+        }
+    }
+    assert_eq!(reported.len(), 7, "{reported:?}");
+}
+
+#[test]
 fn key_of_a_table_in_several_partitions_is_reported() {
     assert_reported("sql-key-spread", "aggregate", |outcome| {
         outcome.output.iter_mut().zip(0..).for_each(|(record, partition)| record.partition = partition);
@@ -228,5 +295,5 @@ fn record_that_is_late_only_by_another_partition_is_reported_unless_its_own_may_
         let violations = case.check(&outcome.inputs, &outcome.output, &outcome.errors);
         violations.iter().any(|violation| violation.kind == "sql-error-unexpected")
     };
-    assert!((0..40).any(is_reported));
+    assert!((0..400).any(is_reported));
 }

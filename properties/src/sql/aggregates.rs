@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::expected::{Columns, Evaluation, Identity};
+use super::expected::{Columns, Evaluation, Identity, row_time};
 use super::query::{Aggregation, Window};
 use super::rows::{self, Row};
 
@@ -30,7 +30,8 @@ fn group<'a>(
 pub(super) fn of_table(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, rows: &[Row]) {
     let current = group(evaluation, aggregation, rows::latest(rows).into_values());
     // As in ksqlDB, a group stays in the result after its last row has left it.
-    for key in group(evaluation, aggregation, rows).into_keys() {
+    for (key, versions) in group(evaluation, aggregation, rows) {
+        evaluation.expected.count_updates(&key, versions.len());
         let members = current.get(&key).map_or(&[][..], Vec::as_slice);
         if aggregation.keeps(members.len()) {
             evaluation.expected.add(Identity::Key(key, None), results(aggregation, members));
@@ -41,7 +42,10 @@ pub(super) fn of_table(evaluation: &mut Evaluation<'_>, aggregation: &Aggregatio
 pub(super) fn of_stream(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, rows: &[Row]) {
     for (key, members) in group(evaluation, aggregation, rows) {
         match aggregation.window {
-            None => expect(evaluation, aggregation, Identity::Key(key, None), &members),
+            None => {
+                evaluation.expected.count_updates(&key, updates(aggregation, members.len()));
+                expect(evaluation, aggregation, Identity::Key(key, None), &members);
+            }
             Some(Window::Time { size, advance }) => {
                 time_windows(evaluation, aggregation, &key, &members, size, advance);
             }
@@ -50,12 +54,17 @@ pub(super) fn of_stream(evaluation: &mut Evaluation<'_>, aggregation: &Aggregati
     }
 }
 
+/// Returns how many values a group has on its way to `count` rows.
+fn updates(aggregation: &Aggregation, count: usize) -> usize {
+    (1..=count).filter(|count| !aggregation.is_final && aggregation.keeps(*count)).count()
+}
+
 fn expect(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, identity: Identity, members: &[&Row]) {
     if !members.is_empty() && aggregation.keeps(members.len()) {
         let mut columns = results(aggregation, members);
         let ids: BTreeSet<i64> = members.iter().map(|row| row.id()).collect();
         columns.insert("IDS".to_owned(), vec![ids.into_iter().collect()]);
-        columns.insert("ROWTIME".to_owned(), vec![members.iter().map(|row| row.time).max().into()]);
+        columns.extend(row_time(members.iter().copied()));
         evaluation.expected.add(identity, columns);
     }
 }
@@ -83,6 +92,8 @@ fn time_windows(
         }
     }
     for (start, candidates) in windows {
+        let certain = candidates.iter().filter(|(_, is_certain)| *is_certain).count();
+        evaluation.expected.count_updates(key, updates(aggregation, certain));
         if aggregation.is_final && closing_time(start) > evaluation.watermark {
             continue;
         }
@@ -121,6 +132,7 @@ fn session_windows(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, k
             }
         }
     }
+    evaluation.expected.count_updates(key, updates(aggregation, accepted.len()));
     for session in sessions(accepted, gap) {
         // A row that is more out of order than the grace period may find that a neighbouring session has closed.
         let may_be_split = session.iter().any(|row| row.time + aggregation.grace < evaluation.latest_watermark(row));
@@ -157,15 +169,14 @@ fn shown_parts<'a>(
 fn results(aggregation: &Aggregation, members: &[&Row]) -> Columns {
     let mut columns = Columns::from([("N".to_owned(), vec![members.len().into()])]);
     for (index, (function, argument)) in aggregation.calls.iter().enumerate() {
-        let values = members.iter().filter_map(|row| Some((row.id(), argument.evaluate([Some(row), None]).as_i64()?)));
-        let by_partition = |id: i64| id / rows::IDS_PER_PARTITION;
-        let values: BTreeMap<i64, i64> = values.collect();
-        let mut sorted: Vec<i64> = values.values().copied().collect();
+        let values = members.iter().filter_map(|row| Some((*row, argument.evaluate([Some(row), None]).as_i64()?)));
+        let values: Vec<(&Row, i64)> = values.collect();
+        let mut sorted: Vec<i64> = values.iter().map(|(_, value)| *value).collect();
         sorted.sort_unstable();
-        // Any partition may have been read first or last.
-        let per_partition = |ordered: Vec<(&i64, &i64)>| {
-            let last: BTreeMap<i64, i64> = ordered.into_iter().map(|(id, value)| (by_partition(*id), *value)).collect();
-            if last.is_empty() { vec![Value::Null] } else { last.into_values().map(Value::from).collect() }
+        // The values of the rows that may have been read first, or last.
+        let outermost = |is_inside: fn(&Row, &Row) -> bool| {
+            let outer = values.iter().filter(|(row, _)| !values.iter().any(|(other, _)| is_inside(row, other)));
+            if values.is_empty() { vec![Value::Null] } else { outer.map(|(_, value)| Value::from(*value)).collect() }
         };
         let allowed = match *function {
             "COUNT" => vec![sorted.len().into()],
@@ -185,8 +196,8 @@ fn results(aggregation: &Aggregation, members: &[&Row]) -> Columns {
                 let count = |value: &Value| all.iter().filter(|other| *other == value).count();
                 vec![all.iter().filter_map(|value| Some((value.as_str()?, count(value)))).collect()]
             }
-            "EARLIEST_BY_OFFSET" => per_partition(values.iter().rev().collect()),
-            "LATEST_BY_OFFSET" => per_partition(values.iter().collect()),
+            "EARLIEST_BY_OFFSET" => outermost(|row, other| other.precedes(row)),
+            "LATEST_BY_OFFSET" => outermost(Row::precedes),
             _ => unreachable!("no query has the aggregate {function}"),
         };
         columns.insert(format!("C{index}"), allowed);

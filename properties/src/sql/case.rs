@@ -40,13 +40,16 @@ impl Case {
     /// times of its `count` records start at `start`, and rise by about 10 ms.
     pub fn draw(seed: u64, name: &str, start: i64, count: usize) -> Self {
         let kind = KINDS[Rng::stream(seed, &[0]).below(KINDS.len() as u64) as usize];
-        Self::draw_kind(kind, seed, name, start, count)
+        Self::draw_one(Drawer::new(seed, true), kind, name, start, count)
     }
 
-    /// Like [`Self::draw`], for one of the [`KINDS`].
+    /// Like [`Self::draw`], for one of the [`KINDS`], and without foreign keys, settings and times in the future.
     pub fn draw_kind(kind: &'static str, seed: u64, name: &str, start: i64, count: usize) -> Self {
         assert!(KINDS.contains(&kind), "{kind} is not a kind of query");
-        let mut drawer = Drawer::new(seed);
+        Self::draw_one(Drawer::new(seed, false), kind, name, start, count)
+    }
+
+    fn draw_one(mut drawer: Drawer, kind: &'static str, name: &str, start: i64, count: usize) -> Self {
         let query = drawer.query(kind, name);
         let records = drawer.records(&query.inputs, start, count);
         Self { kind, name: name.to_owned(), query, records, shares_inputs: false }
@@ -63,14 +66,27 @@ impl Case {
         start: i64,
         count: usize,
     ) -> Vec<Self> {
-        let mut drawer = Drawer::new(seed);
+        Self::draw_many(Drawer::new(seed, false), kinds, name, start, count)
+    }
+
+    /// Like [`Self::draw_with_shared_inputs`], with foreign-key joins, queries that must write every update, and times
+    /// in the future. The table `NAME_in3` also gains a partition. A further case may come first, whose output is an
+    /// input of others.
+    pub fn draw_varied(kinds: &[&'static str], seed: u64, name: &str, start: i64, count: usize) -> Vec<Self> {
+        Self::draw_many(Drawer::new(seed, true), kinds, name, start, count)
+    }
+
+    fn draw_many(mut drawer: Drawer, kinds: &[&'static str], name: &str, start: i64, count: usize) -> Vec<Self> {
         let inputs = drawer.share_inputs(name);
         let records = drawer.records(&inputs, start, count);
-        let case = |(index, &kind)| {
+        let case = |kind, name, query| Self { kind, name, query, records: records.clone(), shares_inputs: true };
+        let relay = drawer.relay(format!("{name}_out")).map(|query| case("stream", name.to_owned(), query));
+        let others = kinds.iter().enumerate().map(|(index, &kind)| {
             let name = format!("{name}{index}");
-            Self { kind, query: drawer.query(kind, &name), name, records: records.clone(), shares_inputs: true }
-        };
-        kinds.iter().enumerate().map(case).collect()
+            let query = drawer.query(kind, &name);
+            case(kind, name, query)
+        });
+        relay.into_iter().chain(others).collect()
     }
 
     /// Returns one of the [`KINDS`].
@@ -83,9 +99,10 @@ impl Case {
         self.query.is_table() || !matches!(self.query.body, Body::Project { .. })
     }
 
-    /// Returns the declaration of each input, and then the query. The query must read its streams from their start.
+    /// Returns the declaration of each input that no query writes, the settings, and then the query. The query must
+    /// read its streams from their start.
     pub fn statements(&self) -> Vec<String> {
-        let declare = |Topic { name, partitions, is_table }: &Topic| {
+        let declare = |Topic { name, partitions, is_table, .. }: &Topic| {
             let (kind, key) = if *is_table { ("TABLE", "PRIMARY KEY") } else { ("STREAM", "KEY") };
             let partitions = if self.shares_inputs { String::new() } else { format!("PARTITIONS={partitions}, ") };
             // Compaction would remove records that the query has read before the checker can.
@@ -97,7 +114,8 @@ impl Case {
         let kind = if self.query.is_table() { "TABLE" } else { "STREAM" };
         let output = self.output_topic();
         let query = format!("CREATE {kind} {output} WITH (KAFKA_TOPIC='{output}') AS {};", self.query.select());
-        self.inputs().iter().map(declare).chain([query]).collect()
+        let setting = self.query.is_unbuffered.then(|| "SET 'cache.max.bytes.buffering'='0';".to_owned());
+        self.inputs().iter().filter(|input| !input.is_derived).map(declare).chain(setting).chain([query]).collect()
     }
 
     /// Returns the topics that the query reads.
@@ -124,7 +142,7 @@ impl Case {
     }
 
     /// Like [`Self::check`], for inputs that were committed in consecutive transactions. `transactions` has the number
-    /// of each record's transaction, which leaves a stream's row fewer versions of a table's row to meet.
+    /// of each record's transaction, or `u64::MAX` if it is unknown. That leaves fewer orders to read them in.
     pub fn check_transactional(
         &self,
         inputs: &[Record],
@@ -134,8 +152,8 @@ impl Case {
     ) -> Vec<DetailedViolation> {
         let observed = Observed::new(&self.query, output, errors);
         let origins = inputs.iter().map(|record| (record.topic.clone(), record.partition, record.offset));
-        let witness =
-            Witness { transactions: origins.zip(transactions.iter().copied()).collect(), ..observed.witness() };
+        let transactions = origins.zip(transactions.iter().copied()).collect();
+        let witness = Witness { transactions, ..observed.witness() };
         check::compare(&self.query, &evaluate(&self.query, inputs, &witness), &observed)
     }
 

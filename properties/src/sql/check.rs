@@ -19,6 +19,10 @@ pub(super) struct Observed {
     partitions: BTreeMap<Identity, BTreeSet<u32>>,
     /// The problems that are reported for each record.
     skipped: BTreeMap<Origin, Vec<String>>,
+    /// The number of values of each key, in all its windows.
+    updates: BTreeMap<String, usize>,
+    /// The ids of the rows in each partition.
+    sequences: BTreeMap<u32, Vec<i64>>,
 }
 
 impl Observed {
@@ -29,6 +33,9 @@ impl Observed {
         for record in output {
             let (key, window) = split_key(record.key.as_deref(), aggregation.and_then(|it| it.window));
             let columns = columns(record, key.as_deref());
+            *observed.updates.entry(key.clone().unwrap_or_default()).or_default() +=
+                usize::from(record.value.is_some());
+            observed.sequences.entry(record.partition).or_default().extend(columns["ID"].as_i64());
             let identity = match &record.value {
                 _ if query.is_table() => Identity::Key(key.unwrap_or_else(|| "a null key".to_owned()), window),
                 Some(_) => Identity::Ids([columns["ID"].as_i64(), columns["ID_R"].as_i64()]),
@@ -62,6 +69,7 @@ impl Observed {
             has_output: true,
             late: late.map(|(origin, _)| origin.clone()).collect(),
             rows: self.rows.iter().map(|(identity, rows)| (identity.clone(), ids(&rows[0]))).collect(),
+            sequences: self.sequences.clone(),
             ..Witness::default()
         }
     }
@@ -112,6 +120,18 @@ pub(super) fn compare(query: &Query, expected: &Expected, observed: &Observed) -
             let sentence = format!("The output of a query {verb} {}.", describe(identity));
             report(kind, sentence, json!(allowed.forms).to_string(), json!(rows).to_string());
         }
+    }
+    for (key, least) in &expected.updates {
+        let found = observed.updates.get(key).unwrap_or(&0);
+        if query.is_unbuffered && found < least {
+            let sentence = format!("The output of a query without buffering lacks updates of the key \"{key}\".");
+            report("sql-row-missing", sentence, format!("at least {least} values"), found.to_string());
+        }
+    }
+    if let Some([first, second]) = expected.misplaced {
+        let sentence =
+            format!("A query wrote the row of the record {first} before that of the earlier record {second}.");
+        report("sql-row-order", sentence, format!("{second}, {first}"), format!("{first}, {second}"));
     }
     for (identity, partitions) in observed.partitions.iter().filter(|(_, partitions)| partitions.len() > 1) {
         let sentence = format!("A query wrote {} to several partitions.", describe(identity));

@@ -10,7 +10,7 @@ use tidelog_core::rng::Rng;
 
 use super::expr::Expr;
 use super::query::{Aggregation, Body, Join, Query, Window};
-use super::rows::{Record, Topic};
+use super::rows::{FUTURE, Record, Topic};
 
 /// The most milliseconds by which a record is out of order.
 const DISORDER_MAX: i64 = 400;
@@ -27,20 +27,50 @@ pub(super) struct Drawer {
     inputs: u64,
     /// The two streams and two tables that all queries read. Without them, each query has its own inputs.
     shared: Vec<Topic>,
+    /// Whether to draw foreign keys, unbuffered queries, times in the future, and tables that gain a partition. Without
+    /// it, a seed gives the cases that saved runs of the simulator expect.
+    is_varied: bool,
+    /// The result of an earlier query, which may replace a shared stream.
+    relay: Option<Topic>,
 }
 
 impl Drawer {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { rng: Rng::stream(seed, &[1]), inputs: 1, shared: Vec::new() }
+    pub(super) fn new(seed: u64, is_varied: bool) -> Self {
+        Self { rng: Rng::stream(seed, &[1]), inputs: 1, shared: Vec::new(), is_varied, relay: None }
     }
 
     /// Makes the following queries share their inputs, and returns those.
     pub(super) fn share_inputs(&mut self, name: &str) -> Vec<Topic> {
         for (index, choices) in [[1, 2, 3], [2, 2, 3], [1, 2, 2], [1, 1, 2]].iter().enumerate() {
-            let partitions = self.pick(choices);
-            self.shared.push(Topic { name: format!("{name}_in{index}"), partitions, is_table: index >= 2 });
+            let is_growing_table = self.is_varied && index == 3;
+            let partitions = self.pick(choices) + u32::from(is_growing_table);
+            let grows = index == 1 || is_growing_table;
+            self.shared.push(Topic {
+                name: format!("{name}_in{index}"),
+                partitions,
+                is_table: index >= 2,
+                is_derived: false,
+                grows,
+            });
         }
         self.shared.clone()
+    }
+
+    /// May return a query that gives the second shared stream a new key, and writes `output` for the following queries.
+    pub(super) fn relay(&mut self, output: String) -> Option<Query> {
+        if !self.is_varied || self.percent(30) {
+            return None;
+        }
+        self.relay = Some(Topic {
+            name: output,
+            partitions: self.pick(&[1, 2]),
+            is_table: false,
+            is_derived: true,
+            grows: false,
+        });
+        let key = Expr::Call("COALESCE", vec![Expr::Column(0, "g"), Expr::Column(0, "k")]);
+        let body = Body::Project { partition_by: Some(key), columns: self.columns() };
+        Some(Query { inputs: vec![self.shared[1].clone()], filter: None, body, is_unbuffered: false, is_relay: true })
     }
 
     fn pick<T: Copy>(&mut self, items: &[T]) -> T {
@@ -120,20 +150,33 @@ impl Drawer {
         let first = if self.shared.is_empty() { 0 } else { self.pick(&[0, 1]) };
         for (index, is_table) in tables.iter().enumerate() {
             let partitions = self.pick(&[1, 2, 2, 3, 3, 4]);
-            let own = Topic { name: format!("{name}_in{index}"), partitions, is_table: *is_table };
+            let own = Topic {
+                name: format!("{name}_in{index}"),
+                partitions,
+                is_table: *is_table,
+                is_derived: false,
+                grows: false,
+            };
             inputs.push(self.shared.get(2 * usize::from(*is_table) + (first + index) % 2).cloned().unwrap_or(own));
         }
+        if let Some(relay) = self.relay.clone()
+            && !tables[0]
+            && self.percent(35)
+        {
+            inputs[0] = relay;
+        }
+        let is_unbuffered = self.is_varied && self.percent(40);
         let filter = self.percent(40).then(|| self.condition(2));
         let body = match kind {
             "stream" => Body::Project { partition_by: self.percent(50).then(|| self.text()), columns: self.columns() },
             "table" => Body::Project { partition_by: None, columns: self.columns() },
             _ if tables.len() == 2 => Body::Join(self.join(tables)),
-            _ => Body::Aggregate(self.aggregation(kind)),
+            _ => Body::Aggregate(self.aggregation(kind, is_unbuffered)),
         };
-        Query { inputs, filter, body }
+        Query { inputs, filter, body, is_unbuffered, is_relay: false }
     }
 
-    fn aggregation(&mut self, kind: &str) -> Aggregation {
+    fn aggregation(&mut self, kind: &str, is_unbuffered: bool) -> Aggregation {
         let functions: &[&str] = if kind == "table-aggregate" { &TABLE_FUNCTIONS } else { &STREAM_FUNCTIONS };
         let mut calls = vec![("SUM", Expr::Column(0, "v"))];
         if self.shared.is_empty() {
@@ -154,9 +197,11 @@ impl Drawer {
         };
         let has_large_groups = kind == "aggregate" && self.shared.is_empty();
         let limit = if has_large_groups { self.pick(&[5, 15, 25]) } else { self.pick(&[2, 3]) };
+        // With HAVING, the number of updates of these would depend on the order of the partitions.
+        let is_counted = is_unbuffered && matches!(kind, "session" | "table-aggregate");
         Aggregation {
             key: self.text(),
-            having: self.percent(30).then(|| (self.pick(&["<", ">="]), limit)),
+            having: (self.percent(30) && !is_counted).then(|| (self.pick(&["<", ">="]), limit)),
             grace: self.pick(&[0, 10, 40, 100]),
             is_final: window.is_some() && self.percent(50),
             calls,
@@ -165,15 +210,21 @@ impl Drawer {
     }
 
     fn join(&mut self, tables: &[bool]) -> Join {
-        let kinds: &[&str] =
-            if tables[0] == tables[1] { &["INNER", "LEFT", "RIGHT", "FULL"] } else { &["INNER", "LEFT"] };
-        let keys = [0, 1].map(|input| Expr::Column(input, if tables[input] { "k" } else { self.pick(&["k", "g"]) }));
+        let has_foreign_key = self.is_varied && tables[0] && self.percent(60);
+        let is_symmetric = tables[0] == tables[1] && !has_foreign_key;
+        let kinds: &[&str] = if is_symmetric { &["INNER", "LEFT", "RIGHT", "FULL"] } else { &["INNER", "LEFT"] };
+        let mut keys =
+            [0, 1].map(|input| Expr::Column(input, if tables[input] { "k" } else { self.pick(&["k", "g"]) }));
+        if has_foreign_key {
+            keys[0] = Expr::Column(0, "g");
+        }
         let within = (!tables[1]).then(|| [self.pick(&[0, 15, 40]), self.pick(&[0, 15, 40])]);
         let grace = (within.is_some() && self.percent(80)).then(|| self.pick(&[0, 10, 40, 100]));
         Join { kind: self.pick(kinds), keys, within, grace, columns: self.columns() }
     }
 
-    /// Returns records whose times rise by about 10 ms, with some disorder.
+    /// Returns records whose times rise by about 10 ms, with some disorder. Inputs that do not grow may have times in
+    /// the future.
     pub(super) fn records(&mut self, inputs: &[Topic], start: i64, count: usize) -> Vec<Record> {
         let keys = self.pick(&[2, 4, 8]);
         let jitter = self.pick(&[0, 10, 30]);
@@ -183,6 +234,8 @@ impl Drawer {
         let records_per_key = if is_shared { self.pick(&[6, 12, 24]) } else { usize::MAX };
         // Multiples of 5 often fall exactly on the bounds of windows.
         let steps = if is_shared { [0, 0, 0, 0, 1, 4, 5, 10] } else { [0, 1, 4, 5, 5, 10, 15, 40] };
+        let has_future = self.is_varied && self.percent(40);
+        let mut grown_at = time;
         let mut records: Vec<Record> = Vec::new();
         for index in 0..count {
             time += self.pick(&steps);
@@ -191,23 +244,35 @@ impl Drawer {
             let oldest = (index / records_per_key) as u64;
             let keys = if is_shared && self.percent(10) { 0..oldest + keys } else { oldest..oldest + keys };
             let key = keys.start + self.rng.below(keys.end - keys.start);
-            let is_growing = is_shared && index < count / 2 && *topic == inputs[1];
-            let partitions = topic.partitions - u32::from(is_growing);
-            // A key of a table must stay in one partition to have a last value.
+            let partitions = topic.partitions - u32::from(topic.grows && index < count / 2);
             let partition = if topic.is_table { key } else { self.rng.below(12) } as u32 % partitions;
             let previous = records.iter().rfind(|record| record.topic == topic.name && record.partition == partition);
             let mut timestamp = time - delay;
             if is_shared && index >= count * 9 / 10 {
                 let times = records.iter().filter(|record| record.topic == topic.name).map(|record| record.timestamp);
-                timestamp = times.max().unwrap_or(time) - self.between(0, DISORDER_MAX / 2);
+                timestamp =
+                    times.filter(|time| *time < FUTURE).max().unwrap_or(time) - self.between(0, DISORDER_MAX / 2);
+            }
+            // A key of a table has a last value only if its records in a new partition are later than its other ones.
+            if index < count / 2 {
+                grown_at = time + 1;
+            } else if topic.grows && topic.is_table {
+                timestamp = timestamp.max(grown_at);
+            }
+            let offset = previous.map_or(0, |record| record.offset + 1);
+            let key = self.percent(95).then(|| format!("k{key}").into_bytes());
+            let value = self.value(keys, topic.is_table);
+            // The time of a null value identifies it in the output.
+            if has_future && !topic.grows && value.is_some() && self.percent(3) {
+                timestamp += FUTURE;
             }
             records.push(Record {
                 topic: topic.name.clone(),
                 partition,
-                offset: previous.map_or(0, |record| record.offset + 1),
+                offset,
                 timestamp,
-                key: self.percent(95).then(|| format!("k{key}").into_bytes()),
-                value: self.value(keys, topic.is_table),
+                key,
+                value,
                 ..Record::default()
             });
         }

@@ -13,11 +13,13 @@ use super::{aggregates, joins};
 /// Returns the results that are allowed for these records, given the choices that the query has shown in `witness`.
 pub(super) fn evaluate(query: &Query, records: &[Record], witness: &Witness) -> Expected {
     let mut skipped = BTreeMap::new();
-    let inputs: Vec<Vec<Row>> = query.inputs.iter().map(|topic| rows::read(topic, records, &mut skipped)).collect();
+    let inputs: Vec<Vec<Row>> =
+        query.inputs.iter().map(|topic| rows::read(query, topic, records, witness, &mut skipped)).collect();
     let streams = inputs.iter().zip(&query.inputs).filter(|(_, topic)| !topic.is_table);
-    let watermark = streams.flat_map(|(rows, _)| rows).map(|row| row.time).max().unwrap_or(i64::MIN);
+    let streams: Vec<&Row> = streams.flat_map(|(rows, _)| rows).collect();
+    let watermark = streams.iter().map(|row| row.time).max().unwrap_or(i64::MIN);
     let mut evaluation =
-        Evaluation { query, witness, watermark, expected: Expected { skipped, ..Expected::default() } };
+        Evaluation { query, witness, watermark, streams, expected: Expected { skipped, ..Expected::default() } };
     let rows = &inputs[0];
     match (&query.body, query.inputs[0].is_table) {
         (Body::Project { columns, .. }, true) => project_table(&mut evaluation, columns, rows),
@@ -36,6 +38,10 @@ pub(super) fn evaluate(query: &Query, records: &[Record], witness: &Witness) -> 
 }
 
 fn project_table(evaluation: &mut Evaluation<'_>, columns: &[Expr], rows: &[Row]) {
+    for row in rows.iter().filter(|row| !row.is_tombstone()) {
+        let is_written = evaluation.query.passes([Some(row), None]);
+        evaluation.expected.count_updates(row.key.as_str().unwrap_or_default(), is_written.into());
+    }
     for (key, row) in rows::latest(rows) {
         if evaluation.query.passes([Some(row), None]) {
             evaluation.expected.add(Identity::Key(key.to_owned(), None), table_row(key, columns, [Some(row), None]));
@@ -44,6 +50,13 @@ fn project_table(evaluation: &mut Evaluation<'_>, columns: &[Expr], rows: &[Row]
 }
 
 fn project_stream(evaluation: &mut Evaluation<'_>, partition_by: Option<&Expr>, columns: &[Expr], rows: &[Row]) {
+    let by_id: BTreeMap<i64, &Row> = rows.iter().map(|row| (row.id(), row)).collect();
+    evaluation.expected.misplaced = evaluation.witness.sequences.values().find_map(|ids| {
+        let written: Vec<&Row> = ids.iter().filter_map(|id| by_id.get(id).copied()).collect();
+        written.iter().enumerate().find_map(|(index, row)| {
+            written[index..].iter().find(|later| later.precedes(row)).map(|later| [row.id(), later.id()])
+        })
+    });
     for row in rows {
         let pair = [Some(row), None];
         let key = partition_by.map_or_else(|| row.key.clone(), |key| key.evaluate(pair));

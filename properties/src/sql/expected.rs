@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::expr::{Expr, Pair};
 use super::query::Query;
-use super::rows::{Arrival, Origin, Row};
+use super::rows::{Arrival, FUTURE, Origin, Row};
 
 /// The identity that distinguishes a row of the output from the others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -42,11 +42,19 @@ pub(super) struct Expected {
     pub(super) rows: BTreeMap<Identity, Allowed>,
     /// The problem of each skipped record.
     pub(super) skipped: BTreeMap<Origin, &'static str>,
+    /// The least number of values that an unbuffered query writes for each key of a table, in all its windows.
+    pub(super) updates: BTreeMap<String, usize>,
+    /// The ids of two records whose rows are in one partition of the output in this order, although they must not be.
+    pub(super) misplaced: Option<[i64; 2]>,
 }
 
 impl Expected {
     pub(super) fn add(&mut self, identity: Identity, columns: Columns) {
         self.allow(identity, vec![columns], true);
+    }
+
+    pub(super) fn count_updates(&mut self, key: &str, count: usize) {
+        *self.updates.entry(key.to_owned()).or_default() += count;
     }
 
     pub(super) fn allow(&mut self, identity: Identity, forms: Vec<Columns>, is_required: bool) {
@@ -71,6 +79,8 @@ pub(super) struct Witness {
     pub(super) rows: BTreeMap<Identity, BTreeSet<i64>>,
     /// The number of the transaction of each input record, if it is known.
     pub(super) transactions: BTreeMap<Origin, u64>,
+    /// For each partition of a stream's output, the ids of its rows in their order.
+    pub(super) sequences: BTreeMap<u32, Vec<i64>>,
 }
 
 /// An evaluation in progress.
@@ -79,13 +89,22 @@ pub(super) struct Evaluation<'a> {
     pub(super) witness: &'a Witness,
     /// The last watermark, which is the largest time of all streams.
     pub(super) watermark: i64,
+    /// The rows of all streams.
+    pub(super) streams: Vec<&'a Row>,
     pub(super) expected: Expected,
 }
 
 impl Evaluation<'_> {
-    /// Returns the largest watermark at which a row may be processed. Its partition holds it back unless it was idle.
+    /// Returns the largest watermark at which a row may be processed. Its partition holds it back unless it was idle or
+    /// did not exist. Other queries than those that emit on close wait for an idle one for longer than any input lasts.
     pub(super) fn latest_watermark(&self, row: &Row) -> i64 {
-        if row.arrival == Arrival::AfterPause { self.watermark } else { row.stream_time }
+        let (topic, partition, _) = &row.origin;
+        let is_added = self.query.inputs.iter().any(|input| input.name == *topic && input.is_added(*partition));
+        if row.arrival != Arrival::AfterPause || !self.query.emits_on_close() && !is_added {
+            return row.stream_time;
+        }
+        let earlier = self.streams.iter().filter(|other| !row.is_visible_to(other));
+        earlier.map(|other| other.stream_time).fold(row.stream_time, i64::max)
     }
 
     pub(super) fn skip(&mut self, row: &Row, problem: &'static str) {
@@ -114,6 +133,13 @@ pub(super) fn table_row(key: &str, columns: &[Expr], rows: Pair<'_>) -> Columns 
 /// The time of the row is the later one of the pair.
 pub(super) fn stream_row(key: Value, columns: &[Expr], rows: Pair<'_>) -> Columns {
     let mut row = projected(key, columns, rows);
-    row.insert("ROWTIME".to_owned(), vec![rows.iter().flatten().map(|row| row.time).max().into()]);
+    row.extend(row_time(rows.into_iter().flatten()));
     row
+}
+
+/// Returns the column with the latest time of some rows. For a time in the future, the result may have any that its
+/// topic accepts.
+pub(super) fn row_time<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Option<(String, Vec<Value>)> {
+    let time = rows.into_iter().map(|row| row.time).max()?;
+    (time < FUTURE).then(|| ("ROWTIME".to_owned(), vec![time.into()]))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::expected::{Columns, Evaluation, Identity, Witness, stream_row, table_row};
+use super::expected::{Columns, Evaluation, Identity, row_time, stream_row, table_row};
 use super::expr::Pair;
 use super::query::Join;
-use super::rows::{self, Arrival, Row};
+use super::rows::{self, Row};
 
 /// Without GRACE PERIOD, the grace is nearly a day, which is far longer than any drawn input.
 const DEFAULT_GRACE: i64 = 80_000_000;
@@ -24,8 +24,16 @@ fn key(join: &Join, input: usize, row: &Row) -> Value {
 pub(super) fn two_tables(evaluation: &mut Evaluation<'_>, join: &Join, inputs: [&[Row]; 2]) {
     let tables = inputs.map(rows::latest);
     let keys: BTreeSet<&str> = tables.iter().flat_map(|table| table.keys().copied()).collect();
+    for (input, rows) in inputs.into_iter().enumerate() {
+        let is_written = join.keeps_unmatched(input) && evaluation.query.filter.is_none();
+        for row in rows.iter().filter(|row| is_written && !row.is_tombstone()) {
+            evaluation.expected.count_updates(row.key.as_str().unwrap_or_default(), 1);
+        }
+    }
     for key in keys {
-        let pair = tables.each_ref().map(|table| table.get(key).copied());
+        let left = tables[0].get(key).copied();
+        let right_key = if join.has_foreign_key() { join.keys[0].evaluate([left, None]) } else { key.into() };
+        let pair = [left, right_key.as_str().and_then(|key| tables[1].get(key).copied())];
         let is_joined = (0..2).all(|input| pair[input].is_some() || join.keeps_unmatched(1 - input));
         if is_joined && evaluation.query.passes(pair) {
             evaluation.expected.add(Identity::Key(key.to_owned(), None), table_row(key, &join.columns, pair));
@@ -44,33 +52,25 @@ pub(super) fn stream_and_table(evaluation: &mut Evaluation<'_>, join: &Join, str
             let pair = [Some(row), version.filter(|version| !version.is_tombstone())];
             let is_present = (pair[1].is_some() || join.keeps_unmatched(0)) && evaluation.query.passes(pair);
             let mut columns = stream_row(key.clone(), &join.columns, pair);
-            columns.insert("ROWTIME".to_owned(), vec![row.time.into()]);
+            columns.remove("ROWTIME");
+            columns.extend(row_time([row]));
             is_present.then_some(columns)
         };
-        let results: Vec<Option<Columns>> =
-            versions(row, &key, table, evaluation.witness).into_iter().map(result).collect();
+        let results: Vec<Option<Columns>> = versions(row, &key, table).into_iter().map(result).collect();
         let is_required = results.iter().all(Option::is_some);
         evaluation.expected.allow(Identity::of(alone(0, row)), results.into_iter().flatten().collect(), is_required);
     }
 }
 
-/// Returns the versions of a table's row that a stream's row may meet. Each side waits until the other has passed its
-/// stream time or is at its end, and a partition is not at its end before a record that is older than the query, or
-/// that was committed before the other side's record.
-fn versions<'a>(row: &Row, key: &Value, table: &'a [Row], witness: &Witness) -> Vec<Option<&'a Row>> {
-    let transaction = |row: &Row| witness.transactions.get(&row.origin);
-    let precedes = |first: &Row, second: &Row| transaction(first).is_some_and(|it| Some(it) < transaction(second));
+/// Returns the versions of a table's row that a stream's row may meet: the last one that is valid at its time, among
+/// those that the query has read.
+fn versions<'a>(row: &Row, key: &Value, table: &'a [Row]) -> Vec<Option<&'a Row>> {
     let mut versions = vec![None];
-    for version in table.iter().filter(|version| version.key == *key) {
-        let is_earlier = version.stream_time <= row.stream_time;
-        let is_awaited = version.stream_time <= row.time && precedes(version, row);
-        if is_awaited || is_earlier && version.arrival == Arrival::BeforeQuery {
+    for version in table.iter().filter(|version| version.key == *key && version.time <= row.time) {
+        if version.is_visible_to(row) {
             versions.clear();
         }
-        let waits = row.arrival == Arrival::Promptly && version.time > row.stream_time && precedes(row, version);
-        if is_earlier || row.arrival != Arrival::BeforeQuery && !waits {
-            versions.push(Some(version));
-        }
+        versions.push(Some(version));
     }
     versions
 }
@@ -106,7 +106,11 @@ fn store<'a>(
             expect(evaluation, join, Value::Null, alone(input, row), true);
         } else if key.is_null() {
             evaluation.skip(row, "null_key");
-        } else if !evaluation.skip_if_late(row, open_until < row.stream_time, open_until < arrived_by) {
+        } else if join.keeps_unmatched(input) && open_until < row.stream_time {
+            expect(evaluation, join, key, alone(input, row), true);
+        } else if join.keeps_unmatched(input)
+            || !evaluation.skip_if_late(row, open_until < row.stream_time, open_until < arrived_by)
+        {
             stored.push(Stored {
                 row,
                 key,
@@ -142,7 +146,7 @@ pub(super) fn two_streams(
             }
             let pair = [Some(left.row), Some(right.row)];
             // Otherwise the window of one row may have closed before the other arrived.
-            let is_certain = left.open_until >= right.arrived_by && right.open_until >= left.arrived_by;
+            let is_certain = left.open_until.min(right.open_until) >= left.arrived_by.max(right.arrived_by);
             let has_occurred = is_certain || evaluation.witness.rows.contains_key(&Identity::of(pair));
             let is_hidden = !evaluation.query.passes(pair);
             expect(evaluation, join, left.key.clone(), pair, is_certain);

@@ -11,6 +11,10 @@ pub(super) struct Query {
     pub(super) inputs: Vec<Topic>,
     pub(super) filter: Option<Expr>,
     pub(super) body: Body,
+    /// Whether it has `cache.max.bytes.buffering=0`, and so must write every update of a table.
+    pub(super) is_unbuffered: bool,
+    /// Whether the result also has the columns of an input, so that other drawn queries can read it.
+    pub(super) is_relay: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -64,6 +68,22 @@ impl Query {
         self.inputs[0].is_table || matches!(self.body, Body::Aggregate(_))
     }
 
+    pub(super) fn has_windows(&self) -> bool {
+        matches!(
+            self.body,
+            Body::Aggregate(Aggregation { window: Some(_), .. }) | Body::Join(Join { within: Some(_), .. })
+        )
+    }
+
+    /// Returns whether it writes rows when a window closes, and so cannot wait for an idle partition.
+    pub(super) fn emits_on_close(&self) -> bool {
+        match &self.body {
+            Body::Project { .. } => false,
+            Body::Aggregate(aggregation) => aggregation.is_final,
+            Body::Join(join) => join.kind != "INNER" && join.grace.is_some(),
+        }
+    }
+
     pub(super) fn select(&self) -> String {
         let filter = self.filter.as_ref().map(|filter| format!(" WHERE {filter}")).unwrap_or_default();
         let streams = self.inputs.iter().enumerate().filter(|(_, topic)| !topic.is_table);
@@ -78,12 +98,14 @@ impl Query {
                 format!("SELECT l.k AS KK, {} {from}{filter}", values(columns))
             }
             Body::Project { partition_by: Some(key), columns } => {
-                format!("SELECT {key} AS KK, {} {from}{filter} PARTITION BY {key}", values(columns))
+                let names = if self.is_relay { "k, l.g AS g, l.v AS v, l.w AS w" } else { "KK" };
+                format!("SELECT {key} AS {names}, {} {from}{filter} PARTITION BY {key}", values(columns))
             }
             Body::Aggregate(aggregation) => aggregation.select(&from, &filter, self.inputs[0].is_table),
             Body::Join(join) => {
                 let clause = join.clause(&self.inputs[1].name);
-                format!("SELECT {} AS KK, {} {from} {clause}{filter}", join.key(), values(&join.columns))
+                let key = if self.inputs[0].is_table && join.has_foreign_key() { "l.k".to_owned() } else { join.key() };
+                format!("SELECT {key} AS KK, {} {from} {clause}{filter}", values(&join.columns))
             }
         }
     }
@@ -131,6 +153,10 @@ impl Join {
     /// Whether a row of this input is in the result without a match.
     pub(super) fn keeps_unmatched(&self, input: usize) -> bool {
         self.kind == "FULL" || self.kind == ["LEFT", "RIGHT"][input]
+    }
+
+    pub(super) fn has_foreign_key(&self) -> bool {
+        !self.keys[0].uses_only_the_key()
     }
 
     fn key(&self) -> String {

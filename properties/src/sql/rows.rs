@@ -5,8 +5,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::expected::Witness;
+use super::query::Query;
+
 /// A record's id is its partition times this number, plus its offset.
 pub(super) const IDS_PER_PARTITION: i64 = 1_000_000;
+/// A time that is far ahead of every clock, in the year 2200.
+pub(super) const FUTURE: i64 = 7_260_000_000_000;
 
 /// An input of a query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -18,6 +23,17 @@ pub struct Topic {
     pub partitions: u32,
     /// Whether it is declared as a table.
     pub is_table: bool,
+    /// Whether another drawn query writes it.
+    pub is_derived: bool,
+    /// Whether the first half of the drawn records leaves out its last partition, so that it can be added later.
+    pub grows: bool,
+}
+
+impl Topic {
+    /// Returns whether a partition may be added while the query runs.
+    pub fn is_added(&self, partition: u32) -> bool {
+        self.grows && partition + 1 == self.partitions
+    }
 }
 
 /// When an input record was committed. The later the variant, the more results are allowed.
@@ -26,7 +42,7 @@ pub struct Topic {
 pub enum Arrival {
     /// Before the query was created.
     BeforeQuery,
-    /// Later, but before its partition could become idle. A stream-table join may have found the partition at its end.
+    /// Later, but before its partition could become idle. The query may have found the partition at its end.
     Promptly,
     /// At any time. The watermark may have moved on without its partition.
     #[default]
@@ -55,10 +71,14 @@ pub(super) type Origin = (String, u32, i64);
 pub(super) struct Row {
     pub(super) origin: Origin,
     pub(super) time: i64,
-    /// The largest time in its partition, up to and including this row.
+    /// The largest time in its partition, up to and including this row. Times in the future do not count.
     pub(super) stream_time: i64,
     /// The latest arrival in its partition, up to and including this row.
     pub(super) arrival: Arrival,
+    /// The number of its transaction, if it is known.
+    pub(super) transaction: Option<u64>,
+    /// The transactions with a lower number had ended before the query could read it.
+    pub(super) follows: u64,
     pub(super) key: Value,
     /// An object, or null for a tombstone.
     pub(super) value: Value,
@@ -76,10 +96,29 @@ impl Row {
     pub(super) fn is_tombstone(&self) -> bool {
         self.value.is_null()
     }
+
+    /// Returns whether a query reads this row before another one of its topic, in every allowed order.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        if self.origin.1 == other.origin.1 {
+            return self.origin.2 < other.origin.2;
+        }
+        self.stream_time < other.stream_time && self.is_visible_to(other)
+    }
+
+    /// Returns whether it was committed before a query could fetch another row, which then waits for its partition.
+    pub(super) fn is_visible_to(&self, other: &Self) -> bool {
+        self.arrival == Arrival::BeforeQuery || self.transaction.is_some_and(|it| it < other.follows)
+    }
 }
 
-/// Returns the rows of a topic in the order of their ids. Each record that gives no row is added to `skipped`.
-pub(super) fn read(topic: &Topic, records: &[Record], skipped: &mut BTreeMap<Origin, &'static str>) -> Vec<Row> {
+/// Returns the rows of a topic merged by their stream times. Each record that gives no row is added to `skipped`.
+pub(super) fn read(
+    query: &Query,
+    topic: &Topic,
+    records: &[Record],
+    witness: &Witness,
+    skipped: &mut BTreeMap<Origin, &'static str>,
+) -> Vec<Row> {
     let mut rows = Vec::new();
     for partition in 0..topic.partitions {
         let mut stream_time = i64::MIN;
@@ -95,18 +134,30 @@ pub(super) fn read(topic: &Topic, records: &[Record], skipped: &mut BTreeMap<Ori
                 skipped.insert(origin, "undecodable");
                 continue;
             };
-            stream_time = stream_time.max(record.timestamp);
+            if record.timestamp >= FUTURE && query.has_windows() {
+                skipped.insert(origin, "invalid_time");
+                continue;
+            }
+            if record.timestamp < FUTURE {
+                stream_time = stream_time.max(record.timestamp);
+            }
+            // A derived record has the number of its cause, and is committed at any later time.
+            let number = witness.transactions.get(&origin).copied().filter(|number| *number != u64::MAX);
+            let follows = number.unwrap_or(0);
+            let transaction = if topic.is_derived { None } else { number };
             let key = record.key.as_deref().map(String::from_utf8_lossy).into();
-            rows.push(Row { origin, time: record.timestamp, stream_time, arrival, key, value });
+            rows.push(Row { origin, time: record.timestamp, stream_time, arrival, transaction, follows, key, value });
         }
     }
+    rows.sort_by_key(|row| row.stream_time);
     rows
 }
 
 /// Every query uses the column `v`, so a wrong type in it makes a record undecodable.
 fn decode(bytes: &[u8]) -> Option<Value> {
-    let value: Value = serde_json::from_slice(bytes).ok()?;
-    (value.is_object() && (value["v"].is_null() || value["v"].is_i64())).then_some(value)
+    let fields: BTreeMap<String, Value> = serde_json::from_slice(bytes).ok()?;
+    let value: Value = fields.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+    (value["v"].is_null() || value["v"].is_i64()).then_some(value)
 }
 
 /// Returns the current rows of a table by key.
