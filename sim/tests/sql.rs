@@ -69,6 +69,13 @@ fn queries_of_every_kind_share_their_inputs_and_restart() {
 
 #[test]
 #[ignore = "slow"]
+fn queries_are_chained_created_late_dropped_and_replaced() {
+    let sql = json!({"queries": KINDS.len(), "records": 400, "shared_inputs": true, "varied": true, "changes": true});
+    assert_passes(&json!({"focus": ["sql"], "sql": sql}), &["sql_replacement_refused", "sql_result_checked"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn pull_queries_need_the_right_to_read() {
     assert_passes(&logins(), &["sql_pull_answered", "sql_request_denied"]);
 }

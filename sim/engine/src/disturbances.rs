@@ -65,6 +65,7 @@ rules! {
     SpaceKept "space-kept",
     SqlFailed "sql-failed",
     SqlRowMissing "sql-row-missing",
+    SqlRowOrder "sql-row-order",
     StaleAssignment "stale-assignment",
     StaleFollower "stale-follower",
     StaleIsr "stale-isr",

@@ -116,7 +116,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     (
         "sql",
         "sql-row-missing sql-row-unexpected sql-row-repeated sql-row-wrong sql-key-spread sql-error-missing \
-         sql-error-unexpected sql-pull-wrong sql-pull-unauthorized sql-failed",
+         sql-error-unexpected sql-pull-wrong sql-pull-unauthorized sql-failed sql-row-order sql-replacement-accepted",
     ),
     ("recoveries", "unreported-loss recovery-failed outdated-unnoticed wrongly-outdated"),
     ("readers", "reader-skip wrong-reset"),

@@ -222,6 +222,16 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "An application would act on a wrong count or total.",
     ),
     (
+        "sql-row-order",
+        Some("A SQL query did not read its partitions in the order of time."),
+        "A query that reads the results would take some of them for late.",
+    ),
+    (
+        "sql-replacement-accepted",
+        Some("CREATE OR REPLACE changed an existing column of a SQL query."),
+        "The records in its topic would change their meaning.",
+    ),
+    (
         "sql-key-spread",
         Some("A SQL query wrote one key to several partitions."),
         "Consumers could not tell which value of the key is the last.",

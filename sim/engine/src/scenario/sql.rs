@@ -42,6 +42,10 @@ pub struct SqlSpec {
     pub(crate) shared_inputs: bool,
     /// The mean time between two failures of some queries, which restart with another cache size. 0 disables that.
     pub(crate) restarts: u64,
+    /// With shared inputs, whether the queries and records are those of `Case::draw_varied`.
+    pub(crate) varied: bool,
+    /// Whether some queries are created late, take the topic of a dropped query, or are replaced. Pauses are longer.
+    pub(crate) changes: bool,
 }
 
 impl Default for SqlSpec {
@@ -58,6 +62,8 @@ impl Default for SqlSpec {
             pause: SECOND,
             shared_inputs: false,
             restarts: 0,
+            varied: false,
+            changes: false,
         }
     }
 }
@@ -81,6 +87,8 @@ impl Scenario {
             pause: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
             shared_inputs: true,
             restarts: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
+            varied: true,
+            changes: true,
         });
         // An id that expires within the ten seconds until a partition is idle restarts a query each time that it closes
         // its last windows, and the wait with it. Kafka's default is a week, and the manual states the limit.

@@ -106,9 +106,15 @@ pub(super) struct SharedSql {
     /// For each input partition, the end of the records that were committed before a query could take it for idle, and
     /// when the last of them was sent.
     pub(super) prompt_ends: BTreeMap<Partition, (i64, u64)>,
-    /// When input was last written or a query last started, and whether an idle period has followed.
+    /// Whether a broker was disturbed while the inputs gained partitions, so that a query may find those late.
+    pub(super) has_hidden_partitions: bool,
+    /// The topics of the queries that have been replaced.
+    pub(super) replaced: BTreeSet<String>,
+    /// The topic and the response of each pull query before the results were verified.
+    pub(super) pulls: Vec<(String, Vec<serde_json::Value>)>,
+    /// When input was last written or a query last started, and when the idle period after that has ended.
     pub(super) active_at: u64,
-    pub(super) has_idled: bool,
+    pub(super) idled_at: Option<u64>,
     /// Whether all input is committed.
     pub(super) is_written: bool,
     /// Whether all queries exist, and none will be paused again.

@@ -11,6 +11,7 @@ use tidelog_core::time::Duration;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 use tidelog_sql_service::{Call, Caller, Input as ServiceInput};
 
+use super::script::{self, Kind, Statement};
 use super::server::{Message, Output, Server};
 use super::setup::{Setup, USERS, is_table};
 use crate::disturbances::Rule;
@@ -29,10 +30,11 @@ const CRASH_DELAY_MAX: u64 = 20_000;
 const IDLE_TIME: u64 = 12 * SECOND;
 /// The share of the queries, per thousand, that fail at one moment.
 const FAILING_SHARE: u64 = 400;
+/// The longest pause in a run whose queries change, in microseconds. Several transactions commit in that time.
+const LONG_PAUSE_MAX: u64 = 4 * SECOND;
 const PULLS_MAX: usize = 3;
 const AUTHOR: usize = 0;
 const GUEST: usize = 1;
-const RESUME: &str = "RESUME ALL;";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Purpose {
@@ -54,8 +56,11 @@ pub(super) struct Callers {
     setup: Arc<Setup>,
     servers: Servers<Server>,
     rng: Rng,
-    /// The statements that have yet to succeed, in order. Each can be repeated.
-    script: VecDeque<String>,
+    /// The statements that have yet to succeed, in order.
+    script: VecDeque<Statement>,
+    /// The groups of statements that have yet to join the script, and when the next one does.
+    changes: VecDeque<Vec<Statement>>,
+    next_change_at: u64,
     /// The topics of the results that are tables.
     tables: Vec<String>,
     pending: BTreeMap<u64, Pending>,
@@ -72,16 +77,13 @@ pub(super) struct Callers {
 impl Callers {
     pub(super) fn new(setup: Arc<Setup>, server_rng: Rng, mut rng: Rng) -> Self {
         let spec = setup.spec;
-        let repeatable = |statement: String| {
-            let (kind, rest) = statement["CREATE ".len()..].split_once(' ').expect("it creates a stream or table");
-            format!("CREATE {kind} IF NOT EXISTS {rest}")
-        };
-        // One request for each query keeps the setup short.
-        let script = setup.cases.iter().map(|case| case.statements().into_iter().map(repeatable).collect());
+        let (script, changes) = script::draw(&setup, &mut rng);
         let next_fault_at = if spec.task_faults > 0 { 2 * SECOND + rng.below(spec.task_faults) } else { u64::MAX };
         Self {
             servers: Servers::new(Arc::clone(&setup), spec.servers as usize, spec.faults, setup.faults_end, server_rng),
-            script: script.collect(),
+            script,
+            changes,
+            next_change_at: setup.faults_end / 2,
             tables: setup.cases.iter().filter(|case| is_table(case)).map(|case| case.output_topic()).collect(),
             setup,
             rng,
@@ -148,8 +150,8 @@ impl Callers {
     /// Pauses the queries for a moment, or reads a table.
     fn draw_request(&mut self, now: u64) {
         self.next_request_at = now + self.rng.between(1, 2 * self.setup.spec.pause);
-        if self.rng.per_mille(150) {
-            self.script.extend(["PAUSE ALL;", RESUME].map(str::to_owned));
+        if self.rng.per_mille(if self.setup.spec.changes { 300 } else { 150 }) {
+            self.script.extend([Statement::pause(), Statement::resume()]);
         } else if let Some(topic) = self.rng.pick(&self.tables).cloned()
             && self.pending.len() < PULLS_MAX
         {
@@ -171,19 +173,25 @@ impl Callers {
         let shared = &mut cx.shared.servers.sql;
         if !shared.has_queries {
             shared.active_at = now;
-        } else if now >= shared.active_at + IDLE_TIME
-            && !std::mem::replace(&mut shared.has_idled, true)
-            && self.setup.spec.shared_inputs
-        {
+        } else if now >= shared.active_at + IDLE_TIME && shared.idled_at.is_none() && self.setup.spec.shared_inputs {
+            shared.idled_at = Some(now);
             // Only the committed watermarks can now tell that the windows have closed.
             self.fail_queries(1_000, cx);
         }
         if self.script.is_empty() && self.next_request_at <= now && !self.is_draining {
             self.draw_request(now);
         }
+        if self.script.is_empty()
+            && (self.next_change_at <= now || self.is_draining)
+            && let Some(statements) = self.changes.pop_front()
+        {
+            self.script.extend(statements);
+            let share = self.setup.faults_end.saturating_sub(now) / (self.changes.len() as u64 + 1);
+            self.next_change_at = now + self.rng.between(0, share);
+        }
         if self.script.is_empty() && self.resume_at.is_some_and(|at| at <= now) {
             self.resume_at = Some(now + RESUME_INTERVAL);
-            self.script.push_back(RESUME.to_owned());
+            self.script.push_back(Statement::resume());
         }
         let shared = &mut cx.shared.servers.sql;
         shared.has_queries |= self.is_draining && self.script.is_empty();
@@ -193,7 +201,7 @@ impl Callers {
         }
         let server = self.any_server();
         if let Some(statement) = self.script.front() {
-            self.send(server, statement.clone(), Purpose::Statement);
+            self.send(server, statement.text.clone(), Purpose::Statement);
         } else if let Some(tables) = &shared.tables {
             match tables.keys().next() {
                 Some(topic) => self.pull(server, topic.clone(), AUTHOR, true),
@@ -219,19 +227,34 @@ impl Callers {
                 let sentence = format!("{name} answered a pull query on {topic} for a user who may not read it.");
                 Self::report("sql-pull-unauthorized", "status 403", sentence, cx);
             }
+            Purpose::Statement if status == 400 && self.script.front().is_some_and(|it| it.kind == Kind::Rename) => {
+                cx.shared.count_work("sql_replacement_refused", 1);
+                self.script.pop_front();
+            }
             _ if status != 200 || lines.iter().any(|line| line.get("error_code").is_some()) => {
                 cx.shared.count_work("sql_request_denied", u64::from(status == 403));
                 self.retry_at = cx.now + RETRY_BACKOFF;
             }
-            Purpose::Statement => {
-                // The next statement leaves time for this one to have an effect.
-                if self.script.pop_front().is_some_and(|statement| statement.starts_with("PAUSE")) {
-                    self.retry_at = cx.now + self.rng.below(SECOND);
+            Purpose::Statement => match self.script.pop_front().map(|statement| statement.kind) {
+                Some(Kind::Pause) => {
+                    // The next statement leaves time for this one to have an effect.
+                    self.retry_at =
+                        cx.now + self.rng.below(if self.setup.spec.changes { LONG_PAUSE_MAX } else { SECOND });
                 }
-            }
+                Some(Kind::Replace(topic)) => _ = cx.shared.servers.sql.replaced.insert(topic),
+                Some(Kind::Rename) => {
+                    let sentence = format!("{name} let CREATE OR REPLACE rename a column of a running query.");
+                    Self::report("sql-replacement-accepted", "status 400", sentence, cx);
+                }
+                _ => {}
+            },
             Purpose::Pull { topic, is_final, user } => {
                 cx.shared.count_work("sql_pull_answered", 1);
-                let tables = cx.shared.servers.sql.tables.as_mut();
+                let shared = &mut cx.shared.servers.sql;
+                if shared.tables.is_none() {
+                    shared.pulls.push((topic.clone(), lines.clone()));
+                }
+                let tables = shared.tables.as_mut();
                 let expected = if is_final { tables.and_then(|it| it.remove(&topic)) } else { None };
                 if let Some(difference) = expected.and_then(|expected| difference(&lines, &expected)) {
                     let sentence = format!("{name} answered a pull query on {topic} with {difference}.");
@@ -272,7 +295,7 @@ impl Callers {
 fn difference(lines: &[Json], expected: &[Json]) -> Option<String> {
     let Some((header, rows)) = lines.split_first() else { return Some("no header".to_owned()) };
     let stored: BTreeSet<&String> = expected.iter().filter_map(Json::as_object).flat_map(|it| it.keys()).collect();
-    let position = |name: &String| header["columnNames"].as_array()?.iter().position(|it| it == name.as_str());
+    let position = |name: &String| header["columnNames"].as_array()?.iter().position(|it| *it == name.to_uppercase());
     let mut found: Vec<String> = rows
         .iter()
         .map(|row| stored.iter().map(|name| position(name).map(|at| row[at].clone())).collect::<Json>().to_string())
@@ -345,7 +368,7 @@ impl Program for Callers {
     }
 
     fn waiting_for(&self) -> String {
-        match self.pending.values().next().map(|pending| &pending.text).or(self.script.front()) {
+        match self.pending.values().next().map(|pending| &pending.text).or(self.script.front().map(|it| &it.text)) {
             Some(text) => format!("a SQL server to run {text:.100}"),
             None => "the results of the SQL queries".to_owned(),
         }

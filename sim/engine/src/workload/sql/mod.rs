@@ -1,9 +1,10 @@
 //! Runs SQL servers with drawn queries. The service, the workers, the tasks and the engine are the production code.
 //!
-//! A writer commits and aborts the input, and callers create, pause and read the queries. After the faults, a verifier
+//! A writer commits and aborts the input, and callers create, change and read the queries. After the faults, a verifier
 //! compares the committed output and error records with a batch evaluation of the committed input.
 
 mod callers;
+mod script;
 mod server;
 mod setup;
 mod stores;

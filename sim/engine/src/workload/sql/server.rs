@@ -15,6 +15,7 @@ use tidelog_sql::engine;
 use tidelog_sql_connect::{Input as QueryInput, QueryConnector, QueryTask};
 use tidelog_sql_service::{Effect, Input as ServiceInput};
 
+use super::script::DROPPED_COLUMN;
 use super::setup::Setup;
 use super::stores::FaultyStore;
 use crate::workload::connect::cluster::connections::Owner;
@@ -237,7 +238,7 @@ impl Server {
 
     fn respond(&mut self, id: u64, status: u16, body: &[u8]) {
         let cluster = self.service.cluster();
-        for query in cluster.catalog().queries().values() {
+        for query in cluster.catalog().queries().values().filter(|query| !query.statement.contains(DROPPED_COLUMN)) {
             let topics =
                 query.plan.sink().map(|sink| Output::Query(sink.topic.clone(), cluster.service().error_topic(query)));
             self.actions.extend(topics.map(Action::Output));

@@ -23,6 +23,7 @@ pub(super) struct Setup {
     pub(super) spec: SqlSpec,
     pub(super) cases: Vec<Case>,
     pub(super) client: Config,
+    pub(super) brokers: u32,
     pub(super) replicas: i16,
     pub(super) faults_end: u64,
     /// Whether logins and requests may be denied for a while.
@@ -43,7 +44,8 @@ impl Setup {
             let kinds = kinds.iter().cycle().skip(first).take(spec.queries as usize);
             let kinds: Vec<&str> = kinds.map(|index| KINDS[*index]).collect();
             let name = format!("{}q", SQL_PREFIXES[0]);
-            Case::draw_with_shared_inputs(&kinds, rng.next_u64(), &name, START_MS, spec.records as usize)
+            let draw = if spec.varied { Case::draw_varied } else { Case::draw_with_shared_inputs };
+            draw(&kinds, rng.next_u64(), &name, START_MS, spec.records as usize)
         } else {
             (0..spec.queries).map(|number| case(number, &mut rng)).collect()
         };
@@ -51,6 +53,7 @@ impl Setup {
             spec,
             cases,
             client,
+            brokers: scenario.brokers,
             replicas: scenario.brokers.min(3) as i16,
             faults_end: scenario.chaos,
             logs_in: scenario.variations.logins.is_some(),

@@ -3,15 +3,16 @@
 //! A query may be behind, and its last windows close only when its partitions have become idle. The verifier therefore
 //! reads all topics again until the comparison passes, and fails once they have stopped growing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value as Json;
 use tidelog_core::client::{CallId, Config, Consumed, Failure, Outcome};
-use tidelog_properties::DetailedViolation;
 use tidelog_properties::sql::{Arrival, Case, Record};
 use tidelog_properties::transactions::Partition;
+use tidelog_properties::{DetailedViolation, Details, Subject};
 
+use super::script::{APPENDED_COLUMN, DROPPED_COLUMN};
 use super::setup::{Setup, is_table};
 use crate::disturbances::Rule;
 use crate::scenario::SECOND;
@@ -44,7 +45,54 @@ fn records_of<'a>(logs: &'a Logs, topic: &'a str) -> impl Iterator<Item = &'a Co
     logs.iter().filter(move |((name, _), _)| name == topic).flat_map(|(_, log)| &log.records)
 }
 
+/// Returns the records of a topic without those that a dropped query wrote before its successor began.
+fn results_of<'a>(logs: &'a Logs, topic: &'a str) -> impl Iterator<Item = &'a Consumed> {
+    let logs = logs.iter().filter(move |((name, _), _)| name == topic);
+    logs.flat_map(|(_, log)| log.records.iter().skip_while(|record| value(record).get(DROPPED_COLUMN).is_some()))
+}
+
+fn value(record: &Consumed) -> Json {
+    serde_json::from_slice(record.value.as_deref().unwrap_or_default()).unwrap_or_default()
+}
+
+/// Returns when the writer's transaction began. A result has the header of the record that has caused it.
+fn transaction(record: &Consumed) -> Option<u64> {
+    str::from_utf8(record.headers.first()?.1.as_ref()?).ok()?.parse().ok()
+}
+
+fn violation(rule: &'static str, expected: &str, sentence: String) -> DetailedViolation {
+    let details = Details::new(expected, &sentence).about([Subject::Connect]);
+    DetailedViolation::new(rule, sentence, details)
+}
+
+/// Requires the appended column in the results of the last input, which follows a restart of all queries.
+fn check_replacement(topic: &str, logs: &Logs, idled_at: u64) -> Option<DetailedViolation> {
+    let mut last = results_of(logs, topic).filter(|it| it.value.is_some() && transaction(it) >= Some(idled_at));
+    let Consumed { offset, partition, .. } = last.find(|record| value(record)[APPENDED_COLUMN] != 1)?;
+    let sentence =
+        format!("Offset {} of {topic}-{partition} lacks the column that was appended to its query.", offset.0);
+    Some(violation("sql-row-wrong", "the columns of the replacement", sentence))
+}
+
+/// Requires that each row of a response has been committed at some time, by the query whose columns the response has.
+fn check_pull(topic: &str, lines: &[Json], logs: &Logs) -> Option<DetailedViolation> {
+    let (header, rows) = lines.split_first()?;
+    let names = header["columnNames"].as_array()?.iter().filter_map(Json::as_str);
+    let columns: Vec<_> =
+        names.enumerate().filter(|(_, name)| !["KK", "WINDOWSTART", "WINDOWEND"].contains(name)).collect();
+    let is_dropped = columns.iter().any(|(_, name)| *name == DROPPED_COLUMN);
+    let values =
+        records_of(logs, topic).map(value).filter(|it| it.is_object() && it[DROPPED_COLUMN].is_null() != is_dropped);
+    let committed: BTreeSet<String> =
+        values.map(|value| columns.iter().map(|(_, name)| value[name].clone()).collect::<Json>().to_string()).collect();
+    let mut found = rows.iter().map(|row| columns.iter().map(|(at, _)| row[at].clone()).collect::<Json>().to_string());
+    let row = found.find(|row| !committed.contains(row))?;
+    let sentence = format!("A pull query on {topic} returned {row:.200}, which the table's query never committed.");
+    Some(violation("sql-pull-wrong", "a committed value", sentence))
+}
+
 fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation> {
+    let topic = case.output_topic();
     let convert = |record: &Consumed| {
         let partition = (record.topic.clone(), record.partition);
         let first_end = shared.first_ends.as_ref().and_then(|ends| ends.get(&partition));
@@ -65,26 +113,42 @@ fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation>
             arrival,
         }
     };
-    let topic = case.output_topic();
     let consumed = || case.inputs().iter().flat_map(|it| records_of(logs, &it.name));
     let inputs: Vec<Record> = consumed().map(convert).collect();
-    let transaction = |record: &Consumed| str::from_utf8(record.headers.first()?.1.as_ref()?).ok()?.parse().ok();
-    let transactions: Vec<u64> = consumed().map_while(transaction).collect();
-    let output: Vec<Record> = records_of(logs, &topic).map(convert).collect();
+    let is_hidden = |record: &Consumed| {
+        shared.has_hidden_partitions
+            && case.inputs().iter().any(|it| it.name == record.topic && it.is_added(record.partition as u32))
+    };
+    let number = |record| if is_hidden(record) { None } else { transaction(record) };
+    let transactions: Vec<u64> = consumed().map(|record| number(record).unwrap_or(u64::MAX)).collect();
+    let output: Vec<Record> = results_of(logs, &topic).map(convert).collect();
     let errors = shared.error_topics.get(&topic).into_iter().flat_map(|errors| records_of(logs, errors));
     let errors: Vec<Vec<u8>> = errors.map(|record| record.value.as_deref().unwrap_or_default().to_vec()).collect();
-    case.check_transactional(&inputs, &transactions, &output, &errors)
+    let mut violations = case.check_transactional(&inputs, &transactions, &output, &errors);
+    if let Some(idled_at) = shared.idled_at
+        && shared.replaced.contains(&topic)
+    {
+        violations.extend(check_replacement(&topic, logs, idled_at));
+    }
+    violations
 }
 
 /// Returns the last value of each key that is not deleted, or with `is_lookup` only of the [`LOOKUP_KEYS`].
 fn rows(logs: &Logs, topic: &str, is_lookup: bool) -> Vec<Json> {
-    let mut last: BTreeMap<_, _> = records_of(logs, topic).map(|record| (&record.key, &record.value)).collect();
+    let mut last: BTreeMap<_, &Consumed> = BTreeMap::new();
+    for record in results_of(logs, topic).filter(|record| record.key.is_some()) {
+        let known = last.entry(&record.key).or_insert(record);
+        if known.partition == record.partition || known.timestamp < record.timestamp {
+            *known = record;
+        }
+    }
     last.retain(|key, _| {
         // The bounds of a window follow the text, and start with a zero byte.
         let text = key.as_deref().unwrap_or_default().split(|byte| *byte == 0).next();
         !is_lookup || LOOKUP_KEYS.iter().any(|wanted| text == Some(wanted.as_bytes()))
     });
-    last.into_values().flatten().map(|value| serde_json::from_slice(value).unwrap_or_default()).collect()
+    // The last record of an input's key may be undecodable.
+    last.into_values().map(value).filter(|value| value.is_object() && !value["v"].is_array()).collect()
 }
 
 impl Verifier {
@@ -101,7 +165,8 @@ impl Verifier {
     }
 
     fn topics(&self, shared: &SharedSql) -> Vec<String> {
-        let inputs = self.setup.cases.iter().flat_map(|case| case.inputs()).map(|input| input.name.clone());
+        let inputs = self.setup.cases.iter().flat_map(|case| case.inputs()).filter(|input| !input.is_derived);
+        let inputs = inputs.map(|input| input.name.clone());
         inputs.chain(shared.error_topics.iter().flat_map(|(output, errors)| [output.clone(), errors.clone()])).collect()
     }
 
@@ -111,7 +176,7 @@ impl Verifier {
         let (_, since) = *self.progress.get_or_insert((count, cx.now));
         let is_overdue = cx.is_overdue(Rule::SqlRowMissing, Some(super::SERVER_USER), since, PROGRESS_TIMEOUT);
         let shared = &mut cx.shared.servers.sql;
-        let violations: Vec<_> = self.setup.cases.iter().flat_map(|case| check(case, logs, shared)).collect();
+        let mut violations: Vec<_> = self.setup.cases.iter().flat_map(|case| check(case, logs, shared)).collect();
         // A table may still change while the results only happen to be right, so they must also stay the same.
         let is_final = if violations.is_empty() { cx.now >= since + PAUSE } else { is_overdue };
         if !is_final {
@@ -119,6 +184,7 @@ impl Verifier {
             cx.wake = Some(cx.now + ((cx.now - since) / 3).clamp(PAUSE, PROGRESS_TIMEOUT / 3));
             return;
         }
+        violations.extend(shared.pulls.iter().find_map(|(topic, lines)| check_pull(topic, lines, logs)));
         let tables = self.setup.cases.iter().filter(|case| is_table(case)).map(Case::output_topic);
         let pulls = shared.tables.insert(BTreeMap::new());
         for topic in tables {
@@ -126,6 +192,10 @@ impl Verifier {
                 pulls.insert(format!("{topic} WHERE KK IN ('{}')", LOOKUP_KEYS.join("', '")), rows(logs, &topic, true));
             }
             pulls.insert(topic.clone(), rows(logs, &topic, false));
+        }
+        if self.setup.spec.varied {
+            let inputs = self.setup.cases.iter().flat_map(Case::inputs).filter(|input| input.is_table);
+            pulls.extend(inputs.map(|input| (input.name.clone(), rows(logs, &input.name, false))));
         }
         shared.is_finished |= !violations.is_empty();
         let results = shared.error_topics.keys().map(|topic| records_of(logs, topic).count() as u64).sum();

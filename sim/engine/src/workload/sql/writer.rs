@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record, TransactionConfig};
+use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Timestamp};
@@ -14,6 +15,7 @@ use tidelog_properties::sql::Case;
 use tidelog_properties::transactions::Partition;
 
 use super::setup::Setup;
+use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::SECOND;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 use crate::workload::shared_state::SharedSql;
@@ -28,6 +30,8 @@ const TRANSACTIONS: u64 = 12;
 /// A partition cannot become idle between two records that are at most this far apart, in microseconds. A query waits
 /// for ten seconds, and trusts its lookup of the partition's end for six.
 const PROMPT_GAP_MAX: u64 = 7 * SECOND / 2;
+/// A year: more than the clocks of a run differ by, and less than a record from the future is ahead.
+const RESULT_AHEAD_MAX_MS: i64 = 365 * 86_400_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -48,8 +52,10 @@ pub(super) struct Writer {
     pending: PendingCalls<String>,
     /// The topics that have yet to be created, with their numbers of partitions.
     missing: BTreeMap<String, u32>,
-    /// The topic that has yet to get another partition, with its final number.
-    growing: Option<(String, u32)>,
+    /// The topics that have yet to get another partition, with their final numbers.
+    growing: BTreeMap<String, u32>,
+    /// When the first of those was requested, until the next transaction has committed.
+    grown_at: Option<u64>,
     stage: Stage,
     /// When the current transaction began, which also identifies it, and the ends of its partitions.
     transaction: (u64, BTreeMap<Partition, i64>),
@@ -64,9 +70,10 @@ impl Writer {
         config.delivery_timeout = Duration::from_secs(4);
         let inputs = setup.cases.iter().flat_map(|case| case.inputs()).map(|it| (it.name.clone(), it.partitions));
         let outputs = setup.cases.iter().map(|case| (case.output_topic(), rng.between(1, 2) as u32));
-        let mut missing: BTreeMap<String, u32> = inputs.chain(outputs).collect();
-        let growing = missing.iter_mut().find(|(name, _)| setup.spec.shared_inputs && name.ends_with("_in1"));
-        let growing = growing.map(|(name, count)| (name.clone(), std::mem::replace(count, *count - 1)));
+        let mut missing: BTreeMap<String, u32> = outputs.chain(inputs).collect();
+        let grows = |name: &str| setup.cases.iter().flat_map(Case::inputs).any(|it| it.name == name && it.grows);
+        let growing = missing.iter_mut().filter(|(name, _)| grows(name));
+        let growing = growing.map(|(name, count)| (name.clone(), std::mem::replace(count, *count - 1))).collect();
         Self {
             setup,
             config,
@@ -74,6 +81,7 @@ impl Writer {
             pending: PendingCalls::default(),
             missing,
             growing,
+            grown_at: None,
             stage: Stage::Uninitialized,
             transaction: Default::default(),
             written: 0,
@@ -86,7 +94,8 @@ impl Writer {
     /// The topics keep every record, so that the verifier sees all of them.
     fn create_topics(&mut self, cx: &mut WorkloadContext<'_>) {
         for (name, partitions) in &self.missing {
-            let configs = [("message.timestamp.after.max.ms", i64::MAX), ("retention.ms", -1)];
+            let ahead = if self.setup.spec.varied && name.ends_with("_out") { RESULT_AHEAD_MAX_MS } else { i64::MAX };
+            let configs = [("message.timestamp.after.max.ms", ahead), ("retention.ms", -1)];
             let operation = Operation::CreateTopic {
                 name: name.clone(),
                 partitions: *partitions as i32,
@@ -99,9 +108,13 @@ impl Writer {
 
     fn write(&mut self, until: usize, cx: &mut WorkloadContext<'_>) {
         let spec = self.setup.spec;
-        if let Some((name, partitions)) = &self.growing
-            && until > spec.records as usize / 2
+        let half = spec.records as usize / 2;
+        // A repeated transaction must not write a table's key to its former partition after its new one.
+        let until = if spec.varied && self.written < half { until.min(half) } else { until };
+        if let Some((name, partitions)) = self.growing.first_key_value()
+            && until > half
         {
+            self.grown_at.get_or_insert(cx.now);
             let operation = Operation::CreatePartitions { name: name.clone(), partitions: *partitions as i32 };
             return self.pending.begin(name.clone(), operation, cx);
         }
@@ -125,7 +138,7 @@ impl Writer {
     /// Returns the number of records that may be written by now. The last tenth waits until the queries have been idle.
     fn released(&self, shared: &SharedSql) -> usize {
         let spec = self.setup.spec;
-        spec.records as usize * if spec.shared_inputs && !shared.has_idled { 9 } else { 10 } / 10
+        spec.records as usize * if spec.shared_inputs && shared.idled_at.is_none() { 9 } else { 10 } / 10
     }
 
     /// Notes the partitions that have had no time to become idle before the transaction that has just committed.
@@ -153,6 +166,11 @@ impl Writer {
             Stage::Ending(until) => {
                 if until > self.written {
                     self.on_committed(shared, cx.now);
+                    if let Some(since) = self.grown_at.take() {
+                        let brokers = (1..=self.setup.brokers).map(NodeId);
+                        let causes = brokers.flat_map(Disturbance::of_broker).chain([Disturbance::Network]);
+                        shared.has_hidden_partitions = cx.disturbances.excuse(Rule::SqlRowOrder, causes, since);
+                    }
                 }
                 self.written = until;
                 let is_milestone = until == total || (until == preloaded && shared.first_ends.is_none());
@@ -240,7 +258,7 @@ impl Program for Writer {
                 shared.prompt_ends.extend((0..partitions as i32).map(|index| ((topic.clone(), index), (0, 0))));
             }
             Ok(Outcome::Altered) | Err(Failure::Definite { error: ErrorCode::InvalidPartitions, .. }) => {
-                self.growing = None;
+                self.growing.remove(&topic);
             }
             Ok(Outcome::Produced { partition, offset: Some(offset), .. }) => {
                 self.transaction.1.insert((topic.clone(), partition), offset.0 + 1);
