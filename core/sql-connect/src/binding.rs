@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use tidelog_protocol::id::TopicId;
 use tidelog_sql::plan::StoredError;
 
+use crate::limits::Limits;
+
 /// Ties a query to its topics. It is stored beside the query, and in the settings of its connector.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -28,6 +30,9 @@ pub struct Binding {
     /// For a query on Flink, the id of the Kafka cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_id: String,
+    /// For a query on Flink, the limits of the output when a statement has last changed or resumed the query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) output_limits: Option<Limits>,
     /// The topic that pull queries read in place of the output. Only a table of the native engine has one, and none
     /// that release 0.3.0 has created.
     #[serde(default, skip_serializing_if = "Option::is_none")]

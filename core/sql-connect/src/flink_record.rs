@@ -21,6 +21,15 @@ pub(crate) struct Record {
     pub(crate) accepted: Option<String>,
     /// Why the job before it has ended, until a user has reacted.
     pub(crate) failure: Option<Failure>,
+    /// The checkpoints to try, from the last to the first, if [`Self::restore`] turns out to be incomplete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier: Vec<String>,
+    /// Whether the job only removes expired transactions from the state.
+    #[serde(default)]
+    pub(crate) drops_transactions: bool,
+    /// Whether the query has failed because neither the job nor a checkpoint of it was found.
+    #[serde(default)]
+    pub(crate) is_lost: bool,
 }
 
 /// The end of a job without a savepoint.

@@ -17,6 +17,7 @@ mod feed;
 pub mod flink;
 mod flink_record;
 mod inherit;
+mod limits;
 mod log_writer;
 mod preparation;
 mod results;

@@ -18,6 +18,7 @@ use tidelog_sql::source::SourceKind;
 use crate::binding::{Binding, BoundInput, BoundResults, differ};
 use crate::class::{connector_settings, is_native};
 use crate::inherit::Template;
+use crate::limits::Limits;
 use crate::round::{CallResult, Round};
 use crate::service::{Service, connector_name};
 use crate::task::GAP_HINT;
@@ -72,6 +73,8 @@ struct Item {
     is_edited: bool,
     /// Whether the query's error topic, and its changelog if it has none yet, must exist.
     needs_topics: bool,
+    /// Whether the configs of the output have been requested.
+    has_limits: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +98,8 @@ enum Purpose {
     Await,
     /// One of the lookups for the [`Template`] of an output.
     Template(String),
+    /// The configs of the output of the item with this index.
+    Limits(usize),
     Create(String, u32),
     End(String, u32),
 }
@@ -124,7 +129,15 @@ impl Item {
         let old = known.bindings.get(&query.id).cloned();
         let scope = if old.is_none() { Scope::All } else { scope };
         let needs_topics = matches!(scope, Scope::All);
-        Self { query: query.clone(), new: old.clone().unwrap_or_default(), old, scope, is_edited: false, needs_topics }
+        Self {
+            query: query.clone(),
+            new: old.clone().unwrap_or_default(),
+            old,
+            scope,
+            is_edited: false,
+            needs_topics,
+            has_limits: false,
+        }
     }
 
     /// Makes a new version of the connector, which restarts its task, if that has failed.
@@ -282,7 +295,7 @@ impl Preparation {
             calls = self.look_up_templates();
         }
         if calls.is_empty() {
-            calls.extend(self.create().into_iter().chain(self.look_up_ends()));
+            calls.extend(self.create().into_iter().chain(self.look_up_ends()).chain(self.look_up_limits()));
         }
         if calls.is_empty() {
             return Ok(Round::Done(self.finish()));
@@ -318,6 +331,11 @@ impl Preparation {
             (Purpose::Template(topic), result) => {
                 self.described.entry(topic).and_modify(|(_, results)| results.push(result));
             }
+            (Purpose::Limits(index), Ok(Outcome::TopicConfigs { entries, .. })) => {
+                self.items[index].new.output_limits = Some(Limits::new(&entries));
+            }
+            // The server may lack the right to read configs.
+            (Purpose::Limits(_), _) => {}
             (Purpose::Describe | Purpose::Await, Err(failure)) => return failed("describe topics".to_owned(), failure),
             (Purpose::Await, Ok(_)) => {
                 self.topics.retain(|name, found| found.is_some() || !self.created.contains(name))
@@ -398,6 +416,18 @@ impl Preparation {
                 let purpose = Purpose::Create(name.clone(), partitions.cast_unsigned());
                 let replication_factor = template.replicas;
                 calls.push((purpose, Operation::CreateTopic { name, partitions, replication_factor, configs }));
+            }
+        }
+        calls
+    }
+
+    /// The task of a query on Flink has no client to do this.
+    fn look_up_limits(&mut self) -> Vec<(Purpose, Operation)> {
+        let mut calls = Vec::new();
+        for (index, item) in self.items.iter_mut().enumerate() {
+            if item.is_edited && !is_native(&item.query) && !std::mem::replace(&mut item.has_limits, true) {
+                calls
+                    .push((Purpose::Limits(index), Operation::DescribeTopicConfigs { name: item.output().to_owned() }));
             }
         }
         calls

@@ -1,7 +1,7 @@
 //! The script that runs a persistent query on Apache Flink, in the form that is stored with its plan.
 //!
-//! A savepoint fits only the script that has written it, so a query is translated once. Addresses, logins and start
-//! offsets are added for each submission.
+//! A savepoint fits only the script that has written it, so a query is translated once. Addresses, logins, start
+//! offsets and the limits of the output topic are added for each submission.
 
 use std::fmt::{self, Write as _};
 
@@ -9,6 +9,15 @@ use serde::{Deserialize, Serialize};
 
 /// The number of key groups in the state of every job, and so the largest parallelism.
 pub const PARALLELISM_MAX: u32 = 720;
+
+// The limits of the output topic as a script has them, with their defaults. No name or literal can contain a tab.
+pub(crate) const RECORD_BYTES: &str = "/*\tmax.message.bytes */ 1048388";
+pub(crate) const AHEAD_MS: &str = "/*\tmessage.timestamp.after.max.ms */ 3540000";
+pub(crate) const BEHIND_MS: &str = "/*\tmessage.timestamp.before.max.ms */ 9223372036854775807";
+/// Below the producer's `buffer.memory`.
+const RECORD_BYTES_MAX: usize = 30_000_000;
+/// Longer than the time since 1970, from which a new Kafka client counts its first backoff.
+const ENDLESS_MS: &str = "1000000000000000";
 
 /// A query in Flink's SQL.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,19 +53,36 @@ pub struct Deployment {
     pub group: String,
     /// For each input that is a stream, the first offset of each partition. Without them, it is read from its start.
     pub offsets: Vec<Option<Vec<i64>>>,
+    /// The largest key, value and headers that the output topic accepts.
+    pub record_bytes: Option<usize>,
+    /// How far the timestamp of a result may be ahead of the clock.
+    pub ahead_ms: Option<i64>,
+    /// How far it may be behind the clock.
+    pub behind_ms: Option<i64>,
+    /// Whether the job only removes the Kafka transactions from the state that it restores. It has the same operators,
+    /// but reads no records and commits nothing.
+    pub drops_transactions: bool,
 }
 
 impl Job {
     /// Returns the settings of the gateway's session.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
+        // Flink orders the updates of a key by comparing whole results, which fails if their timestamps depend on the
+        // clock. A script with such timestamps orders them itself. The savepoints of earlier ones have that operator.
+        let orders_updates = if self.insert.contains(AHEAD_MS) { "NONE" } else { "AUTO" };
         let fixed = [
             ("execution.runtime-mode", "STREAMING"),
             ("execution.checkpointing.interval", "1 s"),
             ("execution.checkpointing.mode", "EXACTLY_ONCE"),
             ("execution.checkpointing.externalized-checkpoint-retention", "RETAIN_ON_CANCELLATION"),
+            // SQL can list a checkpoint only if it has another file than `_metadata`.
+            ("execution.checkpointing.data-inline-threshold", "0 b"),
             // By default, a job restarts forever on a record that it cannot read.
             ("restart-strategy.type", "exponential-delay"),
             ("restart-strategy.exponential-delay.attempts-before-reset-backoff", "15"),
+            // By default, a row of a table whose key is NULL fails the job.
+            ("table.exec.sink.not-null-enforcer", "DROP"),
+            ("table.exec.sink.upsert-materialize", orders_updates),
             ("table.exec.source.idle-timeout", "10 s"),
             ("table.exec.state.ttl", "0 ms"),
             ("table.local-time-zone", "UTC"),
@@ -81,11 +107,34 @@ impl Job {
                 }
                 None => table.set("scan.startup.mode", "earliest-offset"),
             }
+            if deployment.drops_transactions {
+                // No option stops a restored source, but a consumer that never requests metadata fetches nothing.
+                table.set("properties.retry.backoff.ms", ENDLESS_MS);
+                table.set("properties.retry.backoff.max.ms", ENDLESS_MS);
+                // The search for partitions fails the job after this time, which must suffice to restore its state.
+                table.set("properties.default.api.timeout.ms", "3600000");
+                table.set("properties.commit.offsets.on.checkpoint", "false");
+            }
             statements.push(table.to_string());
         }
-        let mut output = self.output.deployed(deployment);
+        let mut output = self.output.clone();
+        let mut insert = self.insert.clone();
+        if let Some(bytes) = deployment.record_bytes.map(|bytes| bytes.min(RECORD_BYTES_MAX)) {
+            insert = insert.replace(RECORD_BYTES, &bytes.to_string());
+            output.set("properties.batch.size", bytes.min(16 * 1024).to_string());
+            output.set("properties.max.request.size", (bytes + 1024).max(1024 * 1024).to_string());
+        }
+        for (default, millis) in [(AHEAD_MS, deployment.ahead_ms), (BEHIND_MS, deployment.behind_ms)] {
+            if let Some(millis) = millis {
+                insert = insert.replace(default, &millis.to_string());
+            }
+        }
+        let mut output = output.deployed(deployment);
         output.set("sink.transactional-id-prefix", &deployment.group);
-        statements.extend([output.to_string(), self.insert.clone()]);
+        if deployment.drops_transactions {
+            output.set("sink.delivery-guarantee", "at-least-once");
+        }
+        statements.extend([output.to_string(), insert]);
         statements
     }
 }

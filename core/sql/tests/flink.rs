@@ -2,6 +2,7 @@
 
 use tidelog_schemas::{Schema, SchemaType};
 use tidelog_sql::analyze::Action;
+use tidelog_sql::flink::Deployment;
 
 use crate::host::Server;
 
@@ -56,6 +57,18 @@ fn explain_shows_the_script_with_names_and_literals_quoted() {
     let text = plan.to_string();
     assert!(text.contains("\n  `a``); b` STRING,\n"), "{text}");
     assert!(text.contains(r"CAST(U&'{0}''); DROP\000A\005C' AS STRING)"), "{text}");
+}
+
+#[test]
+fn a_deployment_sets_the_limits_of_the_output_and_leaves_literals_alone() {
+    let query = "CREATE STREAM o AS SELECT k, '/*\tmax.message.bytes */ 1048388' AS s FROM a";
+    let mut deployment = Deployment::default();
+    deployment.record_bytes = Some(1800);
+    deployment.ahead_ms = Some(77);
+    let script = on_flink().plan(query).flink.unwrap().statements(&deployment).concat();
+    for part in ["'properties.batch.size' = '1800'", " <= 1800", " > 77 THEN", "max.message.bytes */ 1048388'"] {
+        assert!(script.contains(part), "{part} in {script}");
+    }
 }
 
 #[test]

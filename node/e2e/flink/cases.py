@@ -28,6 +28,8 @@ CREATE STREAM payments (customer STRING KEY, order_id INT, amount DOUBLE)
   WITH (KAFKA_TOPIC='payments', VALUE_FORMAT='JSON');
 CREATE TABLE customers (name STRING PRIMARY KEY, city STRING, level INT)
   WITH (KAFKA_TOPIC='customers', VALUE_FORMAT='JSON');
+CREATE TABLE invoices (number INT PRIMARY KEY, customer STRING, payer STRING, amount INT)
+  WITH (KAFKA_TOPIC='invoices', VALUE_FORMAT='JSON');
 CREATE TABLE accounts (name STRING PRIMARY KEY, balance INT, since TIMESTAMP)
   WITH (KAFKA_TOPIC='accounts', KEY_FORMAT='JSON', VALUE_FORMAT='JSON', TIMESTAMP='since');
 """
@@ -148,10 +150,20 @@ QUERIES: dict[str, tuple[str, str, str]] = {
     "either_table": (
         "TABLE", "", "SELECT ROWKEY, city, balance FROM customers c FULL JOIN accounts a ON c.name = a.name",
     ),
+    "billed": ("TABLE", "", "SELECT number, name, city, amount FROM invoices JOIN customers ON customer = name"),
+    "unbilled": (
+        "TABLE", "",
+        "SELECT number, city, balance FROM invoices LEFT JOIN customers c ON customer = c.name "
+        + "LEFT JOIN accounts a ON LCASE(payer) = a.name WHERE amount > 2",
+    ),
+    "billed_cities": (
+        "TABLE", "",
+        "SELECT city, COUNT(*) AS n, SUM(amount) AS due FROM invoices JOIN customers ON customer = name GROUP BY city",
+    ),
 }
 
 #: The queries in which a row is taken back. Flink then forgets that row's time, and the native engine does not.
-OWN_TIMES = {"cities", "either_table"}
+OWN_TIMES = {"cities", "either_table", "unbilled", "billed_cities"}
 
 Record = dict[str, Any]
 
@@ -175,6 +187,8 @@ SAMPLES: list[Any] = [
     {"i": 2, "x": 1e-5, "s": '\tÄrger 100% "x"\n', "doc": '{"a":[{"b":true}]}', "stamp": "01.13.2024 00:00:00.000"},
     {"i": 1, "x": -1.15, "s": "a", "tags": ["a"], "address": {}, "stamp": "31.12.1969 23:59:58.500"},
     "not JSON",
+    *({"t": text} for text in ("2024-07-01T12:00:00.123456+05:30", "2024-07-01 12:00:00Z", "1969-12-31T23:59:58.5")),
+    {"t": "2024-02-29"},
 ]
 
 
@@ -214,6 +228,11 @@ def records() -> list[Record]:
             add("payments", number, f"c{number}", {"order_id": order, "amount": order / 4}, max(START, paid))
         if order % 5 == 0:
             change_tables(draw.randrange(7), at + 500)
+    for change in range(60):
+        number = draw.randrange(20)
+        customer, payer = (draw.choice([None, *(f"{letter}{it}" for it in range(8))]) for letter in "cC")
+        invoice = None if draw.random() < 0.15 else {"customer": customer, "payer": payer, "amount": draw.randrange(9)}
+        add("invoices", number, number.to_bytes(4), invoice, START + 2000 * change + 700)
     for partition in range(PARTITIONS):
         add("customers", partition, f"last{partition}", {"city": "Oslo", "level": 0}, END)
         add("accounts", partition, f'"other{partition}"', {"balance": 0, "since": END}, END)

@@ -81,6 +81,10 @@ impl Request {
         Self::post(Endpoint::Rest, format!("/jobs/{job}/stop"), &json!({ "drain": false }))
     }
 
+    pub(super) fn cancel(job: &str) -> Self {
+        Self::new(Endpoint::Rest, "PATCH", format!("/jobs/{job}?mode=cancel"))
+    }
+
     pub(super) fn send(&self, transport: &dyn Transport) -> Result<Json, Error> {
         read(self.endpoint, transport.send(self))
     }

@@ -6,6 +6,7 @@
 mod api;
 mod class;
 mod gateway;
+mod search;
 mod settings;
 mod supervisor;
 mod sweep;

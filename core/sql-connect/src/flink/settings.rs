@@ -1,6 +1,7 @@
 //! The server's settings for Flink. No secret among them reaches a script, since Flink shows scripts in its logs.
 
 use tidelog_config::Reader;
+use tidelog_config::secret::has_password;
 
 /// The start of all these settings.
 pub const PREFIX: &str = "tidelog.flink.";
@@ -14,9 +15,16 @@ const KAFKA_PREFIX: &str = "tidelog.flink.kafka.";
 const CONFIG_PREFIX: &str = "tidelog.flink.config.";
 /// The package of the Kafka client in `flink-sql-connector-kafka`.
 const CLIENT: &str = "org.apache.flink.kafka.shaded.org.apache.kafka.common";
-/// The client's settings whose values Flink's machines read from the secrets file, if the server's are `secret`.
-const SECRET_KEYS: [&str; 5] =
-    ["sasl.jaas.config", "ssl.key.password", "ssl.keystore.key", "ssl.keystore.password", "ssl.truststore.password"];
+/// The ends of the names that Kafka 4 types as passwords. They also match under a prefix, and a plugin's own names.
+const SECRET_ENDS: [&str; 7] = [
+    "passphrase",
+    "password",
+    "sasl.jaas.config",
+    "secret",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.truststore.certificates",
+];
 
 /// How the server reaches Flink, and how Flink reaches the brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,8 +54,16 @@ impl Settings {
         };
         reader.required(REST_URL);
         let registry_url = url(REGISTRY_URL);
-        if registry_url.as_ref().is_some_and(|url| url.contains('@')) {
+        if registry_url.as_ref().is_some_and(|url| url.contains('@') || has_password(url)) {
             reader.fail(REGISTRY_URL, format!("{REGISTRY_URL} cannot have a login, because scripts would show it"));
+        }
+        for (name, value) in reader.under(CONFIG_PREFIX) {
+            // Flink masks its own passwords, such as `security.ssl.key-password`.
+            let is_kafkas = !name.starts_with("security.") && (name.contains("ssl.") || name.contains("sasl."));
+            if is_kafkas && is_secret(name, value) || has_password(value) {
+                let key = format!("{CONFIG_PREFIX}{name}");
+                reader.fail(&key, format!("{key} would send a secret with each script: set it in Flink's own file"));
+            }
         }
         Some(Self {
             url: url(URL).unwrap_or_default(),
@@ -70,6 +86,12 @@ impl Settings {
     }
 }
 
+/// A reference such as `${env:NAME}` is none, because Flink's machines resolve it.
+fn is_secret(name: &str, value: &str) -> bool {
+    let is_reference = value.starts_with("${") && value.find('}') == Some(value.len() - 1);
+    !is_reference && (SECRET_ENDS.iter().any(|end| name.ends_with(end)) || has_password(value))
+}
+
 fn read_kafka(reader: &Reader<'_>) -> Vec<(String, String)> {
     let file = reader.get(SECRETS);
     let secret = |key: &str| {
@@ -80,7 +102,7 @@ fn read_kafka(reader: &Reader<'_>) -> Vec<(String, String)> {
     };
     let mut kafka = Vec::new();
     for (name, value) in reader.under(KAFKA_PREFIX) {
-        let is_secret = SECRET_KEYS.contains(&name);
+        let is_secret = is_secret(name, value) || name.ends_with(".url") && value == "secret";
         if is_secret && value != "secret" {
             let key = format!("{KAFKA_PREFIX}{name}");
             reader.fail(

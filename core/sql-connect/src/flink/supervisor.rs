@@ -4,9 +4,13 @@
 //! | Job in Flink | Step |
 //! |---|---|
 //! | Unknown, and never accepted | Submit it, unless the query is paused. |
-//! | Unknown after it was accepted | Fail, because the output is ahead of any known state. |
+//! | Unknown after it was accepted | Search for its last state, and commit a new id with that. Without any, fail. |
 //! | Running | Commit that it was accepted. Stop it with a savepoint if the query is paused or has changed. |
 //! | Ended | Commit a new id with the job's last savepoint or checkpoint. Without a savepoint, fail until RESUME. |
+//! | Cannot commit a transaction | Cancel it. The next job only drops the transactions from the state. |
+//!
+//! A job commits the transactions of the state that it restores once more, and fails if their ids have expired
+//! (FLINK-39072). An id expires only after its transaction has ended, so nothing is left to commit.
 //!
 //! An id is replaced only after its job has ended. So a query never has two jobs, even if a request of a former task
 //! arrives late.
@@ -24,6 +28,7 @@ use tidelog_sql::plan::StoredError;
 
 use super::api::{Endpoint, Error, Request, Transport, exception_class, has_ended};
 use super::gateway::Submission;
+use super::search::{self, Kind};
 use super::settings::Settings;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
@@ -39,6 +44,11 @@ const STATEMENT_INTERVAL: Duration = Duration::from_millis(50);
 const REJECTIONS_MAX: u32 = 3;
 /// Flink caches a job's checkpoints, by default for 3 seconds. After a job's end, they are current after these lookups.
 const STALE_LOOKUPS: u32 = 4;
+/// The version of a job that drops transactions. No query has it, so the job is stopped as soon as it runs.
+const DROPS_TRANSACTIONS: &str = "drops-transactions";
+/// The exceptions for an expired transactional id, and for a missing file or directory.
+const EXPIRED: &str = ".InvalidPidMappingException";
+const MISSING: &str = ".FileNotFoundException";
 
 /// The action that follows a step.
 enum Step {
@@ -62,9 +72,13 @@ pub(super) struct Supervisor {
     credit: u64,
     committed: u64,
     submission: Option<Submission>,
+    /// What the submission lists, unless it is the query's script.
+    listing: Option<Kind>,
     rejections: u32,
     /// How often the job was found ended, or missing while the query is paused.
     lookups: u32,
+    /// How long the task has waited for what it will commit next.
+    waited: Duration,
     /// The id of the request to stop the job.
     stopping: Option<String>,
     /// Why the job does not run, or does not stop.
@@ -110,6 +124,7 @@ impl ConnectorTask for Supervisor {
                 let records = vec![SourceRecord::offset_only(Record::partition().into(), record.offset().into())];
                 out.push(FromConnector::Batch { first: self.sent, records });
                 self.sent += 1;
+                self.waited = Duration::ZERO;
                 self.record = Some(record);
                 Next::Listen
             }
@@ -132,8 +147,10 @@ impl Supervisor {
             credit: 0,
             committed: 0,
             submission: None,
+            listing: None,
             rejections: 0,
             lookups: 0,
+            waited: Duration::ZERO,
             stopping: None,
             problem: None,
             reported: String::new(),
@@ -160,14 +177,26 @@ impl Supervisor {
         Ok(())
     }
 
-    fn new_record(&mut self, restore: Option<String>, failure: Option<Failure>) -> Step {
+    /// Gives a record a new job.
+    fn new_job(&mut self, record: Record) -> Step {
         let job = format!("{:016x}{:016x}", self.rng.next_u64(), self.rng.next_u64());
         self.lookups = 0;
-        Step::Commit(Record { job, restore, accepted: None, failure })
+        self.rejections = 0;
+        self.stopping = None;
+        self.problem = None;
+        Step::Commit(Record { job, ..record })
+    }
+
+    fn failure(&self, message: String) -> Failure {
+        Failure { message, version: self.version.clone(), restarts: self.spec.binding.restarts }
     }
 
     fn advance(&mut self) -> Result<Step, Error> {
-        let Some(record) = self.record.clone() else { return Ok(self.new_record(None, None)) };
+        let Some(record) = self.record.clone() else { return Ok(self.new_job(Record::default())) };
+        // The task's own transactional id must not expire during a wait that a restart would begin again.
+        if self.waited >= WATCH_INTERVAL {
+            return Ok(Step::Commit(record));
+        }
         let is_paused = self.spec.query.is_paused;
         if let Some(Failure { message, version, restarts }) = &record.failure {
             let is_unchanged = !is_paused && *version == self.version && *restarts == self.spec.binding.restarts;
@@ -175,14 +204,11 @@ impl Supervisor {
             return Ok(if is_unchanged { Step::Fail(message.clone()) } else { Step::Commit(cleared) });
         }
         if self.submission.is_some() {
-            return self.continue_submission();
+            return self.continue_submission(record);
         }
         let job = &record.job;
         match (self.job_state(job)?, &record.accepted) {
-            (None, Some(_)) => Ok(Step::Fail(format!(
-                "Flink no longer knows the job {job}, and a new one would repeat its output: if the cluster has \
-                recovered the job, RESUME the query, and otherwise TERMINATE it and create it again"
-            ))),
+            (None, Some(_)) => self.search(record, Kind::Checkpoint),
             (None, None) if is_paused => {
                 // A former task's submission may still arrive. Flink logs an error for each lookup, so they get rare.
                 self.problem = None;
@@ -202,6 +228,10 @@ impl Supervisor {
             }
             (Some(state), Some(_)) => {
                 let cause = if state == "RESTARTING" { self.last_exception(job)? } else { None };
+                if !record.drops_transactions && cause.as_ref().is_some_and(|cause| cause.contains(EXPIRED)) {
+                    Request::cancel(job).send(&*self.transport)?;
+                    return Ok(Step::Wait(CHANGE_INTERVAL));
+                }
                 self.problem = cause.map(|cause| format!("Flink restarts the job {job}: {cause}"));
                 Ok(Step::Wait(if state == "RUNNING" { WATCH_INTERVAL } else { CHANGE_INTERVAL }))
             }
@@ -230,6 +260,10 @@ impl Supervisor {
         deployment.registry_url.clone_from(&self.settings.registry_url);
         deployment.group = service.consumer_group(query);
         deployment.offsets.clone_from(&self.offsets);
+        deployment.record_bytes = binding.output_limits.map(|limits| limits.record_bytes);
+        deployment.ahead_ms = binding.output_limits.map(|limits| limits.after_ms);
+        deployment.behind_ms = binding.output_limits.map(|limits| limits.before_ms);
+        deployment.drops_transactions = record.drops_transactions;
         let mut properties = Map::new();
         let mut set = |name: &str, value: &str| properties.insert(name.to_owned(), value.into());
         for (name, value) in job.settings() {
@@ -238,7 +272,8 @@ impl Supervisor {
         for (name, value) in &self.settings.config {
             set(name, value);
         }
-        let name = JobName { group: &deployment.group, version: &self.version, cluster_id: &binding.cluster_id };
+        let version = if record.drops_transactions { DROPS_TRANSACTIONS } else { &self.version };
+        let name = JobName { group: &deployment.group, version, cluster_id: &binding.cluster_id };
         set("pipeline.name", &name.text());
         set("$internal.pipeline.job-id", &record.job);
         set("table.dml-sync", "false");
@@ -249,12 +284,56 @@ impl Supervisor {
         Ok(Step::Wait(Duration::ZERO))
     }
 
-    fn continue_submission(&mut self) -> Result<Step, Error> {
+    fn search(&mut self, record: Record, kind: Kind) -> Result<Step, Error> {
+        self.problem = Some(format!("Flink no longer knows the job {}, so its state is searched for", record.job));
+        self.submission = search::list(&*self.transport, &self.settings, &record.job, kind)?;
+        if self.submission.is_none() {
+            return self.replace_forgotten(record, kind, Vec::new());
+        }
+        self.listing = Some(kind);
+        Ok(Step::Wait(Duration::ZERO))
+    }
+
+    /// Only a user may choose a state that the output could be ahead of.
+    fn replace_forgotten(&mut self, record: Record, kind: Kind, mut paths: Vec<String>) -> Result<Step, Error> {
+        let forgotten = format!("Flink no longer knows the job {}", record.job);
+        let lost = format!("{forgotten}, and no checkpoint of it was found: RESUME searches again");
+        let was_stopped = self.spec.query.is_paused || record.accepted.as_ref() != Some(&self.version);
+        let next = match (kind, paths.pop(), &record.restore) {
+            (Kind::Checkpoint, None, _) => return self.search(record, Kind::Savepoint),
+            (Kind::Checkpoint, restore, _) => Record { restore, earlier: paths, ..Record::default() },
+            (Kind::Savepoint, Some(path), _) => {
+                let message = format!("{forgotten}: RESUME continues from {path}, and repeats any later output");
+                let failure = (!was_stopped).then(|| self.failure(message));
+                Record { restore: Some(path), failure, ..Record::default() }
+            }
+            // A paused query would not show the next failure.
+            (_, None, _) if self.spec.query.is_paused => return Ok(Step::Fail(lost)),
+            (_, None, None) => return Ok(Step::Fail(format!("{lost}, or TERMINATE the query and create it again"))),
+            (_, None, Some(path)) if !record.is_lost => {
+                let message = format!("{lost}, and otherwise continues from {path}, which repeats the job's output");
+                return Ok(Step::Commit(Record { failure: Some(self.failure(message)), is_lost: true, ..record }));
+            }
+            (_, None, Some(_)) => Record { restore: record.restore, ..Record::default() },
+        };
+        Ok(self.new_job(next))
+    }
+
+    fn continue_submission(&mut self, record: Record) -> Result<Step, Error> {
         let result = self.submission.as_mut().map_or(Ok(true), |submission| submission.advance(&*self.transport));
         if result == Ok(false) {
+            if self.listing.is_some() {
+                self.waited.0 += STATEMENT_INTERVAL.0;
+            }
             return Ok(Step::Wait(STATEMENT_INTERVAL));
         }
-        self.close_session();
+        let rows = self.close_session().and_then(|submission| submission.rows).unwrap_or_default();
+        let is_missing = matches!(&result, Err(Error::Refused { cause, .. }) if cause.contains(MISSING));
+        if let Some(kind) = self.listing.take()
+            && (result.is_ok() || is_missing)
+        {
+            return self.replace_forgotten(record, kind, rows);
+        }
         if let Err(Error::Refused { cause, .. }) = &result {
             self.rejections += 1;
             if self.rejections >= REJECTIONS_MAX {
@@ -266,10 +345,8 @@ impl Supervisor {
         result.map(|_| Step::Wait(CHANGE_INTERVAL))
     }
 
-    fn close_session(&mut self) {
-        if let Some(submission) = self.submission.take() {
-            submission.close(&*self.transport);
-        }
+    fn close_session(&mut self) -> Option<Submission> {
+        self.submission.take().inspect(|submission| submission.close(&*self.transport))
     }
 
     /// The savepoint is later read from the finished job, which a task can also do after a crash.
@@ -287,7 +364,7 @@ impl Supervisor {
         Ok(Step::Wait(CHANGE_INTERVAL))
     }
 
-    fn replace_ended(&mut self, record: Record, state: &str) -> Result<Step, Error> {
+    fn replace_ended(&mut self, mut record: Record, state: &str) -> Result<Step, Error> {
         let job = &record.job;
         let checkpoints = Request::of_job(job, "checkpoints").send(&*self.transport);
         let latest = match checkpoints {
@@ -300,6 +377,7 @@ impl Supervisor {
         let has_savepoint = state == "FINISHED" && final_savepoint(&latest).is_some();
         self.lookups += 1;
         if !has_savepoint && self.lookups <= STALE_LOOKUPS {
+            self.waited = WATCH_INTERVAL;
             return Ok(Step::Wait(WATCH_INTERVAL));
         }
         let latest = last_state(&latest);
@@ -309,19 +387,25 @@ impl Supervisor {
                 TERMINATE the query and create it again"
             )));
         }
+        let cause = if has_savepoint { None } else { self.last_exception(job)? }.unwrap_or_default();
+        if state == "FAILED" && latest.is_none() && cause.contains(MISSING) && !record.earlier.is_empty() {
+            let restore = record.earlier.pop();
+            return Ok(self.new_job(Record { restore, earlier: record.earlier, ..Record::default() }));
+        }
+        let drops_transactions = !record.drops_transactions && cause.contains(EXPIRED);
         let what = match state {
-            "FINISHED" => None,
-            "FAILED" => Some(format!("has failed ({})", self.last_exception(job)?.unwrap_or_default())),
+            _ if has_savepoint || drops_transactions => None,
+            "FAILED" => Some(format!("has failed ({cause})")),
             _ => Some("was canceled in Flink".to_owned()),
         };
-        let failure = what.map(|what| Failure {
-            message: format!("the job {job} {what}: RESUME continues from its last checkpoint"),
-            version: record.accepted.unwrap_or_else(|| self.version.clone()),
-            restarts: self.spec.binding.restarts,
-        });
-        self.stopping = None;
-        self.problem = None;
-        Ok(self.new_record(latest.or(record.restore), failure))
+        let mut failure =
+            what.map(|what| self.failure(format!("the job {job} {what}: RESUME continues from its last checkpoint")));
+        if let (Some(failure), Some(accepted), false) = (&mut failure, record.accepted, record.drops_transactions) {
+            failure.version = accepted;
+        }
+        let earlier = if latest.is_none() { record.earlier } else { Vec::new() };
+        let restore = latest.or(record.restore);
+        Ok(self.new_job(Record { restore, earlier, failure, drops_transactions, ..Record::default() }))
     }
 }
 

@@ -89,7 +89,7 @@ impl Sweep {
 
     fn request(&self, job: &str) -> Option<Request> {
         if self.listings >= LISTINGS_BEFORE_CANCEL {
-            return Some(Request::new(Endpoint::Rest, "PATCH", format!("/jobs/{job}?mode=cancel")));
+            return Some(Request::cancel(job));
         }
         self.listings.is_multiple_of(STOP_PERIOD).then(|| Request::stop(job))
     }

@@ -9,9 +9,9 @@ use tidelog_spi::{Class, FromConnector};
 use tidelog_sql::engine::PartitionProgress;
 
 use super::failure::Failure;
-use super::limits::Limits;
 use crate::class::QuerySpec;
 use crate::feed::is_permanent;
+use crate::limits::Limits;
 
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
 

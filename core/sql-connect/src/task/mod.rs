@@ -6,7 +6,6 @@
 mod admin;
 mod commits;
 mod failure;
-mod limits;
 mod local;
 mod log;
 mod records;

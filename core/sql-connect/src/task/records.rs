@@ -8,10 +8,10 @@ use tidelog_client::{Truncation, partition_of};
 use tidelog_spi::{Datum, SourcePartition, SourceRecord, Value};
 use tidelog_sql::engine::{OutputRecord, Step};
 
-use super::limits::Limits;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
 use crate::feed::Gap;
+use crate::limits::Limits;
 use crate::results::time_header;
 
 const LAST_ERROR_CHARS_MAX: usize = 300;

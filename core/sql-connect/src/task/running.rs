@@ -9,13 +9,13 @@ use tidelog_sql::engine::{Engine, QueryError, Settings, Status, Store};
 
 use super::commits::Commits;
 use super::failure::Failure;
-use super::limits::Limits;
 use super::local::Checkpoint;
 use super::log::Log;
 use super::records::Records;
 use crate::class::QuerySpec;
 use crate::committed::Committed;
 use crate::feed::{Feed, FeedInput, Start};
+use crate::limits::Limits;
 use crate::runner::Runner;
 use crate::schemas::Schemas;
 use crate::status::Report;

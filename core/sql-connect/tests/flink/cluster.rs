@@ -16,6 +16,7 @@ pub(super) struct Job {
     next: u64,
     has_checkpoint: bool,
     is_stopping: bool,
+    exception: &'static str,
     /// How many lookups of its checkpoints still get a cached response, which lacks the last one.
     stale_lookups: u32,
 }
@@ -30,6 +31,11 @@ pub(super) struct State {
     pub(super) lost: Option<usize>,
     pub(super) rejects_scripts: bool,
     pub(super) fails_savepoints: bool,
+    /// The states whose transactional ids have expired.
+    pub(super) expired: Vec<u64>,
+    /// The rows of a listing. A job cannot start from a checkpoint that is ahead of the output.
+    pub(super) checkpoints: Vec<u64>,
+    pub(super) savepoints: Vec<u64>,
     sessions: Vec<Job>,
     /// The jobs that the gateway is about to submit.
     submitting: Vec<Job>,
@@ -74,11 +80,24 @@ impl State {
 
     pub(super) fn tick(&mut self) {
         for job in self.jobs.values_mut() {
+            let commits = job.statements.iter().any(|statement| statement.contains("exactly-once"));
             match job.state {
+                "INITIALIZING" if job.next > self.output.len() as u64 => {
+                    job.state = "FAILED";
+                    job.exception = "java.io.FileNotFoundException";
+                }
+                "INITIALIZING" if commits && self.expired.contains(&job.next) => {
+                    job.state = "RESTARTING";
+                    job.exception = "kafka.InvalidPidMappingException";
+                }
                 "INITIALIZING" => job.state = "RUNNING",
                 "RUNNING" => {
-                    self.output.push(job.next);
-                    job.next += 1;
+                    if commits {
+                        self.output.push(job.next);
+                        job.next += 1;
+                    } else if job.is_stopping {
+                        self.expired.clear();
+                    }
                     job.has_checkpoint = true;
                     job.state = if job.is_stopping { "FINISHED" } else { "RUNNING" };
                 }
@@ -102,6 +121,7 @@ impl State {
                 next,
                 has_checkpoint: false,
                 is_stopping: false,
+                exception: "IOException",
                 stale_lookups: 2,
             };
             self.sessions.push(job);
@@ -117,12 +137,21 @@ impl State {
                 (200, json!({ "operationHandle": "o" }))
             }
             Some(_) if self.rejects_scripts => error(500, "ValidationException: Could not find any factory."),
+            Some(_) if session.statements.last().is_some_and(|statement| statement.starts_with("SELECT")) => {
+                let states = if session.statements[0].contains("(chk-") { &self.checkpoints } else { &self.savepoints };
+                let rows: Vec<_> = states.iter().map(|next| json!({ "fields": [format!("file:/{next}")] })).collect();
+                (200, json!({ "resultType": "EOS", "results": { "data": rows } }))
+            }
             Some(_) => (200, json!({ "resultType": if self.submitting.is_empty() { "PAYLOAD" } else { "NOT_READY" } })),
             None => (200, json!({ "status": "CLOSED" })),
         }
     }
 
     fn rest(&mut self, path: &[&str]) -> (u16, Json) {
+        if path == ["config"] {
+            let keys = ["execution.checkpointing.dir", "state.savepoints.dir"];
+            return (200, json!(keys.map(|key| json!({ "key": key, "value": "file:/" }))));
+        }
         if path == ["overview"] {
             let describe = |(id, job): (&String, &Job)| {
                 let name = &job.properties["pipeline.name"];
@@ -137,7 +166,8 @@ impl State {
             "status" => json!({ "status": job.state }),
             "config" => json!({ "name": job.properties["pipeline.name"] }),
             "exceptions" => {
-                json!({"exceptionHistory": {"entries": [{"stacktrace": "A: b\nCaused by: IOException: full"}]}})
+                let trace = format!("A: b\nCaused by: {}: full", job.exception);
+                json!({ "exceptionHistory": { "entries": [{ "stacktrace": trace }] } })
             }
             "checkpoints" if job.stale_lookups > 0 => {
                 job.stale_lookups -= 1;

@@ -174,6 +174,13 @@ impl Worker {
         }
     }
 
+    /// Returns the state that fits the output.
+    fn forget_jobs(&self) -> u64 {
+        let mut flink = self.flink.state();
+        flink.jobs.clear();
+        flink.output.len() as u64
+    }
+
     fn states(&self) -> Vec<&'static str> {
         self.flink.state().jobs.values().map(|job| job.state).collect()
     }
@@ -232,7 +239,71 @@ fn a_failed_job_fails_the_query_until_it_is_resumed() {
 }
 
 #[test]
-fn a_vanished_job_is_never_submitted_again() {
+fn a_query_resumes_after_its_transactional_ids_have_expired() {
+    for step in 0..2 * STEPS {
+        let mut worker = Worker::new();
+        worker.run(STEPS);
+        worker.query.is_paused = true;
+        worker.run(STEPS);
+        let paused_at = worker.flink.state().output.len();
+        worker.flink.state().expired.push(paused_at as u64);
+        worker.query.is_paused = false;
+        worker.crash = Some((worker.steps + step, step % 2 == 0));
+        assert_eq!((worker.run(3 * STEPS).as_deref(), &worker.failure), (Some("1"), &None), "crash at {step}");
+        assert!(worker.flink.state().output.len() > paused_at);
+    }
+}
+
+#[test]
+fn a_forgotten_job_continues_from_its_last_complete_checkpoint() {
+    for step in 0..2 * STEPS {
+        let mut worker = Worker::new();
+        worker.run(STEPS);
+        let last = worker.forget_jobs();
+        worker.flink.state().checkpoints = vec![last - 1, last, last + 1];
+        worker.crash = Some((worker.steps + step, step % 2 == 0));
+        assert_eq!((worker.run(3 * STEPS).as_deref(), &worker.failure), (Some("1"), &None), "crash at {step}");
+    }
+}
+
+#[test]
+fn a_forgotten_job_continues_from_a_savepoint_by_itself_only_if_it_was_to_stop() {
+    for parallelism in [1, 2] {
+        let mut worker = Worker::new();
+        worker.run(STEPS);
+        let last = worker.forget_jobs();
+        worker.flink.state().savepoints = vec![1, last];
+        worker.query = query(parallelism);
+        assert_eq!(worker.run(STEPS).is_some(), parallelism == 2);
+        assert!(worker.failure.as_ref().is_none_or(|why| why.contains(&format!("continues from file:/{last},"))));
+        worker.restarts += 1;
+        assert_eq!(worker.run(STEPS), Some(parallelism.to_string()));
+    }
+}
+
+#[test]
+fn a_forgotten_job_without_state_starts_again_from_its_savepoint_only_after_a_failure() {
+    let mut worker = Worker::new();
+    worker.run(STEPS);
+    worker.query = query(2);
+    worker.run(STEPS);
+    let start = worker.flink.state().running()[0].properties["execution.state-recovery.path"].to_string();
+    worker.forget_jobs();
+    for _ in 0..2 {
+        assert_eq!(worker.run(STEPS), None);
+        assert!(worker.failure.as_ref().unwrap().contains("which repeats the job's output"), "{:?}", worker.failure);
+    }
+    worker.query.is_paused = true;
+    worker.run(STEPS);
+    assert!(worker.failure.is_some());
+    worker.query.is_paused = false;
+    worker.flink.state().output.truncate(start[7..start.len() - 1].parse().unwrap());
+    worker.restarts += 1;
+    assert_eq!(worker.run(STEPS).as_deref(), Some("2"));
+}
+
+#[test]
+fn a_forgotten_job_never_starts_again_from_empty_state() {
     let mut worker = Worker::new();
     worker.run(STEPS);
     let jobs = std::mem::take(&mut worker.flink.state().jobs);
@@ -312,8 +383,22 @@ fn a_sweep_cancels_a_job_that_cannot_take_a_savepoint() {
 
 #[test]
 fn scripts_refer_to_secrets_and_never_hold_them() {
-    let error = read_settings(&[("tidelog.flink.kafka.sasl.jaas.config", "password=hunter2")]).unwrap_err();
-    assert!(error.contains("would appear in scripts") && !error.contains("hunter2"), "{error}");
+    // The passwords in the ConfigDefs of Kafka 4.3's producer, consumer and admin client.
+    let names = "sasl.jaas.config sasl.oauthbearer.assertion.private.key.passphrase \
+        sasl.oauthbearer.client.credentials.client.secret ssl.key.password ssl.keystore.certificate.chain \
+        ssl.keystore.key ssl.keystore.password ssl.truststore.certificates ssl.truststore.password";
+    let passwords = names.split(' ').map(|name| (name, "hunter2"));
+    for (name, value) in passwords.chain([("sasl.oauthbearer.token.endpoint.url", "https://a:hunter2@b/token")]) {
+        for prefix in ["kafka.", "kafka.producer.", "config.properties."] {
+            let error = read_settings(&[(&format!("tidelog.flink.{prefix}{name}"), value)]).unwrap_err();
+            assert!(error.contains(" script") && !error.contains("hunter2"), "{error}");
+        }
+        let key = format!("tidelog.flink.kafka.{name}");
+        read_settings(&[(&key, "${env:NAME}")]).unwrap();
+        let settings = read_settings(&[(&key, "secret"), ("tidelog.flink.secrets.file", "/s")]).unwrap();
+        assert!(Worker { settings, ..Worker::new() }.first_statement().contains(&format!("'${{file:/s:{name}}}'")));
+    }
+    read_settings(&[("tidelog.flink.kafka.sasl.oauthbearer.token.endpoint.url", "https://b/token")]).unwrap();
     let login = [
         ("tidelog.flink.sasl.username", "o'flink"),
         ("tidelog.flink.kafka.sasl.mechanism", "SCRAM-SHA-256"),

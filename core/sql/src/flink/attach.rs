@@ -72,9 +72,11 @@ fn is_same_query(old: &Plan, new: &Plan) -> bool {
     Plan { flink: None, ..old.clone() } == Plan { flink: None, ..new.clone() }
 }
 
-/// Lets an unchanged query keep its script, which an earlier release may have written, at the new parallelism.
+/// Lets an unchanged query with state keep its script, which an earlier release may have written, at the new
+/// parallelism. Without state, the scripts of all releases have the same operators.
 pub(crate) fn keep_script(old: &Plan, new: &mut Plan) {
-    if is_same_query(old, new)
+    if old.is_stateful()
+        && is_same_query(old, new)
         && let (Some(old), Some(new)) = (&old.flink, &mut new.flink)
     {
         let parallelism = new.parallelism;
@@ -111,7 +113,8 @@ pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
     let is_json = |input: &Input| input.source.value_format.kind == FormatKind::Json;
     let reads_times = |Input { source, columns }: &Input| {
         let mut used = columns.iter().filter_map(|position| source.columns.get(*position));
-        source.value_format.kind != FormatKind::Avro && used.any(|it| it.field.ty.contains(&SqlType::is_temporal))
+        source.value_format.kind != FormatKind::Avro
+            && used.any(|it| it.field.ty != SqlType::Timestamp && it.field.ty.contains(&SqlType::is_temporal))
     };
     let warnings = [
         (
@@ -130,8 +133,8 @@ pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
         ),
         (
             plan.inputs.iter().any(reads_times),
-            "On Flink, a date or time in a record must be a number. ISO 8601 text is NULL, so declare such a column as \
-            a STRING, and use PARSE_TIMESTAMP or TIMESTAMP_FORMAT.",
+            "On Flink, a DATE, a TIME or a nested TIMESTAMP in a record must be a number. ISO 8601 text is NULL, so \
+            declare such a field as a STRING, and use PARSE_TIMESTAMP.",
         ),
         (
             plan.has_windows(),

@@ -3,7 +3,8 @@
 
 use super::cast::cast;
 use super::spelling::Spelling;
-use super::text::{coalesce, fill, regex_literal, string, type_name, typed, unsupported};
+use super::temporal::parse_field;
+use super::text::{coalesce, fill, long, regex_literal, string, type_name, typed, unsupported};
 use crate::error::{Result, SqlError, excerpt, list};
 use crate::format::{Format, FormatKind, KeyWindow};
 use crate::types::{Field, SqlType};
@@ -21,6 +22,43 @@ pub(super) fn raw_type(format: &Format, fields: &[Field]) -> SqlType {
     }
 }
 
+/// Returns the size of a number in the format KAFKA. Flink's own decoding fails the job on any other size, so a script
+/// reads the bytes as the characters of ISO 8859-1.
+pub(super) fn number_size(format: &Format, fields: &[Field]) -> Option<usize> {
+    match raw_type(format, fields) {
+        SqlType::Int => Some(4),
+        SqlType::BigInt | SqlType::Double => Some(8),
+        _ => None,
+    }
+}
+
+fn decode_number(raw: &str, ty: &SqlType, size: usize) -> Result<String> {
+    // ASCII() is right only below 128.
+    let characters = string(&(1..=u8::MAX).map(char::from).collect::<String>());
+    let byte = |index: usize| format!("INSTR({characters}, SUBSTRING({raw}, {}, 1))", index + 1);
+    let append = |number: String, index: usize| format!("({number} * {} + {})", long(256), byte(index));
+    let number = if *ty == SqlType::Double {
+        // IEEE 754 has a sign, 11 bits of exponent and 52 of fraction.
+        let head = append(byte(0), 1);
+        let fraction = (2..size).fold(format!("MOD({}, 16)", byte(1)), append);
+        let template = "(1 - {0} / 128 * 2) * ({2} + LEAST({1}, 1) * 4503599627370496) \
+            * POWER(2E0, GREATEST({1}, 1) - 1075) \
+            * CASE WHEN {1} = 2047 THEN POWER(-LEAST({2}, 1), 0.5E0) + 1 ELSE 1 END";
+        fill(template, &[byte(0), format!("MOD({head} / 16, 2048)"), fraction])?
+    } else {
+        (1..size).fold(format!("(MOD({} + 128, 256) - 128)", byte(0)), append)
+    };
+    Ok(format!("CASE WHEN CHAR_LENGTH({raw}) = {size} THEN {} END", typed(&number, ty)?))
+}
+
+/// Returns the condition that an encoding can be decoded, unless all can.
+pub(super) fn validity(raw: &str, format: &Format, fields: &[Field]) -> Option<String> {
+    match number_size(format, fields) {
+        Some(size) => Some(format!("CHAR_LENGTH({raw}) = {size}")),
+        None => (format.kind == FormatKind::Json).then(|| format!("{raw} IS JSON")),
+    }
+}
+
 fn has_text(field: &Field) -> bool {
     !field.ty.is_nested() && field.ty != SqlType::Bytes
 }
@@ -35,7 +73,10 @@ pub(super) fn decode(
 ) -> Result<String> {
     let field = &fields[index];
     let text = match format.kind {
-        FormatKind::Kafka => return Ok(raw.to_owned()),
+        FormatKind::Kafka => {
+            let size = number_size(format, fields);
+            return size.map_or_else(|| Ok(raw.to_owned()), |size| decode_number(raw, &field.ty, size));
+        }
         _ if !has_text(field) => return Err(refusal(format, fields)),
         FormatKind::Json if format.is_unwrapped => fill("JSON_VALUE('[' || {0} || ']', '$[0]')", &[raw])?,
         FormatKind::Json if field.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') => {
@@ -49,6 +90,7 @@ pub(super) fn decode(
     };
     match field.ty {
         SqlType::String => typed(&text, &field.ty),
+        SqlType::Timestamp => parse_field(&text),
         SqlType::Boolean => Ok(format!("(LOWER({text}) = 'true')")),
         _ => Ok(format!("TRY_CAST({text} AS {})", type_name(&field.ty)?)),
     }

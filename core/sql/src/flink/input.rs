@@ -1,8 +1,8 @@
 //! Declares the table of an input, and computes the input's columns from those of the table.
 
-use super::encoding::{decode, raw_type};
+use super::encoding::{decode, number_size, raw_type, validity};
 use super::spelling::Spelling;
-use super::temporal::{column_time, instant, millis};
+use super::temporal::{NOW, column_time, instant, millis, parse_field};
 use super::text::{coalesce, column_name, interval, name, string, type_name, typed, unsupported};
 use crate::error::{Result, excerpt};
 use crate::flink_job::Table;
@@ -25,6 +25,8 @@ pub(super) struct Reader {
     pub(super) columns: Vec<String>,
     /// ROWTIME.
     pub(super) time: String,
+    /// The timestamp of the record.
+    pub(super) timestamp: String,
     /// The conditions that a record must satisfy to be a row.
     pub(super) conditions: Vec<String>,
 }
@@ -45,7 +47,8 @@ pub(super) enum Records {
 pub(super) struct Watermark {
     /// How far the watermark is behind the largest time.
     pub(super) delay: i64,
-    /// Whether a time far ahead of the clock is skipped.
+    /// Whether a row whose time is far ahead of the clock is skipped. Otherwise it is joined as of its record's
+    /// timestamp. It never advances the watermark.
     pub(super) refuses_future: bool,
 }
 
@@ -92,26 +95,31 @@ impl Reader {
         let mut table = new_table(label, source, records == Records::Upserts, has_key)?;
         table.set("properties.isolation.level", "read_committed");
         table.set("scan.topic-partition-discovery.interval", "10 s");
-        if has_key {
-            let ty = raw_type(&source.key_format, &source.fields(Part::Key));
-            table.columns.push(format!("{KEY} {}", type_name(&ty)?));
-        }
         let mut builder = Builder { source, spelling, table };
         let prefix = format!("{}.", builder.table.name);
-        let mut conditions = match records {
-            Records::Tombstones => builder.declare_raw_value(&SqlType::Bytes, &prefix, "IS NULL")?,
-            _ => builder.declare_value(&prefix)?,
-        };
+        let mut conditions = Vec::new();
+        if has_key {
+            conditions.extend(builder.declare_key(&prefix)?);
+        }
+        if records == Records::Tombstones {
+            builder.table.set("value.format", "raw");
+            builder.table.columns.push(format!("{VALUE} BYTES"));
+            conditions.push(format!("{prefix}{VALUE} IS NULL"));
+        } else {
+            conditions.extend(builder.declare_value(&prefix)?);
+        }
         let columns = columns.iter().map(|position| builder.column(*position, &prefix)).collect::<Result<_>>()?;
         let time = builder.time(&prefix)?;
+        let timestamp = millis(&builder.record_time(&prefix))?;
         conditions.push(format!("{time} >= 0"));
         if let Some(watermark) = watermark {
-            conditions.extend(builder.declare_watermark(watermark, &prefix)?);
+            builder.declare_watermark(watermark)?;
+            conditions.extend(watermark.refuses_future.then(|| is_plausible(&time)));
         }
         if records == Records::Upserts {
             builder.table.columns.push(format!("PRIMARY KEY ({KEY}) NOT ENFORCED"));
         }
-        Ok(Self { table: builder.table, columns, time, conditions })
+        Ok(Self { table: builder.table, columns, time, timestamp, conditions })
     }
 }
 
@@ -121,18 +129,39 @@ impl Builder<'_> {
         format.kind == FormatKind::Kafka || format.kind == FormatKind::Json && format.is_unwrapped
     }
 
-    fn declare_raw_value(&mut self, ty: &SqlType, prefix: &str, test: &str) -> Result<Vec<String>> {
-        self.table.set("value.format", "raw");
-        self.table.columns.push(format!("{VALUE} {}", type_name(ty)?));
-        Ok(vec![format!("{prefix}{VALUE} {test}")])
+    /// Declares the column with the encoding of a part. Returns the condition that it can be decoded.
+    fn declare_raw(&mut self, name: &str, part: Part, prefix: &str) -> Result<Option<String>> {
+        let format = self.source.format(part);
+        let fields = self.source.fields(part);
+        let mut ty = raw_type(format, &fields);
+        self.table.set(&format!("{}.format", part.name()), "raw");
+        if number_size(format, &fields).is_some() {
+            self.table.set(&format!("{}.raw.charset", part.name()), "ISO-8859-1");
+            ty = SqlType::String;
+        }
+        self.table.columns.push(format!("{name} {}", type_name(&ty)?));
+        Ok(validity(&format!("{prefix}{name}"), format, &fields))
     }
 
-    /// Sets the format of the value, and returns its conditions.
-    fn declare_value(&mut self, prefix: &str) -> Result<Vec<String>> {
+    /// Returns the condition for the key. A stream's record needs none.
+    fn declare_key(&mut self, prefix: &str) -> Result<Option<String>> {
+        let is_valid = self.declare_raw(KEY, Part::Key, prefix)?;
+        Ok(match self.source.positions(Part::Key)[..] {
+            _ if !self.source.is_table() => is_valid.map(|it| format!("({prefix}{KEY} IS NULL OR {it})")),
+            [only] if self.source.key_format.kind != FormatKind::Kafka => {
+                Some(format!("{} IS NOT NULL", self.column(only, prefix)?))
+            }
+            _ => is_valid,
+        })
+    }
+
+    /// Sets the format of the value, and returns its condition.
+    fn declare_value(&mut self, prefix: &str) -> Result<Option<String>> {
         let format = &self.source.value_format;
         let fields = self.source.fields(Part::Value);
         if self.has_raw_value() {
-            return self.declare_raw_value(&raw_type(format, &fields), prefix, "IS NOT NULL");
+            let is_valid = self.declare_raw(VALUE, Part::Value, prefix)?;
+            return Ok(is_valid.or_else(|| Some(format!("{prefix}{VALUE} IS NOT NULL"))));
         }
         let table = &mut self.table;
         match format.kind {
@@ -148,7 +177,7 @@ impl Builder<'_> {
                 table.set("value.csv.field-delimiter", format!("\\u{:04X}", u32::from(format.delimiter)));
                 table.set("value.csv.ignore-parse-errors", "true");
                 table.columns.extend((0..fields.len()).map(|index| format!("`tidelog_{index}` STRING")));
-                return Ok(Vec::new());
+                return Ok(None);
             }
             kind => {
                 let how = if format.is_unwrapped { " with WRAP_SINGLE_VALUE=false" } else { "" };
@@ -157,7 +186,7 @@ impl Builder<'_> {
         }
         // A format needs a column, even if the query uses none.
         table.columns.push("`tidelog_unused` STRING".to_owned());
-        Ok(Vec::new())
+        Ok(None)
     }
 
     fn metadata(&mut self, column: &str, ty: &str, key: &str, prefix: &str) -> String {
@@ -194,6 +223,9 @@ impl Builder<'_> {
     }
 
     fn member(&mut self, field: &Field, prefix: &str) -> Result<String> {
+        if field.ty == SqlType::Timestamp && self.source.value_format.kind == FormatKind::Json {
+            return parse_field(&self.member(&Field::new(&field.name, SqlType::String), prefix)?);
+        }
         let is_other = |name: &str| name != field.name && self.source.columns.iter().any(|it| it.field.name == name);
         let mut found = Vec::new();
         for variant in self.spelling.variants(field).iter().filter(|variant| !is_other(&variant.name)) {
@@ -214,28 +246,36 @@ impl Builder<'_> {
         column_time(&self.column(timestamp.column, prefix)?, timestamp)
     }
 
-    /// Returns the condition that a row's time must satisfy.
-    fn declare_watermark(&mut self, watermark: Watermark, prefix: &str) -> Result<Option<String>> {
+    fn declare_watermark(&mut self, watermark: Watermark) -> Result<()> {
+        let time = self.time("")?;
+        let timestamp = self.record_time("");
+        let is_plausible = is_plausible(&time);
         // Flink fails on a row without a time, before a condition could skip it.
-        let rowtime = match self.source.timestamp {
-            Some(_) => format!("COALESCE({}, {})", instant(&self.time("")?), instant("0")),
-            None => self.record_time(""),
+        let mut rowtime = match self.source.timestamp {
+            Some(_) => format!("COALESCE({}, {})", instant(&time), instant("0")),
+            None => timestamp.clone(),
         };
-        self.table.columns.push(format!("{ROWTIME} AS {rowtime}"));
-        let mut delayed = format!("{ROWTIME} - {}", interval(watermark.delay)?);
-        let is_sane = format!("{ROWTIME} <= CURRENT_TIMESTAMP + {}", interval(FUTURE_MS)?);
-        if watermark.refuses_future {
-            delayed = format!("CASE WHEN {is_sane} THEN {delayed} ELSE {} END", instant("0"));
+        if !watermark.refuses_future {
+            let substitute = instant(&format!("LEAST({}, {NOW})", millis(&timestamp)?));
+            rowtime = format!("CASE WHEN {is_plausible} THEN {rowtime} ELSE {substitute} END");
         }
+        self.table.columns.push(format!("{ROWTIME} AS {rowtime}"));
+        let delayed = format!("{ROWTIME} - {}", interval(watermark.delay)?);
+        let delayed = format!("CASE WHEN {is_plausible} THEN {delayed} ELSE {} END", instant("0"));
         self.table.columns.push(format!("WATERMARK FOR {ROWTIME} AS {delayed}"));
-        Ok(watermark.refuses_future.then(|| format!("{prefix}{is_sane}")))
+        Ok(())
     }
+}
+
+fn is_plausible(time: &str) -> String {
+    format!("{time} <= {NOW} + {FUTURE_MS}")
 }
 
 fn delimited_field(text: &str, field: &Field) -> Result<String> {
     match field.ty {
         SqlType::String => Ok(format!("NULLIF({text}, '')")),
         SqlType::Boolean => Ok(format!("(LOWER(NULLIF({text}, '')) = 'true')")),
+        SqlType::Timestamp => parse_field(text),
         SqlType::Bytes => Err(unsupported("BYTES in the format DELIMITED")),
         _ => Ok(format!("TRY_CAST({text} AS {})", type_name(&field.ty)?)),
     }

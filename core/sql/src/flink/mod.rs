@@ -15,6 +15,7 @@ mod input;
 mod output;
 mod scalar;
 mod select;
+mod size;
 mod spelling;
 mod temporal;
 mod text;

@@ -1,12 +1,16 @@
 //! Declares the table of the output, and computes its columns from those of the result.
+//!
+//! A record that the topic rejects would fail the job at every restart. So a time that the topic rules out is replaced,
+//! and a result that may be too large is skipped.
 
 use super::encoding::{append_window, encode, raw_type};
 use super::expression::{translate, translate_all};
 use super::input::{HEADERS, KEY, TIMESTAMP, VALUE, new_table};
-use super::temporal::{column_time, instant};
+use super::size::Size;
+use super::temporal::{NOW, column_time, instant};
 use super::text::{column_name, long, type_name, typed, unsupported};
 use crate::error::{Result, excerpt};
-use crate::flink_job::Table;
+use crate::flink_job::{AHEAD_MS, BEHIND_MS, RECORD_BYTES, Table};
 use crate::format::{self, FormatKind, Part};
 use crate::plan::Plan;
 use crate::source::Source;
@@ -20,13 +24,15 @@ pub(super) struct Writer {
     pub(super) values: Vec<String>,
     /// The conditions that a row must satisfy to be written.
     pub(super) conditions: Vec<String>,
+    size: Size,
 }
 
 /// The SQL of the last stage's columns.
 pub(super) struct Rows {
     pub(super) columns: Vec<String>,
     pub(super) time: String,
-    pub(super) headers: Option<String>,
+    /// The timestamp and the headers of the input's record, if a row has only one.
+    pub(super) origin: Option<[String; 2]>,
     /// The result of [`key`], if an earlier stage has computed it.
     pub(super) key: Option<String>,
 }
@@ -61,9 +67,10 @@ impl Writer {
         let has_key = !sink.positions(Part::Key).is_empty();
         let is_upsert = sink.is_table() && !plan.aggregation.as_ref().is_some_and(|it| it.is_final);
         let table = new_table("output", sink, is_upsert, has_key)?;
-        let mut writer = Self { table, values: Vec::new(), conditions: Vec::new() };
+        let mut writer = Self { table, values: Vec::new(), conditions: Vec::new(), size: Size::default() };
         if has_key {
             let key = rows.key.map_or_else(|| key(plan, sink, &rows.columns), Ok)?;
+            writer.size.add_binary(&key, &key_type(sink))?;
             writer.add(format!("{KEY} {}", type_name(&key_type(sink))?), key);
         }
         let column = |position: usize| translate(&plan.output.columns[position], &rows.columns);
@@ -73,10 +80,17 @@ impl Writer {
             time = column_time(&column(timestamp.column)?, timestamp)?;
             writer.conditions.push(format!("{time} >= 0"));
         }
+        // The clock would make the next results of a backlog late.
+        let substitute =
+            rows.origin.as_ref().map_or(NOW.to_owned(), |[timestamp, _]| format!("LEAST({timestamp}, {NOW})"));
+        time = format!("CASE WHEN {time} - {NOW} > {AHEAD_MS} THEN {substitute} ELSE {time} END");
+        time = format!("GREATEST({time}, {NOW} - {BEHIND_MS}, 0)");
         writer.add(format!("{TIMESTAMP} TIMESTAMP_LTZ(3) METADATA FROM 'timestamp'"), instant(&time));
-        if let Some(headers) = rows.headers {
+        if let Some([_, headers]) = rows.origin {
+            writer.size.add_json(&headers, &SqlType::map(SqlType::String, SqlType::Bytes))?;
             writer.add(format!("{HEADERS} MAP<STRING, BYTES> METADATA FROM 'headers'"), headers);
         }
+        writer.conditions.push(format!("{} <= {RECORD_BYTES}", writer.size));
         let table = &mut writer.table;
         table.set("sink.delivery-guarantee", "exactly-once");
         // The default takes a new transactional id for each checkpoint, which brokers remember for a week.
@@ -104,13 +118,16 @@ impl Writer {
                 self.table.set("value.format", "json");
                 self.table.set("value.json.encode.decimal-as-plain-number", "true");
                 for (field, value) in fields.iter().zip(values) {
+                    self.size.add_member(value, field)?;
                     self.add(format!("{} {}", column_name(&field.name)?, type_name(&field.ty)?), value.clone());
                 }
             }
             FormatKind::Json | FormatKind::Kafka | FormatKind::Delimited => {
                 self.table.set("value.format", "raw");
-                let ty = type_name(&raw_type(format, &fields))?;
-                self.add(format!("{VALUE} {ty}"), encode(values, format, &fields)?);
+                let ty = raw_type(format, &fields);
+                let value = encode(values, format, &fields)?;
+                self.size.add_binary(&value, &ty)?;
+                self.add(format!("{VALUE} {}", type_name(&ty)?), value);
             }
             FormatKind::Avro if format.is_unwrapped || format.schema_id.is_some() => {
                 return Err(unsupported(
@@ -137,6 +154,7 @@ impl Writer {
         };
         let differs =
             |ty: &SqlType| ty.is_temporal() || matches!(ty, SqlType::Map(..)) || !ty.fields().iter().all(is_legal);
+        self.size.add_binary(value, &field.ty)?;
         let (ty, value) = match &field.ty {
             _ if !is_legal(field) => {
                 return Err(unsupported(format!("writing the name of {} as AVRO", excerpt(field))));

@@ -4,11 +4,12 @@ use super::cast::{cast, negate};
 use super::text::{PRECISION_MAX, coalesce, fill, string, text_argument, typed, unsupported};
 use crate::error::{Result, excerpt, list};
 use crate::expr::Expr;
+use crate::limits::VALUE_BYTES_MAX;
 use crate::types::SqlType;
 use crate::value::Value;
 
 /// The functions that mean the same in Flink.
-const SAME: &str = "ACOS ASIN ATAN ATAN2 COS EXP LN LPAD NULLIF POWER REPLACE RPAD SIN SQRT TAN";
+const SAME: &str = "ACOS ASIN ATAN ATAN2 COS EXP LN NULLIF POWER REPLACE SIN SQRT TAN";
 
 pub(super) fn call(function: &str, call: &Expr, args: &[String]) -> Result<String> {
     let first_type = call.args.first().map_or(&SqlType::Null, |first| &first.ty);
@@ -25,6 +26,11 @@ pub(super) fn call(function: &str, call: &Expr, args: &[String]) -> Result<Strin
         ("TO_JSON_STRING", _) if !first_type.contains(&has_other_json) => "COALESCE(JSON_STRING({0}), 'null')",
         _ if !is_simple => return Err(refusal()),
         _ if SAME.split(' ').any(|name| name == function) => return Ok(format!("{function}({})", list(args))),
+        ("LPAD" | "RPAD", _) => {
+            // A larger result could use up the memory of Flink.
+            let template = format!("{function}({{0}}, CASE WHEN {{1}} <= {VALUE_BYTES_MAX} THEN {{1}} END, {{2}})");
+            return fill(&template, args);
+        }
         ("CONCAT", _) => "CONCAT_WS('', {*})",
         ("CONCAT_WS", 2..) => "CONCAT_WS({*})",
         ("LCASE", _) => "LOWER({0})",

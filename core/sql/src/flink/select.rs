@@ -1,7 +1,8 @@
 //! Builds the INSERT of a plan. It is a chain of stages, each of which selects from the one before.
 //!
 //! A stage has the row of the plan in `c0`, `c1` and so on, and its time in `time`. While the rows are those of a
-//! stream with a watermark, `rowtime` is Flink's time attribute.
+//! stream with a watermark, `rowtime` is Flink's time attribute. While each row stems from one record, `timestamp` and
+//! `headers` are that record's.
 
 use super::aggregate::{self, function_name};
 use super::expression::{translate, translate_all};
@@ -28,8 +29,8 @@ const ROWOFFSET: usize = 2;
 /// `spellings` has one for each input.
 pub(super) fn job(plan: &Plan, sink: &Source, spellings: &[Spelling], parallelism: u32) -> Result<Job> {
     let watermark = watermark(plan)?;
-    let has_headers = !sink.is_table() && stream_window(plan).is_none();
-    let mut chain = Chain { tables: Vec::new(), stages: Vec::new(), width: 0, watermark, has_headers };
+    let has_origin = !sink.is_table() && stream_window(plan).is_none();
+    let mut chain = Chain { tables: Vec::new(), stages: Vec::new(), width: 0, watermark, has_origin };
     let mut last = chain.read(&plan.inputs[0], &spellings[0])?;
     for ((join, input), spelling) in plan.joins.iter().zip(&plan.inputs[1..]).zip(&spellings[1..]) {
         last = match &join.method {
@@ -42,13 +43,20 @@ pub(super) fn job(plan: &Plan, sink: &Source, spellings: &[Spelling], parallelis
     if !plan.table_functions.is_empty() {
         last = chain.explode(&last, plan, &std::mem::take(&mut conditions))?;
     }
-    let headers = has_headers.then(|| "`headers`".to_owned());
-    let mut rows = Rows { columns: chain.row(""), time: "`time`".to_owned(), headers, key: None };
+    let origin = has_origin.then(|| ["`timestamp`", "`headers`"].map(str::to_owned));
+    let mut rows = Rows { columns: chain.row(""), time: "`time`".to_owned(), origin, key: None };
     if let Some(aggregation) = &plan.aggregation {
         last = chain.aggregate(&last, plan, sink, aggregation, conditions)?;
         rows.columns = chain.row("");
         rows.key = (!aggregation.is_final).then(|| "`key`".to_owned());
         conditions = translate_all(aggregation.having.as_slice(), &rows.columns)?;
+    } else if plan.joins.iter().any(Join::is_on_foreign_key) {
+        // When a foreign key changes, different subtasks take back the old result and add the new one, in any order.
+        let mut items = chain.items(chain.row(""), "");
+        items.push(format!("{} AS `key`", output::key(plan, sink, &rows.columns)?));
+        let keyed = chain.push(&select(&items, &last, &std::mem::take(&mut conditions)));
+        last = chain.latest(&keyed, "`time`");
+        rows.key = Some("`key`".to_owned());
     }
     let writer = Writer::new(plan, sink, rows)?;
     conditions.extend(writer.conditions);
@@ -109,7 +117,7 @@ struct Chain {
     width: usize,
     /// That of the streams, while the last stage has `rowtime`.
     watermark: Option<Watermark>,
-    has_headers: bool,
+    has_origin: bool,
 }
 
 impl Chain {
@@ -127,7 +135,12 @@ impl Chain {
     /// Returns the items of a stage with a new row, and with the time and the headers of the stage before.
     fn items(&mut self, row: Vec<String>, prefix: &str) -> Vec<String> {
         self.width = row.len();
-        let kept = [("`time`", true), ("`rowtime`", self.watermark.is_some()), ("`headers`", self.has_headers)];
+        let kept = [
+            ("`time`", true),
+            ("`rowtime`", self.watermark.is_some()),
+            ("`timestamp`", self.has_origin),
+            ("`headers`", self.has_origin),
+        ];
         let kept = kept.into_iter().filter(|(_, exists)| *exists).map(|(name, _)| format!("{prefix}{name}"));
         numbered(row).into_iter().chain(kept).collect()
     }
@@ -144,8 +157,9 @@ impl Chain {
         let mut items = numbered(reader.columns);
         items.push(format!("{} AS `time`", reader.time));
         items.extend(self.watermark.map(|_| format!("{table}.{ROWTIME} AS `rowtime`")));
-        if self.has_headers {
+        if self.has_origin {
             declare(&mut reader.table, format!("{HEADERS} MAP<STRING, BYTES> METADATA FROM 'headers' VIRTUAL"));
+            items.push(format!("{} AS `timestamp`", reader.timestamp));
             items.push(format!("{table}.{HEADERS} AS `headers`"));
         }
         self.tables.push(reader.table);
@@ -164,9 +178,14 @@ impl Chain {
         items.push(format!("{table}.{ROWTIME} AS `rowtime`"));
         let all = self.push(&select(&items, table, &reader.conditions));
         self.tables.push(reader.table);
+        Ok(self.latest(&all, "`rowtime`"))
+    }
+
+    /// Adds a stage with the latest row of each `key`.
+    fn latest(&mut self, from: &str, time: &str) -> String {
         let ranked =
-            format!("SELECT *, ROW_NUMBER() OVER (PARTITION BY `key` ORDER BY `rowtime` DESC) AS `age` FROM {all}");
-        Ok(self.push(&format!("SELECT * FROM ({ranked}) WHERE `age` = 1")))
+            format!("SELECT *, ROW_NUMBER() OVER (PARTITION BY `key` ORDER BY {time} DESC) AS `age` FROM {from}");
+        self.push(&format!("SELECT * FROM ({ranked}) WHERE `age` = 1"))
     }
 
     /// The connector `upsert-kafka` gives a deletion the time of the deleted row, so that earlier records of the stream
@@ -203,7 +222,6 @@ impl Chain {
         let right_key = translate(&join.right_keys[0], &right_row)?;
         let mut from = format!("{left} {} {right} ON {left_key} = {right_key}", keyword(join.kind));
         match &join.method {
-            JoinMethod::ForeignKey { .. } => return Err(unsupported("a foreign-key join")),
             JoinMethod::TableTable { required: Some(_) } => {
                 return Err(unsupported("a further join on a column of a full join"));
             }

@@ -6,6 +6,11 @@ use crate::expr::Expr;
 use crate::source::TimestampColumn;
 use crate::time::{self, DAY_MS, PatternPart, TimePattern, Zone};
 
+/// The clock in milliseconds. Flink reads it for each row.
+pub(super) const NOW: &str = "(UNIX_TIMESTAMP() * 1000)";
+
+/// A group for an offset from UTC.
+const OFFSET: &str = r"(Z|[+-]\d\d(?::?\d\d)?)";
 /// The fields that are parsed. The first three are required.
 const PARSED: [(char, usize); 7] = [('y', 4), ('M', 2), ('d', 2), ('H', 2), ('m', 2), ('s', 2), ('S', 3)];
 
@@ -122,8 +127,22 @@ fn parser(pattern: &str) -> Option<(String, String, bool)> {
             _ => return None,
         }
     }
-    let offset = if has_offset { r"(Z|[+-]\d\d(?::?\d\d)?)" } else { "" };
+    let offset = if has_offset { OFFSET } else { "" };
     Some((local, format!(r"\A({regex}){offset}\z"), has_offset))
+}
+
+fn parse_offset(text: &str) -> Result<String> {
+    let digits = format!("TRY_CAST(RPAD(REPLACE({text}, ':', ''), 5, '0') AS INT)");
+    fill("COALESCE(({0} / 100 * 60 + MOD({0}, 100)) * 60000, 0)", &[digits])
+}
+
+/// Reads a TIMESTAMP in a record: milliseconds, or ISO 8601 with a date alone or with seconds.
+pub(super) fn parse_field(text: &str) -> Result<String> {
+    let regex = string(&format!(r"\A(\d{{4}}-\d\d-\d\d(?:[T ]\d\d:\d\d:\d\d(?:\.\d{{1,3}})?)?)\d*{OFFSET}?\z"));
+    let group = |number: u8| format!("REGEXP_EXTRACT({text}, {regex}, {number})");
+    let local = millis(&format!("TRY_CAST(REPLACE({}, 'T', ' ') AS TIMESTAMP(3))", group(1)))?;
+    let template = "CASE WHEN SUBSTRING({0}, 5, 1) = '-' THEN {1} - {2} ELSE TRY_CAST({0} AS BIGINT) END";
+    fill(template, &[text, &local, &parse_offset(&group(2))?])
 }
 
 fn parse(text: &str, pattern: &str, zone: &Zone) -> Result<String> {
@@ -132,10 +151,7 @@ fn parse(text: &str, pattern: &str, zone: &Zone) -> Result<String> {
     let group = |number: u8| format!("REGEXP_EXTRACT({text}, {}, {number})", string(&regex));
     let local = millis(&format!("TO_TIMESTAMP({}, {})", group(1), string(&local_pattern)))?;
     let offset = match zone {
-        _ if has_offset => {
-            let digits = format!("TRY_CAST(RPAD(REPLACE({}, ':', ''), 5, '0') AS INT)", group(2));
-            fill("COALESCE(({0} / 100 * 60 + MOD({0}, 100)) * 60000, 0)", &[digits])?
-        }
+        _ if has_offset => parse_offset(&group(2))?,
         Zone::Fixed(offset, _) => long(*offset),
         Zone::Region(..) => {
             // As in `Zone::to_utc`.

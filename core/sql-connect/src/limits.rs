@@ -1,5 +1,6 @@
 //! The configs of the topics that a query writes.
 
+use serde::{Deserialize, Serialize};
 use tidelog_client::ConfigEntry;
 
 /// More than a batch and a record add to the key, the value and the headers.
@@ -7,12 +8,12 @@ const BATCH_OVERHEAD: usize = 200;
 /// How far the clock of a broker may be from this one, and how long a record may take to reach it.
 const CLOCK_MARGIN_MS: i64 = 60_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Limits {
     pub(super) record_bytes: usize,
     pub(super) tombstone_ms: i64,
     /// How far the timestamp of a record may be behind the clock, and ahead of it.
-    before_ms: i64,
+    pub(super) before_ms: i64,
     pub(super) after_ms: i64,
 }
 
