@@ -93,7 +93,7 @@ def test_kafka_numbers_of_the_wrong_length_are_skipped(servers: Servers) -> None
 def test_odd_keys_and_times_do_not_stop_a_table(servers: Servers) -> None:
     future = int(time.time() * 1000) + 2 * HOUR
     declare(servers, "TABLE", "items", "k INT PRIMARY KEY, at BIGINT, s STRING", "FORMAT='JSON', TIMESTAMP='at'")
-    first = [{"key": key, "value": {"at": 1}} for key in ("{", '"x"', "", None, "null", "1")]
+    first: list[dict[str, Any]] = [{"key": key, "value": {"at": 1}} for key in ("{", '"x"', "", None, "null", "1")]
     first += [{"key": "2", "value": {"at": 1, "s": LARGE}}, {"key": "3", "value": {"at": future, "s": "first"}}]
     servers.broker.produce_records("items", first)
     with running(servers, "TABLE", "same_items", "SELECT * FROM items"):
@@ -113,7 +113,7 @@ def test_a_future_record_is_joined_and_counted(servers: Servers) -> None:
     servers.broker.produce_records("visits", visits)
     select = "SELECT town, COUNT(*) AS n FROM visits v JOIN shops s ON v.k = s.k GROUP BY town"
     with running(servers, "TABLE", "towns", select):
-        later = [{"key": bytes(4), "value": {"at": now}}, {"key": bytes(4)}]
+        later: list[dict[str, Any]] = [{"key": bytes(4), "value": {"at": now}}, {"key": bytes(4)}]
         servers.broker.produce_records("shops", later)
         servers.broker.produce_records("visits", later)
         assert rows(results(servers, "towns", b":2")) == {b"Oslo": {"N": 2}}
