@@ -67,6 +67,9 @@ pub struct Join {
     pub left_keys: Vec<Expr>,
     /// The same for the right row. Its columns are counted from the start of that row.
     pub right_keys: Vec<Expr>,
+    /// In a join of tables on a foreign key, the primary key of the left row, which is also that of the result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub primary_key: Vec<Expr>,
 }
 
 /// The kinds of join.
@@ -90,11 +93,6 @@ pub enum JoinMethod {
     TableTable {
         /// After a full join, the column that is joined on. A left row in which it is NULL counts as deleted.
         required: Option<Expr>,
-    },
-    /// Each row of a table with the row of another table that it refers to.
-    ForeignKey {
-        /// The key of the left row, which is also that of the result.
-        key: Vec<Expr>,
     },
 }
 
@@ -314,10 +312,9 @@ impl Plan {
         all.extend(self.table_key.iter_mut().flatten());
         for join in &mut self.joins {
             all.extend(&mut join.left_keys);
-            match &mut join.method {
-                JoinMethod::TableTable { required } => all.extend(required),
-                JoinMethod::ForeignKey { key } => all.extend(key),
-                JoinMethod::StreamTable | JoinMethod::StreamStream(_) => {}
+            all.extend(&mut join.primary_key);
+            if let JoinMethod::TableTable { required } = &mut join.method {
+                all.extend(required);
             }
         }
         if let Some(aggregation) = &mut self.aggregation {
@@ -334,7 +331,7 @@ impl Plan {
 
 impl Join {
     pub(crate) fn is_on_foreign_key(&self) -> bool {
-        matches!(self.method, JoinMethod::ForeignKey { .. })
+        !self.primary_key.is_empty()
     }
 }
 

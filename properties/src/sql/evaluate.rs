@@ -7,14 +7,14 @@ use serde_json::Value;
 use super::expected::{Evaluation, Expected, Identity, Witness, stream_row, table_row};
 use super::expr::Expr;
 use super::query::{Body, Query};
-use super::rows::{self, Record, Row};
+use super::rows::{self, Arrival, FUTURE, Origin, Record, Row, Topic};
 use super::{aggregates, joins};
 
 /// Returns the results that are allowed for these records, given the choices that the query has shown in `witness`.
 pub(super) fn evaluate(query: &Query, records: &[Record], witness: &Witness) -> Expected {
     let mut skipped = BTreeMap::new();
     let inputs: Vec<Vec<Row>> =
-        query.inputs.iter().map(|topic| rows::read(query, topic, records, witness, &mut skipped)).collect();
+        query.inputs.iter().map(|topic| read(query, topic, records, witness, &mut skipped)).collect();
     let streams = inputs.iter().zip(&query.inputs).filter(|(_, topic)| !topic.is_table);
     let streams: Vec<&Row> = streams.flat_map(|(rows, _)| rows).collect();
     let watermark = streams.iter().map(|row| row.time).max().unwrap_or(i64::MIN);
@@ -71,4 +71,53 @@ fn project_stream(evaluation: &mut Evaluation<'_>, partition_by: Option<&Expr>, 
             evaluation.expected.add(identity, BTreeMap::new());
         }
     }
+}
+
+/// Returns the rows of a topic merged by their stream times. Each record that gives no row is added to `skipped`.
+fn read(
+    query: &Query,
+    topic: &Topic,
+    records: &[Record],
+    witness: &Witness,
+    skipped: &mut BTreeMap<Origin, &'static str>,
+) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for partition in 0..topic.partitions {
+        let mut stream_time = i64::MIN;
+        let mut arrival = Arrival::BeforeQuery;
+        for record in records.iter().filter(|record| record.topic == topic.name && record.partition == partition) {
+            let origin = (topic.name.clone(), partition, record.offset);
+            arrival = arrival.max(record.arrival);
+            if topic.is_table && record.key.is_none() {
+                skipped.insert(origin, "null_key");
+                continue;
+            }
+            let Some(value) = record.value.as_deref().map_or(Some(Value::Null), decode) else {
+                skipped.insert(origin, "undecodable");
+                continue;
+            };
+            if record.timestamp >= FUTURE && query.has_windows() {
+                skipped.insert(origin, "invalid_time");
+                continue;
+            }
+            if record.timestamp < FUTURE {
+                stream_time = stream_time.max(record.timestamp);
+            }
+            // A derived record has the number of its cause, and is committed at any later time.
+            let number = witness.transactions.get(&origin).copied().filter(|number| *number != u64::MAX);
+            let follows = number.unwrap_or(0);
+            let transaction = if topic.is_derived { None } else { number };
+            let key = record.key.as_deref().map(String::from_utf8_lossy).into();
+            rows.push(Row { origin, time: record.timestamp, stream_time, arrival, transaction, follows, key, value });
+        }
+    }
+    rows.sort_by_key(|row| row.stream_time);
+    rows
+}
+
+/// Every query uses the column `v`, so a wrong type in it makes a record undecodable.
+fn decode(bytes: &[u8]) -> Option<Value> {
+    let fields: BTreeMap<String, Value> = serde_json::from_slice(bytes).ok()?;
+    let value: Value = fields.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+    (value["v"].is_null() || value["v"].is_i64()).then_some(value)
 }

@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::expected::Witness;
-use super::query::Query;
-
 /// A record's id is its partition times this number, plus its offset.
 pub(super) const IDS_PER_PARTITION: i64 = 1_000_000;
 /// A time that is far ahead of every clock, in the year 2200.
@@ -109,55 +106,6 @@ impl Row {
     pub(super) fn is_visible_to(&self, other: &Self) -> bool {
         self.arrival == Arrival::BeforeQuery || self.transaction.is_some_and(|it| it < other.follows)
     }
-}
-
-/// Returns the rows of a topic merged by their stream times. Each record that gives no row is added to `skipped`.
-pub(super) fn read(
-    query: &Query,
-    topic: &Topic,
-    records: &[Record],
-    witness: &Witness,
-    skipped: &mut BTreeMap<Origin, &'static str>,
-) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for partition in 0..topic.partitions {
-        let mut stream_time = i64::MIN;
-        let mut arrival = Arrival::BeforeQuery;
-        for record in records.iter().filter(|record| record.topic == topic.name && record.partition == partition) {
-            let origin = (topic.name.clone(), partition, record.offset);
-            arrival = arrival.max(record.arrival);
-            if topic.is_table && record.key.is_none() {
-                skipped.insert(origin, "null_key");
-                continue;
-            }
-            let Some(value) = record.value.as_deref().map_or(Some(Value::Null), decode) else {
-                skipped.insert(origin, "undecodable");
-                continue;
-            };
-            if record.timestamp >= FUTURE && query.has_windows() {
-                skipped.insert(origin, "invalid_time");
-                continue;
-            }
-            if record.timestamp < FUTURE {
-                stream_time = stream_time.max(record.timestamp);
-            }
-            // A derived record has the number of its cause, and is committed at any later time.
-            let number = witness.transactions.get(&origin).copied().filter(|number| *number != u64::MAX);
-            let follows = number.unwrap_or(0);
-            let transaction = if topic.is_derived { None } else { number };
-            let key = record.key.as_deref().map(String::from_utf8_lossy).into();
-            rows.push(Row { origin, time: record.timestamp, stream_time, arrival, transaction, follows, key, value });
-        }
-    }
-    rows.sort_by_key(|row| row.stream_time);
-    rows
-}
-
-/// Every query uses the column `v`, so a wrong type in it makes a record undecodable.
-fn decode(bytes: &[u8]) -> Option<Value> {
-    let fields: BTreeMap<String, Value> = serde_json::from_slice(bytes).ok()?;
-    let value: Value = fields.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
-    (value["v"].is_null() || value["v"].is_i64()).then_some(value)
 }
 
 /// Returns the current rows of a table by key.

@@ -96,7 +96,10 @@ impl Watch {
                 let topic = self.topics.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
                 return Err(FeedError::Failed { topic, failure });
             }
-            _ => self.refresh_soon(now),
+            _ => {
+                self.is_wanted = true;
+                self.refresh_soon(now);
+            }
         }
         if !self.is_complete() || self.missing().is_some() {
             self.refresh_soon(now);

@@ -130,8 +130,8 @@ fn add_join(
             return Err(error.hint("Use JOIN or LEFT JOIN."));
         }
         scope.append(format!("the key of join {input}"), right.ty.clone());
-        let method = JoinMethod::ForeignKey { key: rows.keys.clone() };
-        rows.joins.push(Join { kind: clause.kind, method, left_keys: vec![left], right_keys: vec![right] });
+        let primary_key = rows.keys.clone();
+        rows.joins.push(Join { kind: clause.kind, method, left_keys: vec![left], right_keys: vec![right], primary_key });
         return Ok(());
     }
     let mut left_key = if is_current_key { rows.keys[0].clone() } else { left.clone() };
@@ -150,7 +150,7 @@ fn add_join(
     if clause.kind == JoinKind::Full {
         rows.equivalents.clear();
     }
-    rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys });
+    rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys, primary_key: Vec::new() });
     Ok(())
 }
 

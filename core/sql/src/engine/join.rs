@@ -59,11 +59,11 @@ impl Joiner {
         let operator = 16 + index as u8;
         let timers = Timers::new([operator, b't']);
         let right = &plan.inputs[index + 1];
-        let key = if let JoinMethod::ForeignKey { key } = &plan.joins[index].method { Some(key) } else { None };
+        let join = &plan.joins[index];
         Self {
             history: History::new(operator, plan, index),
-            foreign_key: key.map(|key| ForeignKey::new(operator, key.clone())),
-            plan: plan.joins[index].clone(),
+            foreign_key: join.is_on_foreign_key().then(|| ForeignKey::new(operator, join.primary_key.clone())),
+            plan: join.clone(),
             right_width: right.columns.len(),
             has_time_windows: right.source.window.is_some_and(|window| window != KeyWindow::Session),
             values: Vec::new(),
@@ -122,8 +122,8 @@ impl Joiner {
         let is_table = match self.plan.method {
             JoinMethod::StreamStream(_) => false,
             JoinMethod::StreamTable => hand == Hand::Right,
-            JoinMethod::ForeignKey { .. } if hand == Hand::Left => return self.change_referrer(event, results, work),
-            JoinMethod::TableTable { .. } | JoinMethod::ForeignKey { .. } => true,
+            _ if self.foreign_key.is_some() && hand == Hand::Left => return self.change_referrer(event, results, work),
+            JoinMethod::TableTable { .. } => true,
         };
         if event.is_tombstone && !is_table {
             return Ok(());
