@@ -131,7 +131,13 @@ fn add_join(
         }
         scope.append(format!("the key of join {input}"), right.ty.clone());
         let primary_key = rows.keys.clone();
-        rows.joins.push(Join { kind: clause.kind, method, left_keys: vec![left], right_keys: vec![right], primary_key });
+        rows.joins.push(Join {
+            kind: clause.kind,
+            method,
+            left_keys: vec![left],
+            right_keys: vec![right],
+            primary_key,
+        });
         return Ok(());
     }
     let mut left_key = if is_current_key { rows.keys[0].clone() } else { left.clone() };

@@ -17,6 +17,7 @@ use crate::scenario::{SECOND, Scenario, Target};
 use crate::world::clients::Clients;
 use crate::world::cluster::Cluster;
 use crate::world::machines::Machines;
+use crate::world::machines::placement::newest_image;
 use crate::world::machines::quorums::Outlook;
 use crate::world::network::Network;
 use crate::world::runtime::Runtime;
@@ -387,7 +388,12 @@ fn kill_nth_client(rt: &mut Runtime, network: &mut Network, clients: &mut Client
 
 fn wipe(cluster: &mut Cluster, fault: &Fault, target: Target, down: u64) {
     let broker_index = cluster.machines.resolve(&cluster.rt, target);
-    if can_lose_data(&cluster.machines, &cluster.clients, broker_index) {
+    let image = newest_image(&cluster.machines.hosts);
+    let mut fragile = cluster.rt.scenario.topics.iter().filter(|topic| topic.replication < 3);
+    // The controller would place such a topic on the member's former disk.
+    let is_needed = cluster.machines[broker_index].member
+        && fragile.any(|topic| image.is_none_or(|image| image.topic_named(&topic.name).is_none()));
+    if !is_needed && can_lose_data(&cluster.machines, &cluster.clients, broker_index) {
         replace_disk(cluster, fault, broker_index, down);
     }
 }
