@@ -103,7 +103,7 @@ impl ProcessingLog {
         if error.problem == Problem::Unencodable {
             details["topic"] = plan.sink().map(|sink| &*sink.topic).into();
         }
-        if let Some((part, bytes)) = &error.undecodable {
+        if let Some((part, bytes)) = error.undecodable.as_deref() {
             let is_included = self.includes_rows && bytes.len() <= ROW_BYTES_MAX;
             details["target"] = part.name().into();
             details["recordB64"] = is_included.then(|| BASE64_STANDARD.encode(bytes)).into();

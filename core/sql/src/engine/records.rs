@@ -105,7 +105,7 @@ pub struct ErrorRecord {
     /// The topic, partition and offset of the record. The result of an aggregation has none.
     pub origin: Option<(String, u32, i64)>,
     /// The part of the record that cannot be decoded.
-    pub(crate) undecodable: Option<(Part, Bytes)>,
+    pub(crate) undecodable: Option<Box<(Part, Bytes)>>,
 }
 
 impl ErrorRecord {

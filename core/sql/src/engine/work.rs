@@ -141,7 +141,7 @@ impl Work<'_> {
             let is_key = error.message.starts_with("cannot decode the key");
             let (part, bytes) = if is_key { (Part::Key, key) } else { (Part::Value, value) };
             *self.output_bytes += bytes.as_ref().map_or(0, Bytes::len);
-            error.undecodable = bytes.map(|bytes| (part, bytes));
+            error.undecodable = bytes.map(|bytes| Box::new((part, bytes)));
         }
     }
 
