@@ -103,7 +103,7 @@ mod planted {
 
     #[test]
     fn a_watermark_that_is_a_maximum_is_found() {
-        let sql = json!({"servers": 1, "queries": 3, "kinds": kind("tumbling"), "preloaded": 1_000});
+        let sql = json!({"servers": 1, "queries": 3, "kinds": kind("tumbling"), "preloaded": 0, "records": 200});
         assert_caught("sql-watermark-is-maximum", "sql-row-", &json!({"focus": ["sql"], "sql": sql}));
     }
 

@@ -225,7 +225,7 @@ fn processing_log_appears_when_it_is_used() {
     assert_eq!(it.topics(), ["s"]);
     let details = "message->deserializationError";
     let id = it.open(
-        &format!("SELECT {details}->topic, {details}->recordB64 FROM ksql_processing_log EMIT CHANGES LIMIT 1;"),
+        &format!("SELECT {details}->`topic`, {details}->recordB64 FROM ksql_processing_log EMIT CHANGES LIMIT 1;"),
         "",
     );
     it.produce("s", "a", Some("not JSON"));

@@ -120,11 +120,12 @@ fn message_type() -> SqlType {
         "CAUSE" => Field::new(name, SqlType::array(SqlType::String)),
         _ => Field::new(name, SqlType::String),
     };
+    // ksqlDB quotes `topic`, which is one of its keywords.
     let kinds = [
-        ("DESERIALIZATIONERROR", "TARGET ERRORMESSAGE RECORDB64 CAUSE TOPIC"),
+        ("DESERIALIZATIONERROR", "TARGET ERRORMESSAGE RECORDB64 CAUSE topic"),
         ("RECORDPROCESSINGERROR", "ERRORMESSAGE RECORD CAUSE"),
         ("PRODUCTIONERROR", "ERRORMESSAGE"),
-        ("SERIALIZATIONERROR", "TARGET ERRORMESSAGE RECORD CAUSE TOPIC"),
+        ("SERIALIZATIONERROR", "TARGET ERRORMESSAGE RECORD CAUSE topic"),
         ("KAFKASTREAMSTHREADERROR", "ERRORMESSAGE THREADNAME CAUSE"),
     ];
     let kinds = kinds.map(|(name, fields)| Field::new(name, SqlType::Struct(fields.split(' ').map(field).collect())));

@@ -88,9 +88,7 @@ fn condition(clause: &JoinClause, binder: &mut Binder<'_>) -> Result<[Expr; 2]> 
     }
     if sides[0].ty != sides[1].ty {
         let [left, right] = sides.map(|side| format!("{} ({})", excerpt(&side), excerpt(&side.ty)));
-        return Err(
-            SqlError::new(format!("Cannot join {left} with {right}")).hint("Convert the side of the stream with CAST.")
-        );
+        return Err(SqlError::new(format!("Cannot join {left} with {right}")).hint("Convert the left side with CAST."));
     }
     require_key_type(&sides[0].ty)?;
     Ok(sides)
