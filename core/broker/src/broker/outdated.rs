@@ -72,7 +72,11 @@ impl Broker {
         let Some(image) = self.replicas.image() else { return known };
         let status = envelope.status.as_ref();
         if let Some(sender) = status.and_then(|status| status.members.sender.as_ref()) {
-            let is_retired = image.brokers().get(&from).is_some_and(|broker| broker.has_retired(sender.directory));
+            // The image does not list an initial voter's directory that was replaced before it had registered.
+            let is_retired = image.brokers().get(&from).is_some_and(|broker| {
+                broker.has_retired(sender.directory)
+                    || broker.directory != sender.directory && self.cluster.was_formed_with(sender.directory)
+            });
             known.retired = is_retired.then_some(sender.directory);
             known.start = image.start_of(from).filter(|start| start.nonce != sender.nonce && !sender.is_outdated);
         } else if status.is_some_and(|status| status.lists_all_leaders) {

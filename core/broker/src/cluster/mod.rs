@@ -102,6 +102,11 @@ impl Cluster {
         self.formation.as_mut().expect("formation starts when the disk is listed")
     }
 
+    /// Returns whether the cluster was formed with this data directory.
+    pub(crate) fn was_formed_with(&self, directory: DirectoryId) -> bool {
+        self.bootstrap.iter().flat_map(|(record, _)| &record.members).any(|voter| voter.directory == directory)
+    }
+
     pub(crate) fn is_listed(&self) -> bool {
         self.formation.is_some()
     }

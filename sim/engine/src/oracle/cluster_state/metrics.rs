@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidelog_core::broker::{Broker, Metrics, MetricsScan, Status};
+use tidelog_core::controller::moves::Cause;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::MetadataResponse;
 
@@ -42,9 +43,10 @@ pub(super) fn wrong_metrics(
         let configured = image.topic(topic.topic_id).and_then(|it| it.configs.get("min.insync.replicas")?.parse().ok());
         for partition in &topic.partitions {
             let group = broker.inspect().partition_group(topic.topic_id, partition.partition_index);
-            // The replicas that a move is adding do not make a partition under-replicated.
+            // The replicas that a move is adding do not make a partition under-replicated, unless it rebuilds them.
             let established = group.and_then(|group| {
-                Some(image.move_of(group)?.original.len().min(image.partition_of(group)?.2.replicas.len()))
+                let running = image.move_of(group).filter(|running| running.cause != Cause::Restore)?;
+                Some(running.original.len().min(image.partition_of(group)?.2.replicas.len()))
             });
             let replicas = established.unwrap_or(partition.replica_nodes.len());
             let in_sync = partition.isr_nodes.len();
