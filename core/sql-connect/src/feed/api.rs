@@ -1,6 +1,6 @@
 //! The inputs, the target and the errors of a feed.
 
-use tidelog_client::{Config, Failure, Truncation};
+use tidelog_client::{Config, ErrorCode, Failure, Truncation};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Now};
 use tidelog_sql::engine::{self, Engine, Fetch, Record};
@@ -108,13 +108,11 @@ pub enum FeedError {
         /// The position.
         offset: i64,
     },
-    /// The partition has lost records that were read.
-    #[error("{0}")]
-    Diverged(Truncation),
     /// Retention has removed unread records.
     #[error(transparent)]
     Gap(Gap),
-    /// The brokers refuse a request, for example for lack of access.
+    /// The brokers refuse a request, for example for lack of access, or with OFFSET_OUT_OF_RANGE because a partition
+    /// has lost records that were read.
     #[error("cannot read topic {topic}: {failure}")]
     Failed {
         /// The topic, or all topics of the feed.
@@ -122,6 +120,18 @@ pub enum FeedError {
         /// The failure.
         failure: Failure,
     },
+}
+
+impl FeedError {
+    pub(super) fn diverged(truncation: Truncation) -> Self {
+        let failure = Failure::Definite { error: ErrorCode::OffsetOutOfRange, message: truncation.to_string() };
+        Self::Failed { topic: truncation.topic, failure }
+    }
+
+    /// Returns whether a partition has lost records that were read.
+    pub fn has_diverged(&self) -> bool {
+        matches!(self, Self::Failed { failure: Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }, .. })
+    }
 }
 
 /// Returns the settings for the client of a feed. Its requests time out early, so that it soon asks another broker.

@@ -444,7 +444,7 @@ impl Feed {
                 self.ends.request();
                 Ok(())
             }
-            _ => Err(FeedError::Diverged(truncation)),
+            _ => Err(FeedError::diverged(truncation)),
         }
     }
 

@@ -44,7 +44,7 @@ impl Failure {
             FeedError::Missing(topic) | FeedError::Recreated(topic) | FeedError::Truncated { topic, .. } => topic,
             FeedError::Gap(gap) => &gap.topic,
             // The next attempt has no queued records, so it can continue where the log diverges.
-            FeedError::Diverged(_) => return Self::Query(Class::Retriable, error.to_string()),
+            _ if error.has_diverged() => return Self::Query(Class::Retriable, error.to_string()),
             FeedError::Failed { .. } => return Self::Query(Class::Config, error.to_string()),
         };
         let sources = spec.query.plan.inputs.iter().map(|input| &input.source).chain(spec.query.plan.sink());

@@ -100,8 +100,9 @@ impl Restore {
         self.batch.is_paused = is_paused;
         match self.feed.drive(now, &mut self.batch) {
             Ok(_) => {}
-            Err(error @ (FeedError::Gap(_) | FeedError::Truncated { .. } | FeedError::Diverged(_)))
-                if !self.is_from_start =>
+            Err(error)
+                if !self.is_from_start
+                    && (error.has_diverged() || matches!(error, FeedError::Gap(_) | FeedError::Truncated { .. })) =>
             {
                 return Ok(Ok(Restored::Unusable(error.to_string())));
             }

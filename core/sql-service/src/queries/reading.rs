@@ -93,9 +93,11 @@ pub(super) fn state_too_large() -> Error {
 }
 
 pub(super) fn feed_failed(error: FeedError) -> Error {
-    match error {
-        FeedError::Failed { topic, failure } => Error::kafka(format!("read the topic {topic}"), &failure),
-        error => Error::bad_statement(error).hint("Run the query again."),
+    match &error {
+        FeedError::Failed { topic, failure } if !error.has_diverged() => {
+            Error::kafka(format!("read the topic {topic}"), failure)
+        }
+        _ => Error::bad_statement(error).hint("Run the query again."),
     }
 }
 
