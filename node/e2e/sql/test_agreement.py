@@ -1,5 +1,7 @@
 """`tidelog sql test` and a server give the same results for the scripts of the engine's tests and of the manual."""
 
+# mypy: ignore-errors
+
 import base64
 import collections
 import functools
