@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_client as client;
@@ -11,6 +12,7 @@ use tidelog_connect::{
 };
 use tidelog_protocol::time::Instant;
 use tidelog_sql::ProcessingLog;
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::{self, Change, MemoryStore, Store, StoreError};
 use tidelog_sql_connect::{Input, LocalStore, LogSettings, QueryConnector, QueryTask, Service};
 
@@ -93,9 +95,10 @@ struct Running {
 }
 
 impl Running {
-    fn tick(&mut self, net: &mut Network, store: &mut TestStore, out: &mut Vec<WorkerInput>) {
+    fn tick(&mut self, net: &mut Network, store: &mut TestStore, catalog: &Arc<Catalog>, out: &mut Vec<WorkerInput>) {
         let now = net.cluster.now;
         if let Some((attempt, query, port)) = &mut self.attempt {
+            query.set_catalog(catalog.clone());
             for input in port.take(net, Input::Wake) {
                 let output = query.step(now, input, store);
                 port.wake_at = output.wake_at;
@@ -156,7 +159,7 @@ impl Process {
         Self { worker, port, tasks: BTreeMap::new(), stores: BTreeMap::new(), response: None, log: String::new() }
     }
 
-    pub(crate) fn tick(&mut self, net: &mut Network) {
+    pub(crate) fn tick(&mut self, net: &mut Network, catalog: &Arc<Catalog>) {
         let mut effects = Vec::new();
         for input in self.port.take(net, WorkerInput::Wake) {
             self.worker.step(net.cluster.now, input, &mut effects);
@@ -179,7 +182,7 @@ impl Process {
             }
         }
         for (id, task) in &mut self.tasks {
-            task.tick(net, self.stores.entry(id.connector.clone()).or_default(), &mut self.port.inbox);
+            task.tick(net, self.stores.entry(id.connector.clone()).or_default(), catalog, &mut self.port.inbox);
         }
     }
 }

@@ -485,3 +485,24 @@ fn query_starts_after_the_bootstrap_broker_has_left() {
     process(&mut world, 1, 1);
     assert_eq!(world.output(), [1]);
 }
+
+#[test]
+fn join_waits_for_the_queries_that_write_its_table() {
+    let mut world = World::new();
+    ["orders", "copy", "prices"].into_iter().for_each(|topic| world.create(topic, 1));
+    world.sql("CREATE STREAM o (k STRING KEY, v BIGINT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');");
+    world.sql("CREATE STREAM y WITH (KAFKA_TOPIC='copy') AS SELECT * FROM s;");
+    world.sql("CREATE TABLE p WITH (KAFKA_TOPIC='prices') AS SELECT k, MAX(v) AS v FROM y GROUP BY k;");
+    world.sql("CREATE STREAM j WITH (KAFKA_TOPIC='out') AS SELECT o.k, p.v AS v FROM o JOIN p ON o.k = p.k;");
+    world.sql("PAUSE CSAS_Y_0;");
+    world.pass(200);
+    world.produce(0, &[7]);
+    let record = Record { key: Some("a".into()), value: Some("{}".into()), ..Record::default() };
+    world.run(Operation::Produce { topic: "orders".to_owned(), partition: Some(0), record });
+    let status = world.wait_for(|status| status.problem.is_some() || status.counters.read > 0);
+    assert_eq!(status.problem.as_deref(), Some("waiting for query CSAS_Y_0 to process its input"));
+
+    world.sql("RESUME CSAS_Y_0;");
+    world.wait_for(|status| status.counters.read == 2);
+    assert_eq!(world.output(), [7]);
+}

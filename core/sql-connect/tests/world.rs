@@ -70,7 +70,7 @@ impl World {
     pub(crate) fn pass(&mut self, ticks: usize) {
         for _ in 0..ticks {
             self.net.cluster.pass(TICK);
-            self.process.tick(&mut self.net);
+            self.process.tick(&mut self.net, self.cluster.catalog());
         }
     }
 

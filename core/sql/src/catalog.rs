@@ -1,7 +1,7 @@
 //! The streams, tables, types and persistent queries that exist. A catalog is a value: the host stores each [`Edit`] as
 //! one record of a compacted topic, and applies the records that it reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -131,6 +131,34 @@ impl Catalog {
     /// Returns the queries that write to a stream or table.
     pub fn writers(&self, name: &str) -> impl Iterator<Item = &Query> {
         self.queries.values().filter(move |query| query.plan.sink().is_some_and(|sink| sink.name == name))
+    }
+
+    /// Returns the queries whose results reach these topics, directly or through others. Each comes after those whose
+    /// results it reads.
+    pub fn upstream<'a>(&self, topics: impl Iterator<Item = &'a str>) -> Vec<&Query> {
+        let writers = |topic: &str| -> Vec<(&Query, bool)> {
+            let all = self.queries.values().filter(|query| query.plan.sink().is_some_and(|sink| sink.topic == topic));
+            all.map(|query| (query, false)).collect()
+        };
+        let mut pending: Vec<_> = topics.flat_map(writers).collect();
+        let mut seen = BTreeSet::new();
+        let mut found = Vec::new();
+        while let Some((query, has_inputs)) = pending.pop() {
+            if has_inputs {
+                found.push(query);
+            } else if seen.insert(&query.id) {
+                pending.push((query, true));
+                pending.extend(query.plan.inputs.iter().flat_map(|input| writers(&input.source.topic)));
+            }
+        }
+        found
+    }
+
+    /// Returns whether the records of a topic reach a plan, directly or through other queries.
+    pub(crate) fn reaches(&self, topic: &str, plan: &Plan) -> bool {
+        let upstream = self.upstream(plan.inputs.iter().map(|input| input.source.topic.as_str()));
+        let plans = upstream.into_iter().map(|query| &query.plan).chain([plan]);
+        plans.flat_map(|plan| &plan.inputs).any(|input| input.source.topic == topic)
     }
 
     pub(crate) fn next_query(&self) -> u64 {

@@ -3,8 +3,6 @@
 //! The stream is not stored. A host adds it to the catalog for a statement that names it, unless a user's stream or
 //! table has its name.
 
-use std::collections::BTreeSet;
-
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 
@@ -77,15 +75,7 @@ impl ProcessingLog {
     /// Returns whether the log's records reach a query, directly or through others. Such a query must not write to the
     /// log, because each of its entries could cause another.
     pub fn feeds(&self, plan: &Plan, catalog: &Catalog) -> bool {
-        let mut pending = vec![plan];
-        let mut seen = BTreeSet::new();
-        while let Some(plan) = pending.pop() {
-            for topic in plan.inputs.iter().map(|input| &input.source.topic).filter(|topic| seen.insert(*topic)) {
-                let plans = catalog.queries().values().map(|query| &query.plan);
-                pending.extend(plans.filter(|plan| plan.sink().is_some_and(|sink| sink.topic == *topic)));
-            }
-        }
-        seen.contains(&self.topic)
+        catalog.reaches(&self.topic, plan)
     }
 
     /// Returns the value of the log's record for an error of a query. `time` is that of the clock.

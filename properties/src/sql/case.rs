@@ -80,13 +80,15 @@ impl Case {
         let inputs = drawer.share_inputs(name);
         let records = drawer.records(&inputs, start, count);
         let case = |kind, name, query| Self { kind, name, query, records: records.clone(), shares_inputs: true };
-        let relay = drawer.relay(format!("{name}_out")).map(|query| case("stream", name.to_owned(), query));
+        let relays = [("stream", name.to_owned()), ("table", format!("{name}t"))].map(|(kind, name)| {
+            drawer.relay(format!("{name}_out"), kind == "table").map(|query| case(kind, name, query))
+        });
         let others = kinds.iter().enumerate().map(|(index, &kind)| {
             let name = format!("{name}{index}");
             let query = drawer.query(kind, &name);
             case(kind, name, query)
         });
-        relay.into_iter().chain(others).collect()
+        relays.into_iter().flatten().chain(others).collect()
     }
 
     /// Returns one of the [`KINDS`].

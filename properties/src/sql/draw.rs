@@ -30,13 +30,13 @@ pub(super) struct Drawer {
     /// Whether to draw foreign keys, unbuffered queries, times in the future, and tables that gain a partition. Without
     /// it, a seed gives the cases that saved runs of the simulator expect.
     is_varied: bool,
-    /// The result of an earlier query, which may replace a shared stream.
-    relay: Option<Topic>,
+    /// The results of earlier queries, which may replace a shared stream and a shared table.
+    relays: [Option<Topic>; 2],
 }
 
 impl Drawer {
     pub(super) fn new(seed: u64, is_varied: bool) -> Self {
-        Self { rng: Rng::stream(seed, &[1]), inputs: 1, shared: Vec::new(), is_varied, relay: None }
+        Self { rng: Rng::stream(seed, &[1]), inputs: 1, shared: Vec::new(), is_varied, relays: [None, None] }
     }
 
     /// Makes the following queries share their inputs, and returns those.
@@ -56,21 +56,19 @@ impl Drawer {
         self.shared.clone()
     }
 
-    /// May return a query that gives the second shared stream a new key, and writes `output` for the following queries.
-    pub(super) fn relay(&mut self, output: String) -> Option<Query> {
-        if !self.is_varied || self.percent(30) {
+    /// May return a query that writes `output` for the following queries. It copies the first shared table, or gives
+    /// the second shared stream a new key.
+    pub(super) fn relay(&mut self, output: String, is_table: bool) -> Option<Query> {
+        if !self.is_varied || self.percent(if is_table { 50 } else { 30 }) {
             return None;
         }
-        self.relay = Some(Topic {
-            name: output,
-            partitions: self.pick(&[1, 2]),
-            is_table: false,
-            is_derived: true,
-            grows: false,
-        });
+        let partitions = self.pick(&[1, 2]);
+        self.relays[usize::from(is_table)] =
+            Some(Topic { name: output, partitions, is_table, is_derived: true, grows: false });
         let key = Expr::Call("COALESCE", vec![Expr::Column(0, "g"), Expr::Column(0, "k")]);
-        let body = Body::Project { partition_by: Some(key), columns: self.columns() };
-        Some(Query { inputs: vec![self.shared[1].clone()], filter: None, body, is_unbuffered: false, is_relay: true })
+        let body = Body::Project { partition_by: (!is_table).then_some(key), columns: self.columns() };
+        let inputs = vec![self.shared[1 + usize::from(is_table)].clone()];
+        Some(Query { inputs, filter: None, body, is_unbuffered: is_table, is_relay: true })
     }
 
     fn pick<T: Copy>(&mut self, items: &[T]) -> T {
@@ -159,7 +157,12 @@ impl Drawer {
             };
             inputs.push(self.shared.get(2 * usize::from(*is_table) + (first + index) % 2).cloned().unwrap_or(own));
         }
-        if let Some(relay) = self.relay.clone()
+        if let Some(relay) = self.relays[1].clone()
+            && kind == "stream-table"
+        {
+            inputs[1] = relay;
+        }
+        if let Some(relay) = self.relays[0].clone()
             && !tables[0]
             && self.percent(35)
         {

@@ -103,10 +103,11 @@ fn read(
             if record.timestamp < FUTURE {
                 stream_time = stream_time.max(record.timestamp);
             }
-            // A derived record has the number of its cause, and is committed at any later time.
+            // A derived record has the number of its cause, and is committed at any later time. But a join waits for
+            // the query that writes its table.
             let number = witness.transactions.get(&origin).copied().filter(|number| *number != u64::MAX);
             let follows = number.unwrap_or(0);
-            let transaction = if topic.is_derived { None } else { number };
+            let transaction = if topic.is_derived && !topic.is_table { None } else { number };
             let key = record.key.as_deref().map(String::from_utf8_lossy).into();
             rows.push(Row { origin, time: record.timestamp, stream_time, arrival, transaction, follows, key, value });
         }

@@ -93,12 +93,12 @@ impl Query {
             named.chain(ids).collect::<Vec<_>>().join(", ")
         };
         let from = format!("FROM {} l", self.inputs[0].name);
+        let names = if self.is_relay { "k, l.g AS g, l.v AS v, l.w AS w" } else { "KK" };
         match &self.body {
             Body::Project { partition_by: None, columns } => {
-                format!("SELECT l.k AS KK, {} {from}{filter}", values(columns))
+                format!("SELECT l.k AS {names}, {} {from}{filter}", values(columns))
             }
             Body::Project { partition_by: Some(key), columns } => {
-                let names = if self.is_relay { "k, l.g AS g, l.v AS v, l.w AS w" } else { "KK" };
                 format!("SELECT {key} AS {names}, {} {from}{filter} PARTITION BY {key}", values(columns))
             }
             Body::Aggregate(aggregation) => aggregation.select(&from, &filter, self.inputs[0].is_table),

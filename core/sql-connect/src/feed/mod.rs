@@ -11,6 +11,7 @@ mod api;
 mod cursor;
 mod lookups;
 mod watch;
+mod writers;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,8 @@ pub(crate) use api::{engine_time, is_permanent};
 use cursor::Cursor;
 use lookups::{Key, Lookups};
 use watch::Watch;
+use writers::Pass;
+pub(crate) use writers::{Writer, awaited};
 
 use crate::round::CallResult;
 
@@ -51,6 +54,8 @@ enum Phase {
     Positioning,
     Idle,
     Polling(CallId),
+    /// The records of a poll wait for the queries that write the inputs.
+    Awaiting(Vec<Consumed>, Pass),
     /// The records of a poll wait for a round of lookups, at most until that time.
     Holding(Vec<Consumed>, u64, Instant),
     /// These partitions wait for a round of lookups of their starts.
@@ -86,6 +91,10 @@ pub struct Feed {
     gaps: Vec<Gap>,
     /// Set if the feed continues after a truncation.
     truncations: Option<Vec<Truncation>>,
+    /// The queries to wait for, or `None` while they are unknown.
+    writers: Option<Vec<Writer>>,
+    /// The high watermarks before the last pass. The records below them need no other.
+    passed: BTreeMap<Key, i64>,
 }
 
 impl Feed {
@@ -111,6 +120,8 @@ impl Feed {
             skips_gaps: false,
             gaps: Vec::new(),
             truncations: None,
+            writers: Some(Vec::new()),
+            passed: BTreeMap::new(),
         }
     }
 
@@ -187,6 +198,17 @@ impl Feed {
         self.watch.add(topic, id);
     }
 
+    /// Sets the queries to wait for. `None` holds all records back until those are known.
+    pub(crate) fn set_writers(&mut self, now: Instant, writers: &Option<Vec<Writer>>) {
+        if self.writers != *writers {
+            self.writers.clone_from(writers);
+            self.passed.clear();
+            if let Phase::Awaiting(_, pass) = &mut self.phase {
+                *pass = Pass::new(now);
+            }
+        }
+    }
+
     pub(crate) fn confirms_ends(&self) -> bool {
         self.confirms_ends
     }
@@ -242,8 +264,11 @@ impl Feed {
         }
         let is_slow = !self.is_positioned() && self.started_at.is_some_and(|at| at + SLOW_START <= now);
         let error = self.link.client.retriable_errors().first().map(ToString::to_string);
-        let cause = error.or_else(|| is_slow.then(|| "no response".to_owned()))?;
-        Some(format!("waiting for the brokers: {cause}"))
+        match (error.or_else(|| is_slow.then(|| "no response".to_owned())), &self.phase) {
+            (Some(cause), _) => Some(format!("waiting for the brokers: {cause}")),
+            (None, Phase::Awaiting(_, pass)) => pass.obstacle(now, self.writers.as_deref()?),
+            (None, _) => None,
+        }
     }
 
     /// Handles the results of the link's calls, and queues the next calls. Returns whether it has pushed records.
@@ -257,6 +282,13 @@ impl Feed {
             self.position();
         }
         self.add_partitions();
+        if let (Phase::Awaiting(records, pass), Some(writers)) = (&mut self.phase, &self.writers)
+            && pass.drive(mono, writers, &mut self.link)
+        {
+            let records = std::mem::take(records);
+            self.passed = self.cursors.iter().filter_map(|it| Some((it.key.clone(), it.high_watermark?))).collect();
+            self.hold(mono, records);
+        }
         let mut has_pushed = false;
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Holding(records, round, until)
@@ -301,8 +333,21 @@ impl Feed {
             self.ends.on_completed(now, call, result, &mut self.watch);
         } else if matches!(self.phase, Phase::Polling(poll) if poll == call) {
             self.on_polled(now, result)?;
+        } else if let Phase::Awaiting(_, pass) = &mut self.phase {
+            pass.on_completed(call, result);
         }
         Ok(())
+    }
+
+    fn hold(&mut self, now: Instant, records: Vec<Consumed>) {
+        self.watch.refresh(now);
+        self.phase = Phase::Holding(records, self.ends.request(), now + HOLD_MAX);
+    }
+
+    fn needs_pass(&self, records: &[Consumed]) -> bool {
+        let is_new = |it: &Consumed| self.passed.get(&(it.topic.clone(), it.partition)) <= Some(&it.offset.0);
+        self.writers.as_ref().is_none_or(|writers| !writers.is_empty())
+            && records.chunk_by(is_same_partition).filter_map(<[Consumed]>::last).any(is_new)
     }
 
     fn on_polled(&mut self, now: Instant, result: CallResult) -> Result<(), FeedError> {
@@ -314,12 +359,13 @@ impl Feed {
                 for cursor in &mut self.cursors {
                     cursor.high_watermark = ends.get(&cursor.key).copied().or(cursor.high_watermark);
                 }
-                self.phase = if self.is_merged && !self.is_bounded && !records.is_empty() {
-                    self.watch.refresh(now);
-                    Phase::Holding(records, self.ends.request(), now + HOLD_MAX)
+                if !self.is_merged || self.is_bounded || records.is_empty() {
+                    self.phase = Phase::Holding(records, self.ends.requested(), now);
+                } else if self.needs_pass(&records) {
+                    self.phase = Phase::Awaiting(records, Pass::new(now));
                 } else {
-                    Phase::Holding(records, self.ends.requested(), now)
-                };
+                    self.hold(now, records);
+                }
             }
             Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) => self.check_ranges(),
             Err(failure) if is_permanent(&failure) || is_corruption(&failure) => {
@@ -387,7 +433,7 @@ impl Feed {
 
     fn deliver(&mut self, mut records: Vec<Consumed>, target: &mut dyn Target) -> Result<bool, FeedError> {
         let mut has_pushed = false;
-        for chunk in records.chunk_by_mut(|a, b| a.partition == b.partition && a.topic == b.topic) {
+        for chunk in records.chunk_by_mut(is_same_partition) {
             self.watch.check_id(&chunk[0].topic, chunk[0].topic_id)?;
             let key = (chunk[0].topic.clone(), chunk[0].partition);
             let mut cursors = self.cursors.iter_mut().filter(|it| it.is_assigned && it.key == key).peekable();
@@ -441,6 +487,7 @@ impl Feed {
             Some(truncations) if can_rewind => {
                 self.cursors.iter_mut().filter(|it| it.key == *key).for_each(|it| it.rewind(truncation.diverges_at.0));
                 truncations.push(truncation);
+                self.passed.clear();
                 self.ends.request();
                 Ok(())
             }
@@ -450,7 +497,7 @@ impl Feed {
 
     /// Moves the cursors past markers and aborted records, and tells the target where they are.
     fn report(&mut self, now: Now, target: &mut dyn Target) {
-        let is_current = self.assign.is_none() && !matches!(self.phase, Phase::Holding(..));
+        let is_current = self.assign.is_none() && !matches!(self.phase, Phase::Awaiting(..) | Phase::Holding(..));
         for cursor in &mut self.cursors {
             if is_current
                 && cursor.is_assigned
@@ -497,13 +544,18 @@ impl Feed {
 
     /// Returns when [`Self::drive`] must be called next, or the link must be flushed.
     pub fn deadline(&self) -> Option<Instant> {
-        let phase = match self.phase {
-            Phase::Holding(.., until) | Phase::Backoff(until) => Some(until),
+        let phase = match &self.phase {
+            Phase::Awaiting(_, pass) => self.writers.as_ref().and(pass.deadline()),
+            Phase::Holding(.., until) | Phase::Backoff(until) => Some(*until),
             Phase::Positioning | Phase::Idle | Phase::Polling(_) | Phase::OutOfRange(..) => None,
         };
         let lookups = [self.watch.deadline(), self.starts.deadline(), self.ends.deadline()];
         [phase, self.confirm_at, self.link.deadline()].into_iter().chain(lookups).flatten().min()
     }
+}
+
+fn is_same_partition(a: &Consumed, b: &Consumed) -> bool {
+    a.partition == b.partition && a.topic == b.topic
 }
 
 fn is_corruption(failure: &Failure) -> bool {

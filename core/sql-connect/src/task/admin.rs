@@ -1,4 +1,5 @@
-//! The calls of a task besides its reads: the configs of its topics, and the copy of its positions for lag tools.
+//! The calls of a task besides its reads: the configs of its topics, and the copy of its positions in a group.
+//! That copy is for lag tools, and for the joins that wait for this query.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,8 @@ use crate::feed::is_permanent;
 use crate::limits::Limits;
 
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often positions that a join needs are copied again, because a group's offsets can expire or be deleted.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Admin {
     pub(super) link: Link,
@@ -21,11 +24,17 @@ pub(super) struct Admin {
     describing: BTreeMap<CallId, usize>,
     /// Those of the output, of the changelog and of the results topic.
     limits: [Limits; 3],
-    /// The positions that the group does not have yet.
-    uncopied: Option<Operation>,
-    copying: Option<(CallId, Operation)>,
-    copy_at: Instant,
-    has_warned: bool,
+    /// The call that copies the latest positions.
+    copy: Option<Operation>,
+    /// Whether that call has not been made yet.
+    is_new: bool,
+    is_copying: bool,
+    /// When the last call was made, and whether it has failed.
+    last: Option<(Instant, bool)>,
+    /// Whether a join waits for the positions.
+    pub(super) is_awaited: bool,
+    /// Whether the server may not write to the group.
+    pub(super) is_denied: bool,
 }
 
 impl Admin {
@@ -41,7 +50,17 @@ impl Admin {
         let describe =
             |(index, name): (_, Option<_>)| Some((link.call(Operation::DescribeTopicConfigs { name: name? }), index));
         let describing = topics.filter_map(describe).collect();
-        Self { link, describing, limits, uncopied: None, copying: None, copy_at: Instant(0), has_warned: false }
+        Self {
+            link,
+            describing,
+            limits,
+            copy: None,
+            is_new: false,
+            is_copying: false,
+            last: None,
+            is_awaited: false,
+            is_denied: false,
+        }
     }
 
     /// Returns the limits of the output and of the changelog, once they are known.
@@ -61,12 +80,13 @@ impl Admin {
         }
         let positions = offsets.into_iter().map(|((topic, partition), at)| (topic.to_owned(), partition, Offset(at)));
         let group = spec.service.consumer_group(&spec.query);
-        self.uncopied = Some(Operation::SetGroupPositions { group, positions: positions.collect() });
+        self.copy = Some(Operation::SetGroupPositions { group, positions: positions.collect() });
+        self.is_new = true;
     }
 
     pub(super) fn drive(&mut self, now: Instant, messages: &mut Vec<FromConnector>) -> Result<(), Failure> {
         for (call, result) in self.link.take_completed() {
-            let copied = self.copying.take_if(|(copying, _)| *copying == call);
+            self.is_copying &= self.describing.contains_key(&call);
             match (self.describing.remove(&call), result) {
                 (Some(index), Ok(Outcome::TopicConfigs { entries, .. })) => self.limits[index] = Limits::new(&entries),
                 // A feed explains a missing topic, and the server may lack the right to read configs.
@@ -79,23 +99,34 @@ impl Admin {
                     ));
                 }
                 (None, Err(failure)) => {
-                    self.uncopied = self.uncopied.take().or(copied.map(|(_, operation)| operation));
-                    if is_permanent(&failure) && !std::mem::replace(&mut self.has_warned, true) {
-                        messages.push(FromConnector::Warning(format!("cannot show its lag in a group: {failure}")));
+                    self.last = Some((now, true));
+                    if is_permanent(&failure) && !std::mem::replace(&mut self.is_denied, true) {
+                        let warning = format!("cannot show its lag in a group, or wait for other queries: {failure}");
+                        messages.push(FromConnector::Warning(warning));
                     }
                 }
                 (_, Ok(_)) => {}
             }
         }
         if self.deadline().is_some_and(|at| at <= now) {
-            self.copying = self.uncopied.take().map(|operation| (self.link.call(operation.clone()), operation));
-            self.copy_at = now + COPY_INTERVAL;
+            self.is_copying = self.copy.clone().map(|operation| self.link.call(operation)).is_some();
+            self.is_new = false;
+            self.last = Some((now, false));
         }
         Ok(())
     }
 
     /// The link has a deadline of its own.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        (self.uncopied.is_some() && self.copying.is_none()).then_some(self.copy_at)
+        if self.copy.is_none() || self.is_copying {
+            return None;
+        }
+        let Some((at, has_failed)) = self.last else { return Some(Instant(0)) };
+        match (has_failed, self.is_new, self.is_awaited) {
+            (true, ..) | (false, true, false) => Some(at + COPY_INTERVAL),
+            (false, true, true) => Some(at),
+            (false, false, true) => Some(at + RENEWAL_INTERVAL),
+            (false, false, false) => None,
+        }
     }
 }

@@ -20,7 +20,7 @@ use tidelog_protocol::rng::mix;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_schemas::client::{Request, Response};
 use tidelog_spi::{Class, FromConnector, Outbox, ToConnector};
-use tidelog_sql::catalog::Catalog;
+use tidelog_sql::catalog::{Catalog, Query};
 use tidelog_sql::engine::{QueryError, Settings};
 use tidelog_sql::plan::StoredError;
 
@@ -34,7 +34,7 @@ use self::restore::{Restore, Restored};
 use self::running::{Opening, Running};
 use crate::class::{QueryConnector, QuerySpec};
 use crate::committed::Committed;
-use crate::feed::feed_config;
+use crate::feed::{Writer, awaited, feed_config};
 use crate::log_writer::LogSettings;
 use crate::schemas::Schemas;
 use crate::status::Report;
@@ -89,6 +89,8 @@ pub struct QueryTask {
     outbox: Outbox,
     admin: Admin,
     log: Option<Log>,
+    /// The queries to wait for. It is `None` while the host's catalog lacks this query, and so may lack those too.
+    writers: Option<Vec<Writer>>,
     phase: Phase,
     check_at: Instant,
     /// Why the store must not grow.
@@ -117,6 +119,7 @@ impl QueryTask {
             outbox: Outbox::default(),
             admin,
             log: None,
+            writers: Some(Vec::new()),
             phase: Phase::Unopened,
             check_at: Instant(0),
             shortage: None,
@@ -129,9 +132,16 @@ impl QueryTask {
         self.log = Some(Log::new(self.new_link(), settings));
     }
 
-    /// Passes on the current catalog, from which the task learns whether it reads the processing log through other
-    /// queries.
+    /// Passes on the current catalog, which shows the queries that write the task's inputs or read its output. Without
+    /// one, a join does not wait for other queries.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
+        let QuerySpec { service, query, .. } = &self.spec;
+        let is_this = |other: &Query| other.number == query.number;
+        let queries = catalog.queries().values();
+        self.admin.is_awaited = queries.clone().any(|join| awaited(join, &catalog).into_iter().any(is_this));
+        let writers = awaited(query, &catalog).into_iter().map(|writer| Writer::new(service, writer));
+        let is_known = query.plan.joins.is_empty() || queries.clone().any(is_this);
+        self.writers = is_known.then(|| writers.collect());
         if let Some(log) = &mut self.log {
             log.catalog = catalog;
         }
@@ -285,6 +295,11 @@ impl QueryTask {
                 if let Some(positions) = running.commits.positions.take() {
                     self.admin.copy_positions(&self.spec, &positions);
                 }
+                // The writers have the same rights, so their groups would never advance.
+                if self.admin.is_denied {
+                    self.writers = Some(Vec::new());
+                }
+                running.runner.feed.set_writers(now.mono, &self.writers);
                 let runtime = (&mut self.outbox, &mut out.messages);
                 running
                     .drive(now, &self.spec, runtime, store, self.log.as_mut(), self.shortage.is_some())

@@ -1,7 +1,5 @@
 //! Plans CREATE AS SELECT and INSERT INTO SELECT.
 
-use std::collections::BTreeSet;
-
 use tidelog_schemas::client::Submission;
 use tidelog_schemas::wire::SchemaId;
 
@@ -319,16 +317,9 @@ pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &Envi
 
 /// Fails if the records that the plan writes would come back to it.
 fn refuse_cycle(plan: &Plan, sink: &Source, catalog: &Catalog) -> Result<()> {
-    let reads = |plan: &Plan, topic: &str| plan.inputs.iter().any(|input| input.source.topic == topic);
-    let mut seen = BTreeSet::from([&*sink.topic]);
-    let mut pending = vec![&*sink.topic];
-    while let Some(topic) = pending.pop() {
-        if reads(plan, topic) {
-            let error = SqlError::new(format!("The query would read its own results from the topic {topic}"));
-            return Err(error.hint("Write to another topic."));
-        }
-        let readers = catalog.queries().values().filter(|query| reads(&query.plan, topic));
-        pending.extend(readers.filter_map(|query| Some(&*query.plan.sink()?.topic)).filter(|topic| seen.insert(topic)));
+    if catalog.reaches(&sink.topic, plan) {
+        let error = SqlError::new(format!("The query would read its own results from the topic {}", sink.topic));
+        return Err(error.hint("Write to another topic."));
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use tidelog_core::connect::{
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Instant, Now};
 use tidelog_spi::{Class, FromConnector};
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine;
 use tidelog_sql_connect::{Input as QueryInput, QueryConnector, QueryTask};
 use tidelog_sql_service::{Effect, Input as ServiceInput};
@@ -65,6 +66,8 @@ struct HostedQuery {
     attempt: u32,
     name: String,
     machine: QueryTask,
+    /// The last catalog that it has got.
+    catalog: Option<Arc<Catalog>>,
 }
 
 pub(super) struct Server {
@@ -322,7 +325,7 @@ impl Server {
         }
         self.counter += 1;
         task.attempt = Some((attempt, self.counter));
-        self.queries.insert(self.counter, HostedQuery { task: key, attempt, name, machine });
+        self.queries.insert(self.counter, HostedQuery { task: key, attempt, name, machine, catalog: None });
     }
 
     /// Ends attempts as a host does whose thread has failed. The worker keeps the tasks, so they restart at once.
@@ -347,6 +350,10 @@ impl Server {
 
     fn step_query(&mut self, key: u64, input: QueryInput) {
         let Some(query) = self.queries.get_mut(&key) else { return };
+        let catalog = self.service.cluster().catalog();
+        if query.catalog.as_ref().is_none_or(|known| !Arc::ptr_eq(known, catalog)) {
+            query.machine.set_catalog(query.catalog.insert(catalog.clone()).clone());
+        }
         let output = query.machine.step(self.now, input, self.stores.entry(query.name.clone()).or_default());
         let HostedQuery { task, attempt, .. } = *query;
         match output.wake_at {

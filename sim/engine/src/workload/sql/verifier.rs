@@ -79,7 +79,7 @@ fn check_pull(topic: &str, lines: &[Json], logs: &Logs) -> Option<DetailedViolat
     let (header, rows) = lines.split_first()?;
     let names = header["columnNames"].as_array()?.iter().filter_map(Json::as_str);
     let columns: Vec<_> =
-        names.enumerate().filter(|(_, name)| !["KK", "WINDOWSTART", "WINDOWEND"].contains(name)).collect();
+        names.enumerate().filter(|(_, name)| !["K", "KK", "WINDOWSTART", "WINDOWEND"].contains(name)).collect();
     let is_dropped = columns.iter().any(|(_, name)| *name == DROPPED_COLUMN);
     let values =
         records_of(logs, topic).map(value).filter(|it| it.is_object() && it[DROPPED_COLUMN].is_null() != is_dropped);
@@ -185,16 +185,16 @@ impl Verifier {
             return;
         }
         violations.extend(shared.pulls.iter().find_map(|(topic, lines)| check_pull(topic, lines, logs)));
-        let tables = self.setup.cases.iter().filter(|case| is_table(case)).map(Case::output_topic);
         let pulls = shared.tables.insert(BTreeMap::new());
-        for topic in tables {
-            if self.setup.spec.shared_inputs {
+        for case in self.setup.cases.iter().filter(|case| is_table(case)) {
+            let topic = case.output_topic();
+            if self.setup.spec.shared_inputs && case.statements().concat().contains(" AS KK") {
                 pulls.insert(format!("{topic} WHERE KK IN ('{}')", LOOKUP_KEYS.join("', '")), rows(logs, &topic, true));
             }
             pulls.insert(topic.clone(), rows(logs, &topic, false));
         }
         if self.setup.spec.varied {
-            let inputs = self.setup.cases.iter().flat_map(Case::inputs).filter(|input| input.is_table);
+            let inputs = self.setup.cases.iter().flat_map(Case::inputs).filter(|it| it.is_table && !it.is_derived);
             pulls.extend(inputs.map(|input| (input.name.clone(), rows(logs, &input.name, false))));
         }
         shared.is_finished |= !violations.is_empty();
