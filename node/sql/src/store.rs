@@ -1,19 +1,20 @@
 //! The local stores of queries, each a redb file.
 //!
 //! A store is only a copy, so any failure is answered by deleting it. A new store is always a new file: a former task
-//! that still has the old one open cannot affect it.
+//! that still has the old one open cannot affect it. No file is synced. Its checksums are verified when it is opened,
+//! which reveals the pages that a power loss has left out.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use redb::backends::FileBackend;
 use redb::{
-    Database, DatabaseError, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, TableDefinition,
+    BackendError, Database, DatabaseError, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
+    StorageBackend, TableDefinition,
 };
 use tidelog_service::host::random;
 use tidelog_service::warn;
@@ -25,6 +26,8 @@ type Reader = ReadOnlyTable<&'static [u8], &'static [u8]>;
 const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("state");
 const SUFFIX: &str = ".redb";
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
+/// The changes of one transaction. Its pages must fit into the cache, or they are written twice.
+const TRANSACTION_CHANGES: usize = 256;
 /// A temporary store gets a file once this much has been written to it.
 const MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The space that stores leave to others, such as a broker on the same disk.
@@ -91,6 +94,31 @@ enum Content {
     File(Box<OpenFile>),
 }
 
+#[derive(Debug)]
+struct UnsyncedFile(File);
+
+impl StorageBackend for UnsyncedFile {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, offset)?)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(data, offset)?)
+    }
+}
+
 struct OpenFile {
     /// The state after the last write. It is dropped before the next, so that it holds no old pages.
     reader: Option<Reader>,
@@ -99,9 +127,12 @@ struct OpenFile {
 
 impl OpenFile {
     fn new(file: File) -> Result<Self, DatabaseError> {
+        if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
+            return Err(DatabaseError::DatabaseAlreadyOpen);
+        }
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-        Ok(Self { reader: None, database: builder.create_with_backend(FileBackend::new(file))? })
+        Ok(Self { reader: None, database: builder.create_with_backend(UnsyncedFile(file))? })
     }
 
     /// Returns `None` before the first write.
@@ -133,8 +164,16 @@ impl OpenFile {
         Ok(entries)
     }
 
-    fn write(&mut self, changes: &[Change], durability: Durability) -> Result<(), redb::Error> {
+    /// A crash undoes all transactions before the last, which is the only durable one.
+    fn write(&mut self, changes: &[Change]) -> Result<(), redb::Error> {
         self.reader = None;
+        let mut chunks = changes.chunks(TRANSACTION_CHANGES);
+        let last = chunks.next_back().unwrap_or_default();
+        chunks.try_for_each(|chunk| self.commit(chunk, Durability::None))?;
+        self.commit(last, Durability::Immediate)
+    }
+
+    fn commit(&self, changes: &[Change], durability: Durability) -> Result<(), redb::Error> {
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(durability)?;
         let mut table = transaction.open_table(TABLE)?;
@@ -188,7 +227,7 @@ impl DiskStore {
         remove(&path).map_err(|error| self.error(error))?;
         let mut file = file?;
         let changes: Vec<Change> = entries.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-        file.write(&changes, Durability::None).map_err(|error| self.error(error))?;
+        file.write(&changes).map_err(|error| self.error(error))?;
         self.content = Content::File(Box::new(file));
         Ok(())
     }
@@ -220,14 +259,14 @@ impl Store for DiskStore {
             }
         }
         // A persistent query pauses instead, and must still be able to flush.
-        let is_temporary = self.path.is_none();
-        if is_temporary && let Some(shortage) = self.dir.shortage() {
+        if self.path.is_none()
+            && let Some(shortage) = self.dir.shortage()
+        {
             return Err(StoreError(shortage));
         }
         self.spill()?;
-        let durability = if is_temporary { Durability::None } else { Durability::Immediate };
         let Content::File(file) = &mut self.content else { return Err(self.error("it is not open")) };
-        file.write(changes, durability).map_err(|error| self.error(error))
+        file.write(changes).map_err(|error| self.error(error))
     }
 }
 

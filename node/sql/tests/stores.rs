@@ -81,3 +81,26 @@ fn temporary_store_outgrows_memory_without_leaving_a_file() {
     }
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 }
+
+#[test]
+fn store_that_lost_pages_in_a_power_loss_has_a_whole_write_or_fails() {
+    let scratch = Scratch::new();
+    let dir = StateDir::open(scratch.path()).unwrap();
+    let mut store = dir.persistent("q-1");
+    let [old, new] = [1, 2].map(|value| {
+        let change = |key: u16| (key.to_be_bytes().to_vec().into(), Some(vec![value; 50].into()));
+        store.write(&Vec::from_iter((0..600).map(change))).unwrap();
+        fs::read(scratch.join("q-1.redb")).unwrap()
+    });
+    let pages = (0..old.len().min(new.len())).step_by(4_096).map(|start| start..start + 4_096);
+    let changed: Vec<_> = pages.filter(|page| old[page.clone()] != new[page.clone()]).collect();
+    assert!(changed.len() > 5);
+    for lost in changed {
+        let mut file = new.clone();
+        file[lost.clone()].copy_from_slice(&old[lost]);
+        fs::write(scratch.join("q-2.redb"), file).unwrap();
+        if let Ok(rows) = dir.persistent("q-2").scan(&[], &[u8::MAX], usize::MAX) {
+            assert_eq!(rows.iter().filter(|(_, value)| *value == rows[0].1).count(), 600);
+        }
+    }
+}
