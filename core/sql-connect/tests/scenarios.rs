@@ -496,13 +496,18 @@ fn join_waits_for_the_queries_that_write_its_table() {
     world.sql("CREATE STREAM j WITH (KAFKA_TOPIC='out') AS SELECT o.k, p.v AS v FROM o JOIN p ON o.k = p.k;");
     world.sql("PAUSE CSAS_Y_0;");
     world.pass(200);
-    world.produce(0, &[7]);
-    let record = Record { key: Some("a".into()), value: Some("{}".into()), ..Record::default() };
-    world.run(Operation::Produce { topic: "orders".to_owned(), partition: Some(0), record });
+    // The order follows more prices than a query writes without merging them.
+    let produce = |topic: &str, v: i64| {
+        let timestamp = Some(Timestamp(1_000_000 + v));
+        let value = Some(format!("{{\"v\":{v}}}").into());
+        let record = Record { key: Some("a".into()), value, timestamp, ..Record::default() };
+        Operation::Produce { topic: topic.to_owned(), partition: Some(0), record }
+    };
+    world.run_all((0..1_200).map(|v| produce("in", v)).chain([produce("orders", 1_100)]).collect());
     let status = world.wait_for(|status| status.problem.is_some() || status.counters.read > 0);
     assert_eq!(status.problem.as_deref(), Some("waiting for query CSAS_Y_0 to process its input"));
 
     world.sql("RESUME CSAS_Y_0;");
-    world.wait_for(|status| status.counters.read == 2);
-    assert_eq!(world.output(), [7]);
+    world.wait_for(|status| status.counters.read > 0 && status.lag == Some(0));
+    assert_eq!(world.output(), [1_100]);
 }

@@ -300,6 +300,7 @@ impl QueryTask {
                     self.writers = Some(Vec::new());
                 }
                 running.runner.feed.set_writers(now.mono, &self.writers);
+                running.runner.engine.set_joined(self.admin.is_awaited);
                 let runtime = (&mut self.outbox, &mut out.messages);
                 running
                     .drive(now, &self.spec, runtime, store, self.log.as_mut(), self.shortage.is_some())

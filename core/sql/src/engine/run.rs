@@ -116,6 +116,11 @@ impl Engine {
         self.inputs.progress()
     }
 
+    /// Sets whether a join reads the results. The engine then merges no updates, because a record may meet any of them.
+    pub fn set_joined(&mut self, is_joined: bool) {
+        self.memory.writes_every_update = is_joined || self.plan.options.writes_every_update;
+    }
+
     /// Adds the next partition of an input, which is read from `offset`. Add all of them before the first run.
     pub fn add_partition(&mut self, input: usize, offset: i64) {
         self.inputs.add_partition(input, offset);
