@@ -4,8 +4,8 @@
 //! truncated, deleted or created again, and reads added partitions from offset 0.
 //!
 //! A fetch that hangs looks like an empty one. So for a query whose results depend on idleness, a partition is at its end
-//! only while lookups confirm that. The feed of an engine also holds each poll back until the partitions and their ends
-//! have been looked up again. The engine can then wait for all that was committed before a record was fetched.
+//! only while lookups confirm that. The feed of an engine also holds new records back until the partitions and their ends
+//! have been looked up again. The engine can then wait for all that was committed before a record.
 
 mod api;
 mod cursor;
@@ -93,8 +93,9 @@ pub struct Feed {
     truncations: Option<Vec<Truncation>>,
     /// The queries to wait for, or `None` while they are unknown.
     writers: Option<Vec<Writer>>,
-    /// The high watermarks before the last pass. The records below them need no other.
-    passed: BTreeMap<Key, i64>,
+    /// The round of the last poll that was held back, and the ends that were known before it. The records below those
+    /// belong to that round too.
+    held: (u64, BTreeMap<Key, i64>),
 }
 
 impl Feed {
@@ -121,7 +122,7 @@ impl Feed {
             gaps: Vec::new(),
             truncations: None,
             writers: Some(Vec::new()),
-            passed: BTreeMap::new(),
+            held: Default::default(),
         }
     }
 
@@ -202,7 +203,7 @@ impl Feed {
     pub(crate) fn set_writers(&mut self, now: Instant, writers: &Option<Vec<Writer>>) {
         if self.writers != *writers {
             self.writers.clone_from(writers);
-            self.passed.clear();
+            self.held.1.clear();
             if let Phase::Awaiting(_, pass) = &mut self.phase {
                 *pass = Pass::new(now);
             }
@@ -286,8 +287,9 @@ impl Feed {
             && pass.drive(mono, writers, &mut self.link)
         {
             let records = std::mem::take(records);
-            self.passed = self.cursors.iter().filter_map(|it| Some((it.key.clone(), it.high_watermark?))).collect();
-            self.hold(mono, records);
+            self.watch.refresh(mono);
+            self.held.0 = self.ends.request();
+            self.phase = Phase::Holding(records, self.held.0, mono + HOLD_MAX);
         }
         let mut has_pushed = false;
         match std::mem::replace(&mut self.phase, Phase::Idle) {
@@ -339,17 +341,6 @@ impl Feed {
         Ok(())
     }
 
-    fn hold(&mut self, now: Instant, records: Vec<Consumed>) {
-        self.watch.refresh(now);
-        self.phase = Phase::Holding(records, self.ends.request(), now + HOLD_MAX);
-    }
-
-    fn needs_pass(&self, records: &[Consumed]) -> bool {
-        let is_new = |it: &Consumed| self.passed.get(&(it.topic.clone(), it.partition)) <= Some(&it.offset.0);
-        self.writers.as_ref().is_none_or(|writers| !writers.is_empty())
-            && records.chunk_by(is_same_partition).filter_map(<[Consumed]>::last).any(is_new)
-    }
-
     fn on_polled(&mut self, now: Instant, result: CallResult) -> Result<(), FeedError> {
         self.phase = Phase::Backoff(now + watch::RETRY);
         match result {
@@ -359,13 +350,16 @@ impl Feed {
                 for cursor in &mut self.cursors {
                     cursor.high_watermark = ends.get(&cursor.key).copied().or(cursor.high_watermark);
                 }
-                if !self.is_merged || self.is_bounded || records.is_empty() {
-                    self.phase = Phase::Holding(records, self.ends.requested(), now);
-                } else if self.needs_pass(&records) {
-                    self.phase = Phase::Awaiting(records, Pass::new(now));
+                let is_new = |it: &Consumed| self.held.1.get(&(it.topic.clone(), it.partition)) <= Some(&it.offset.0);
+                self.phase = if !self.is_merged || self.is_bounded || records.is_empty() {
+                    Phase::Holding(records, self.ends.requested(), now)
+                } else if records.chunk_by(is_same_partition).filter_map(<[Consumed]>::last).any(is_new) {
+                    let end = |it: &Cursor| Some((it.key.clone(), it.end(&self.ends)?));
+                    self.held.1 = self.cursors.iter().filter_map(end).collect();
+                    Phase::Awaiting(records, Pass::new(now))
                 } else {
-                    self.hold(now, records);
-                }
+                    Phase::Holding(records, self.held.0, now)
+                };
             }
             Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) => self.check_ranges(),
             Err(failure) if is_permanent(&failure) || is_corruption(&failure) => {
@@ -487,7 +481,7 @@ impl Feed {
             Some(truncations) if can_rewind => {
                 self.cursors.iter_mut().filter(|it| it.key == *key).for_each(|it| it.rewind(truncation.diverges_at.0));
                 truncations.push(truncation);
-                self.passed.clear();
+                self.held.1.clear();
                 self.ends.request();
                 Ok(())
             }

@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use twox_hash::XxHash64;
 
 use super::records::QueryError;
 use super::store::{Change, Store, StoreError};
@@ -22,6 +23,7 @@ const STEP_KEY: &[u8] = &[0];
 /// The memory of an entry besides its key and values.
 const ENTRY_BYTES: usize = 200;
 const PRELOAD_BATCH: usize = 64;
+const HINTS: usize = 16 * 1024;
 
 #[derive(Default)]
 struct Entry {
@@ -40,6 +42,8 @@ struct Entry {
 #[derive(Default)]
 pub(super) struct Cache {
     index: BTreeMap<Key, usize>,
+    /// For each hash of a key, the entry that was last found. It saves a search of the index, but may be out of date.
+    hints: Vec<u32>,
     entries: Vec<Entry>,
     free: Vec<usize>,
     /// The entries that the current step has changed.
@@ -219,10 +223,15 @@ pub(super) struct State<'a> {
 impl State<'_> {
     /// Returns the entry of a key, unless the key is known to have no row.
     fn find(&mut self, key: &[u8]) -> Result<Option<usize>, StoreError> {
-        match self.cache.index.get(key) {
+        let Cache { index, hints, entries, .. } = self.cache;
+        hints.resize(HINTS, 0);
+        let hint = &mut hints[XxHash64::oneshot(0, key) as usize % HINTS];
+        let is_hit = entries.get(*hint as usize).is_some_and(|entry| entry.key.as_deref() == Some(key));
+        match if is_hit { Some(*hint as usize) } else { index.get(key).copied() } {
             Some(slot) => {
-                self.cache.entries[*slot].is_used = true;
-                Ok(Some(*slot))
+                *hint = slot as u32;
+                entries[slot].is_used = true;
+                Ok(Some(slot))
             }
             None if self.cache.is_complete => Ok(None),
             None => self.cache.insert(key, self.store.get(key)?.as_deref()).map(Some),

@@ -1,7 +1,7 @@
 //! The partitions of a query's inputs: which record is next, their stream times, and which of them are idle.
 //!
 //! The partitions are merged by time, so a backlog is processed in the order of a steady flow. A record waits while a
-//! partition without queued records could still deliver one that was committed before it was fetched.
+//! partition without queued records could still deliver one that was committed before it.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
