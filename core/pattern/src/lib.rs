@@ -18,6 +18,7 @@ mod tests;
 use fancy_regex::{Regex, RegexBuilder};
 
 pub use rewrite::{InvalidReplacement, Rewrite};
+pub use syntax::translate;
 
 /// The meaning of character classes and case-insensitive matching outside ASCII.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -50,6 +50,20 @@ const JAVA_PROPERTIES: [(&str, &str); 7] = [
     ("javaWhitespace", r"\t-\r\x1C-\x20\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200A}\x{2028}\x{2029}\x{205F}\x{3000}"),
 ];
 
+/// The common ones of Unicode's blocks, which `fancy-regex` lacks.
+const BLOCKS: [(&str, &str); 10] = [
+    ("InBasicLatin", r"\x00-\x7F"),
+    ("InLatin-1Supplement", r"\x80-\xFF"),
+    ("InLatinExtended-A", r"\x{100}-\x{17F}"),
+    ("InCombiningDiacriticalMarks", r"\x{300}-\x{36F}"),
+    ("InGreek", r"\x{370}-\x{3FF}"),
+    ("InCyrillic", r"\x{400}-\x{4FF}"),
+    ("InArabic", r"\x{600}-\x{6FF}"),
+    ("InHiragana", r"\x{3040}-\x{309F}"),
+    ("InKatakana", r"\x{30A0}-\x{30FF}"),
+    ("InCJKUnifiedIdeographs", r"\x{4E00}-\x{9FFF}"),
+];
+
 /// Returns the flags at the start of `text`, which follows `(?`.
 fn flags(text: &str) -> Option<&str> {
     let count = text.bytes().take_while(|flag| flag.is_ascii_alphabetic() || *flag == b'-').count();
@@ -70,8 +84,8 @@ pub(crate) fn needs_translation(pattern: &str) -> bool {
     has_flag(pattern, &['U', 'u']) || [r"\<", r"\>", r"\v"].iter().any(|escape| pattern.contains(escape))
 }
 
-/// Translates a pattern. What Java does not accept either is left for `fancy-regex` to read or to reject.
-pub(crate) fn translate(pattern: &str, mode: Mode) -> String {
+/// Translates a pattern for `fancy-regex`. What Java does not accept either is left for it to read or to reject.
+pub fn translate(pattern: &str, mode: Mode) -> String {
     let unquoted = unquote(pattern);
     let mut translator = Translator { rest: &unquoted, out: String::new(), mode, class_depth: 0 };
     while !translator.rest.is_empty() {
@@ -254,7 +268,7 @@ impl<'a> Translator<'a> {
         let name = written.trim_matches(['{', '}']);
         let is_ascii = matches!(self.mode, Mode::Standard | Mode::Ascii) || name == "XDigit";
         let posix = if is_ascii { &CLASSES[..] } else { &[] };
-        match posix.iter().chain(&JAVA_PROPERTIES).find(|(known, _)| *known == name) {
+        match posix.iter().chain(&JAVA_PROPERTIES).chain(&BLOCKS).find(|(known, _)| *known == name) {
             Some((_, characters)) if letter == 'P' => format!("[^{characters}]"),
             Some((_, characters)) => format!("[{characters}]"),
             None => format!(r"\{letter}{written}"),

@@ -96,7 +96,7 @@ impl Schema {
         }
         let model = match schema_type {
             SchemaType::Avro => Model::Avro(AvroSchema::parse(text, dependencies, is_new)?),
-            SchemaType::Json => Model::Json(JsonSchema::parse(text, dependencies)?),
+            SchemaType::Json => Model::Json(JsonSchema::parse(text, dependencies, is_new)?),
             SchemaType::Protobuf => Model::Protobuf(Box::new(ProtobufSchema::parse(text, dependencies)?)),
         };
         let text = match &model {
@@ -169,7 +169,7 @@ impl Schema {
     /// Decodes a key or value to a value that has only JSON's types, and so prints as JSON without loss.
     pub fn decode_json(&self, frame: &Frame<'_>, style: JsonStyle) -> Result<Value, ValueError> {
         match &self.model {
-            Model::Avro(schema) if schema.is_bytes() => Ok(crate::avro::bytes_to_json(frame.payload())),
+            Model::Avro(schema) if schema.is_bytes() => Ok(schema.decode_bytes(frame.payload(), style)),
             Model::Avro(schema) => schema.decode_json(frame.payload(), style),
             Model::Json(_) => self.decode(frame),
             Model::Protobuf(schema) => {
@@ -195,8 +195,8 @@ impl Schema {
         let mut out = Vec::new();
         id.write(&mut out);
         match &self.model {
-            Model::Avro(schema) if schema.is_bytes() => out.extend(crate::avro::bytes_of(value)?.iter()),
-            Model::Avro(schema) => schema.encode_counting(schema.root(), value, &mut out, steps)?,
+            Model::Avro(schema) if schema.is_bytes() => out.extend(schema.encode_bytes(value)?.iter()),
+            Model::Avro(schema) => schema.encode_counting(value, &mut out, steps)?,
             Model::Json(schema) => {
                 schema.validate_counting(value, steps)?;
                 out.extend(value.to_string().as_bytes());

@@ -1,7 +1,7 @@
 //! Avro.
 
 use tidelog_schemas::SchemaType::Avro;
-use tidelog_schemas::{JsonStyle, Schema, SchemaError};
+use tidelog_schemas::{JsonStyle, Model, Schema, SchemaError};
 
 use crate::support::{assert_invalid, decode, encode, framed, parse, try_parse, verdict};
 
@@ -164,16 +164,73 @@ fn decimals_are_numbers_in_plain_json() {
         ("-1.280", &[0x80], "-1.28"),
         ("0", &[0x00], "0.00"),
         ("1e1", &[0x03, 0xe8], "10.00"),
+        (r#""12.34""#, &[0x04, 0xd2], "12.34"),
+        (r#""1""#, &[100], "1.00"),
+        (r#"{"bytes":"1"}"#, b"1", "0.49"),
         (r#"{"bytes":"\u0004\u00d2"}"#, &[0x04, 0xd2], "12.34"),
     ] {
         let data = framed(&[&[2, 2 * bytes.len() as u8], bytes].concat());
         assert_eq!(encode(&schema, &format!(r#"{{"f":{given}}}"#)), Ok(data.clone()), "{given}");
         assert_eq!(decode(&schema, &data, JsonStyle::Plain), Ok(format!(r#"{{"f":{printed}}}"#)));
     }
-    for (given, expected) in [(r#""12.34""#, "without quotes"), ("1.234", "does not fit"), ("1e6", "does not fit")] {
+    for (given, expected) in [(r#""12,34""#, "without quotes"), ("1.234", "does not fit"), ("1e6", "does not fit")] {
         let error = encode(&schema, &format!(r#"{{"f":{given}}}"#)).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
     let fixed = parse(Avro, r#"{"type":"fixed","name":"F","size":3,"logicalType":"decimal","precision":6}"#);
     assert_eq!(encode(&fixed, "-2"), Ok(framed(&[0xff, 0xff, 0xfe])));
+}
+
+fn decimal(scale: u32) -> String {
+    format!(r#"{{"type":"bytes","logicalType":"decimal","precision":18,"scale":{scale}}}"#)
+}
+
+#[test]
+fn amount_in_quotes_never_becomes_the_bytes_of_a_decimal() {
+    let whole = parse(Avro, &decimal(2));
+    assert_eq!(encode(&whole, "12.34"), Ok(framed(&[0x04, 0xd2])));
+    assert_eq!(decode(&whole, &framed(&[0x04, 0xd2]), JsonStyle::Plain).unwrap(), "12.34");
+    for amount in ["1234.56", "1.5", "1000", "-1.234"] {
+        assert!(encode(&whole, &format!("\"{amount}\"")).unwrap_err().contains("without quotes"));
+        let record = parse(Avro, &field(&decimal(2)));
+        assert!(encode(&record, &format!(r#"{{"f":"{amount}"}}"#)).unwrap_err().contains("without quotes"));
+    }
+    // The standard style of a number with these bytes can be written again.
+    let printed = decode(&whole, &framed(b"1.5"), JsonStyle::Standard).unwrap();
+    assert_eq!(encode(&whole, &printed), Ok(framed(b"\x001.5")));
+    let defaulted = parse(Avro, &field(&format!(r#"[{},"null"],"default":"0""#, decimal(2))));
+    assert_eq!(encode(&defaulted, "{}"), Ok(framed(&[0, 2, b'0'])));
+}
+
+#[test]
+fn plain_value_takes_the_branch_that_keeps_it() {
+    let schema = parse(Avro, r#"["bytes","float","double",{"type":"enum","name":"E","symbols":["A"]}]"#);
+    for (given, expected) in [("\"A\"", r#"{"E":"A"}"#), ("16777217", r#"{"double":16777217.0}"#)] {
+        assert_eq!(decode(&schema, &encode(&schema, given).unwrap(), JsonStyle::Standard).unwrap(), expected);
+    }
+    encode(&parse(Avro, "\"float\""), "1e300").unwrap_err();
+}
+
+#[test]
+fn decimals_and_times_keep_their_meaning_in_another_schema() {
+    let time = |base: &str, name: &str| format!(r#"{{"type":"{base}","logicalType":"{name}"}}"#);
+    let micros = r#"{"type":"long","connect.name":"io.debezium.time.MicroTimestamp"}"#.to_owned();
+    for (writer, given, reader, expected) in [
+        (decimal(2), "1.25", decimal(4), Some("1.2500")),
+        (decimal(2), "1.25", decimal(1), None),
+        (decimal(2), "1.25", "\"string\"".to_owned(), Some("\"1.25\"")),
+        ("\"string\"".to_owned(), "\"1234.56\"", decimal(2), Some("1234.56")),
+        (time("int", "date"), "1", time("long", "timestamp-millis"), Some("86400000")),
+        (micros.clone(), "2000", time("long", "timestamp-millis"), Some("2")),
+        (micros, "2001", time("long", "timestamp-millis"), None),
+        (time("int", "time-millis"), "1", time("long", "timestamp-millis"), None),
+    ] {
+        let writer = parse(Avro, &field(&writer));
+        let reader = parse(Avro, &field(&format!(r#"["null",{reader}]"#)));
+        let (Model::Avro(from), Model::Avro(to)) = (writer.model(), reader.model()) else { panic!("another format") };
+        let value = to.convert_from(from, &encode(&writer, &format!(r#"{{"f":{given}}}"#)).unwrap()[5..]).ok();
+        let data = value.map(|value| reader.encode(crate::support::ID, None, &value).unwrap());
+        let printed = data.map(|data| decode(&reader, &data, JsonStyle::Plain).unwrap());
+        assert_eq!(printed, expected.map(|it| format!(r#"{{"f":{it}}}"#)), "{}", reader.text());
+    }
 }

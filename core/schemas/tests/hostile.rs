@@ -11,7 +11,8 @@ const TOO_LONG: &str = "validating the value would take too long";
 fn chain(length: usize, link: &str, last: &str) -> Schema {
     let next = |n: usize| format!(r##"{{"$ref":"#/definitions/{n}"}}"##);
     let links: String = (0..length).map(|n| format!(r#""{n}":{},"#, link.replace("NEXT", &next(n + 1)))).collect();
-    parse(Json, &format!(r##"{{"$ref":"#/definitions/0","definitions":{{{links}"{length}":{last}}}}}"##))
+    let text = format!(r##"{{"$ref":"#/definitions/0","definitions":{{{links}"{length}":{last}}}}}"##);
+    Schema::parse_stored(Json, &text, &[]).unwrap()
 }
 
 fn nested_arrays(depth: usize) -> String {
@@ -36,7 +37,9 @@ fn validation_has_a_step_budget() {
 
 #[test]
 fn validation_fits_the_stack() {
-    assert!(encode(&chain(5_000, "NEXT", "true"), "1").unwrap_err().starts_with(TOO_LONG));
+    let endless = chain(5_000, "NEXT", "true");
+    assert!(encode(&endless, "1").unwrap_err().contains("include each other"));
+    assert_invalid(Json, endless.text(), "include each other");
     encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"integer"}"#), "1").unwrap();
     encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"string"}"#), "1").unwrap_err();
     encode(&chain(5_000, r#"{"items":NEXT}"#, "true"), &nested_arrays(250)).unwrap();
@@ -49,6 +52,12 @@ fn validation_fits_the_stack() {
 fn pattern_that_backtracks_without_end_fails() {
     let schema = parse(Json, r#"{"type":"string","pattern":"^(?=a)(a|a|aa)*\\1b$"}"#);
     encode(&schema, &format!("\"{}\"", "a".repeat(100))).unwrap_err();
+}
+
+#[test]
+fn patterns_are_counted_before_they_are_compiled() {
+    let patterns: Vec<String> = (0..5_000).map(|n| format!(r#""({n}":true"#)).collect();
+    assert_invalid(Json, &format!(r#"{{"patternProperties":{{{}}}}}"#, patterns.join(",")), "different patterns");
 }
 
 #[test]

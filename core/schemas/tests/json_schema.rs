@@ -1,7 +1,7 @@
 //! JSON Schema.
 
 use tidelog_schemas::SchemaType::Json;
-use tidelog_schemas::{JsonStyle, Policy, SchemaError, can_read};
+use tidelog_schemas::{JsonStyle, Policy, Schema, SchemaError, can_read};
 
 use crate::support::{assert_invalid, decode, encode, parse, try_parse, verdict};
 
@@ -98,12 +98,67 @@ fn values_are_validated_against_the_schema_and_its_references() {
     assert_eq!(verdict(&with(1), &schema), "#/properties/price/minimum MINIMUM_INCREASED");
 }
 
+const DRAFT_4: &str = r#""$schema":"http://json-schema.org/draft-04/schema#""#;
+const DRAFT_2020: &str = r#""$schema":"https://json-schema.org/draft/2020-12/schema""#;
+
+fn expand(keywords: &str) -> String {
+    format!("{{{}}}", keywords.replace("DRAFT_4", DRAFT_4).replace("DRAFT_2020", DRAFT_2020))
+}
+
 #[test]
-fn divisor_that_is_not_positive_is_reported_in_a_referenced_schema_too() {
-    for divisor in ["0", "-2"] {
-        let step = format!(r#"{{"multipleOf":{divisor}}}"#);
-        let schema = try_parse(Json, r#"{"$ref":"step.json"}"#, &[("step.json", &step)]).unwrap();
-        let error = encode(&schema, "4").unwrap_err();
-        assert!(error.contains(&format!("\"multipleOf\" is {divisor}, and must be greater than 0")), "{error}");
+fn schemas_that_confluents_validators_load_can_be_used() {
+    for (keywords, valid, invalid) in [
+        (r#"DRAFT_4,"required":[],"enum":[1,1],"allOf":[],"type":["integer","integer"]"#, "1", "2"),
+        (r#"DRAFT_4,"minimum":1,"exclusiveMinimum":true,"exclusiveMaximum":true"#, "2", "1"),
+        (r#""$schema":"http://json-schema.org/schema#","minimum":1,"exclusiveMinimum":true"#, "2", "1"),
+        (r#""$schema":"https://schemas.invalid/own","required":["a","a"]"#, r#"{"a":1}"#, "{}"),
+        (r#"DRAFT_4,"properties":{"id":"a","b":false},"dependencies":{"a":[]}"#, r#"{"a":1}"#, r#"{"b":1}"#),
+        (r#""examples":1,"definitions":{"a":{"type":"x"}},"minLength":-1,"multipleOf":-2"#, "4", "3"),
+        (r##"DRAFT_2020,"items":{"$id":"#/items","type":"null"}"##, "[null]", "[1]"),
+        (r#"DRAFT_2020,"items":[{"type":"null"}],"additionalItems":false"#, "[null]", "[null,1]"),
+        (r##""$id":"urn:a:b","items":{"$ref":"#/$defs/a b"},"$defs":{},"definitions":{"a b":false}"##, "[]", "[1]"),
+        (r##""type":"array","items":{"$ref":"#/"}"##, "[[]]", "[1]"),
+        (r#""$ref":"https://json-schema.org/draft-07/schema#""#, "{}", r#"{"type":1}"#),
+        (r#""contentMediaType":"application/json","format":"iri","type":"string""#, r#""{ ""#, "1"),
+        (r#""format":"date""#, r#""2024-02-29""#, r#""2023-02-29""#),
+        (r#""pattern":"^[\\w.-]+@[\\w-.]+$""#, r#""a@b-c.d""#, r#""é@b""#),
+        (r#""pattern":"^\\p{Alpha}\\Q.\\E[a-z&&[^b]]++\\Z""#, r#""a.c""#, r#""a.b""#),
+        (r#""pattern":"^[\\p{L} ]{1,1000}$""#, r#""é a""#, r#""1""#),
+        (r#""pattern":"^\\p{InBasicLatin}\\p{IsL}$""#, r#""aé""#, r#""éa""#),
+        (r#""pattern":"^[^][[]$""#, r#""a[""#, r#""aa""#),
+        (r#""patternProperties":{"^[\\w-.]+$":{}},"additionalProperties":false"#, r#"{"a-":1}"#, r#"{" ":1}"#),
+    ] {
+        let schema = parse(Json, &expand(keywords));
+        assert_eq!(encode(&schema, valid).map(drop), Ok(()), "{keywords}");
+        assert!(encode(&schema, invalid).is_err(), "{keywords}");
     }
+    let error = encode(&parse(Json, r#"{"pattern":"^[\\w-.]$"}"#), r#"" ""#).unwrap_err();
+    assert_eq!(error, r#"" " does not match "^[\w-.]$""#);
+}
+
+#[test]
+fn schemas_that_they_refuse_load_only_if_they_are_stored() {
+    for (keywords, expected) in [
+        (r#""pattern":"(""#, "not a regular expression"),
+        (r#""patternProperties":{"*.json":{}}"#, "not a regular expression"),
+        (r#""multipleOf":0"#, "other than 0"),
+        (r#""items":{"description":null}"#, "must be a string"),
+        (r#"DRAFT_4,"exclusiveMinimum":1"#, "must be a boolean"),
+    ] {
+        assert_invalid(Json, &expand(keywords), expected);
+        Schema::parse_stored(Json, &expand(keywords), &[]).unwrap();
+    }
+    let referrer = try_parse(Json, r#"{"$ref":"step.json"}"#, &[("step.json", r#"{"multipleOf":0}"#)]);
+    assert!(referrer.is_err());
+    let stored = Schema::parse_stored(Json, r#"{"multipleOf":0}"#, &[]).unwrap();
+    assert!(encode(&stored, "4").unwrap_err().ends_with("must not be 0"));
+}
+
+#[test]
+fn dynamic_reference_finds_the_schema_that_extends_its_own() {
+    let tree = expand(r##"DRAFT_2020,"$dynamicAnchor":"node","properties":{"next":{"$dynamicRef":"#node"}}"##);
+    let strict = expand(r#"DRAFT_2020,"$dynamicAnchor":"node","$ref":"tree","unevaluatedProperties":false"#);
+    let schema = try_parse(Json, &strict, &[("tree", &tree)]).unwrap();
+    encode(&schema, r#"{"next":{"next":{}}}"#).unwrap();
+    encode(&schema, r#"{"next":{"other":1}}"#).unwrap_err();
 }

@@ -33,44 +33,23 @@ impl Decimal {
 
     /// Returns the number that `bytes` hold, or `None` if it has too many digits.
     pub(super) fn to_number(self, bytes: &[u8]) -> Option<Value> {
-        let unscaled = from_bytes(bytes).filter(|it| self.holds(*it))?;
-        let scale = self.scale as usize;
-        let mut text = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
-        if scale > 0 {
-            text.insert(text.len() - scale, '.');
-        }
-        let sign = if unscaled < 0 { "-" } else { "" };
-        Some(Value::Number(format!("{sign}{text}").into()))
+        from_bytes(bytes).filter(|it| self.holds(*it)).map(|it| Value::Number(scaled(it, self.scale.into()).into()))
     }
 
-    /// Returns the bytes of a JSON number, or `None` for any other valid value.
-    pub(super) fn to_bytes(self, value: &Value) -> Result<Option<Vec<u8>>, ValueError> {
+    /// Returns the bytes of a number in JSON's syntax.
+    pub(super) fn to_bytes(self, text: &str) -> Result<Vec<u8>, ValueError> {
         let Self { precision, scale, size } = self;
-        let text = match value {
-            Value::Int(number) => number.to_string(),
-            Value::Number(text) => text.to_string(),
-            // Each character of a string stands for a byte, so quoted digits would become another number.
-            Value::String(text) if precision <= DIGITS_MAX && self.is_quoted_number(text) => {
-                return Err(ValueError::new(format!("write the decimal {} without quotes", excerpt(text))));
-            }
-            _ => return Ok(None),
-        };
         let error = || {
             let digits = precision.min(DIGITS_MAX);
-            ValueError::new(format!("{} does not fit {digits} digits with {scale} after the point", excerpt(&text)))
+            ValueError::new(format!("{} does not fit {digits} digits with {scale} after the point", excerpt(text)))
         };
-        let unscaled = unscaled(&text, scale).filter(|it| self.holds(*it)).ok_or_else(error)?;
+        let unscaled = unscaled(text, scale).filter(|it| self.holds(*it)).ok_or_else(error)?;
         let sign_bits = if unscaled < 0 { unscaled.leading_ones() } else { unscaled.leading_zeros() };
         let needed = (129 - sign_bits as usize).div_ceil(8);
         let padding = size.unwrap_or(needed).checked_sub(needed).ok_or_else(error)?;
         let mut bytes = vec![if unscaled < 0 { 0xff } else { 0 }; padding];
         bytes.extend_from_slice(&unscaled.to_be_bytes()[16 - needed..]);
-        Ok(Some(bytes))
-    }
-
-    /// Whether `text` reads as a number, and cannot be meant as the bytes of one.
-    fn is_quoted_number(self, text: &str) -> bool {
-        unscaled(text, self.scale).is_some() && self.to_number(text.as_bytes()).is_none()
+        Ok(bytes)
     }
 
     fn holds(self, unscaled: i128) -> bool {
@@ -78,8 +57,52 @@ impl Decimal {
     }
 }
 
+/// Returns the bytes for a JSON number, if the type is a decimal. A string holds bytes, one in each character, so an
+/// amount in quotes would become another number. It is read as the amount if `is_plain`, and otherwise refused.
+pub(super) fn from_json(annotated: &Type, value: &Value, is_plain: bool) -> Result<Option<Vec<u8>>, ValueError> {
+    let decimal = || Decimal::of(annotated);
+    match value {
+        Value::Int(_) | Value::Number(_) => decimal().map(|it| it.to_bytes(&value.to_string())).transpose(),
+        Value::String(text) => match decimal() {
+            Some(decimal) if is_plain && is_number(text) => decimal.to_bytes(text).map(Some),
+            _ if is_ambiguous(annotated, text.as_bytes()) => {
+                Err(ValueError::new(format!("write the decimal {} as a number without quotes", excerpt(text))))
+            }
+            _ => Ok(None),
+        },
+        _ => Ok(None),
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    text.bytes().any(|it| it.is_ascii_digit()) && text.parse::<f64>().is_ok()
+}
+
+/// Returns whether the bytes of a decimal spell an amount. One or two digits do not count, nor do three without a
+/// point, because Avro's own JSON has such strings for too many numbers.
+pub(super) fn is_ambiguous(annotated: &Type, bytes: &[u8]) -> bool {
+    let is_long = bytes.len() > 3 || matches!(bytes, [_, b'.', _]);
+    let is_amount = |byte: &u8| byte.is_ascii_digit() || b"+-.,$eE ".contains(byte);
+    let logical = || annotated.attribute("logicalType").and_then(Value::as_str);
+    let is_excessive = |it: Decimal| it.precision <= DIGITS_MAX && it.to_number(bytes).is_none();
+    bytes.iter().all(is_amount)
+        && bytes.iter().any(u8::is_ascii_digit)
+        && matches!(logical(), Some("decimal" | "big-decimal"))
+        && (is_long || Decimal::of(annotated).is_some_and(is_excessive))
+}
+
+/// Prints `unscaled` divided by ten to the power of `scale`.
+pub(super) fn scaled(unscaled: i128, scale: i64) -> String {
+    let Ok(scale @ ..=64) = usize::try_from(scale) else { return format!("{unscaled}e{}", -scale) };
+    let mut text = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    format!("{}{text}", if unscaled < 0 { "-" } else { "" })
+}
+
 /// Reads a big-endian number in two's complement.
-fn from_bytes(bytes: &[u8]) -> Option<i128> {
+pub(super) fn from_bytes(bytes: &[u8]) -> Option<i128> {
     let (first, rest) = bytes.split_first()?;
     let start = i128::from(i8::from_be_bytes([*first]));
     rest.iter().try_fold(start, |number, byte| number.checked_mul(256)?.checked_add(i128::from(*byte)))

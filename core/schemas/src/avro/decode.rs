@@ -2,8 +2,8 @@
 
 use tidelog_text::avro::{read_array, read_block_count, read_bytes, read_fixed, read_long};
 
-use super::decimal::Decimal;
-use super::model::{AvroSchema, Kind, TypeId};
+use super::decimal::{self, Decimal};
+use super::model::{AvroSchema, Kind, Type, TypeId};
 use crate::error::ValueError;
 use crate::json::JsonStyle;
 use crate::limits::{Budget, VALUE_DEPTH_MAX, name_steps};
@@ -20,14 +20,26 @@ impl AvroSchema {
         self.decode_type(self.root, payload, Some(style))
     }
 
+    /// Like [`Self::decode_json`], for a schema that [is only `bytes`](Self::is_bytes).
+    pub(crate) fn decode_bytes(&self, payload: &[u8], style: JsonStyle) -> Value {
+        bytes_to_json(self.get(self.root), payload, style)
+    }
+
     pub(super) fn decode_type(&self, id: TypeId, input: &[u8], style: Option<JsonStyle>) -> Result<Value, ValueError> {
         Decoder { schema: self, input, style, budget: Budget::for_payload(input) }.value(id, 0)
     }
 }
 
 /// Converts bytes to Avro's JSON, in which each character stands for one byte.
-pub(crate) fn bytes_to_json(bytes: &[u8]) -> Value {
-    Value::String(bytes.iter().copied().map(char::from).collect())
+fn bytes_to_json(own: &Type, bytes: &[u8], style: JsonStyle) -> Value {
+    if style == JsonStyle::Plain
+        && let Some(number) = Decimal::of(own).and_then(|decimal| decimal.to_number(bytes))
+    {
+        return number;
+    }
+    // A leading zero keeps the number, and lets the encoder tell the string from an amount in quotes.
+    let is_padded = matches!(own.kind, Kind::Bytes) && decimal::is_ambiguous(own, bytes) && Decimal::of(own).is_some();
+    Value::String(is_padded.then_some(&0).into_iter().chain(bytes).copied().map(char::from).collect())
 }
 
 struct Decoder<'a> {
@@ -80,10 +92,10 @@ impl Decoder<'_> {
                 let bytes = if let Kind::Fixed(_, size) = kind { read_fixed(input, *size) } else { read_bytes(input) }?;
                 match self.style {
                     None => Value::Bytes(bytes.to_vec()),
-                    Some(JsonStyle::Standard) => bytes_to_json(bytes),
-                    Some(JsonStyle::Plain) => Decimal::of(self.schema.get(id))
-                        .and_then(|decimal| decimal.to_number(bytes))
-                        .unwrap_or_else(|| bytes_to_json(bytes)),
+                    Some(style) => {
+                        self.spend(self.schema.get(id).attributes.len() / 8)?;
+                        bytes_to_json(self.schema.get(id), bytes, style)
+                    }
                 }
             }
             Kind::Enum(enumeration) => {

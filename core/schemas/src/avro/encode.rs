@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use tidelog_text::avro::{write_bytes, write_long};
 
-use super::decimal::Decimal;
+use super::decimal::{self, Decimal};
 use super::model::{AvroSchema, Kind, Record, Type, TypeId};
 use crate::error::{ValueError, excerpt};
 use crate::limits::{Budget, VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
@@ -17,31 +17,36 @@ impl AvroSchema {
     /// Appends the encoding of a value. A missing field gets its default. The value of a union may be a
     /// [`Value::Branch`], an object that names its type, or a plain value, which takes the first branch that fits.
     pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
-        self.encode_type(self.root, value, out)
+        self.encode_counting(value, out, &mut 0)
     }
 
-    /// Like [`Self::encode`], for a value of one of the schema's types.
+    /// Like [`Self::encode`], for a value of one of the schema's types. As in a default, a string always holds the
+    /// bytes of a decimal.
     pub fn encode_type(&self, id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
-        self.encode_counting(id, value, out, &mut 0)
+        Encoder { schema: self, out, budget: Budget::new(STEPS_MAX), is_default: true }.value(id, value, 0)
     }
 
-    /// Like [`Self::encode_type`], and adds its work to `steps`.
+    /// Like [`Self::encode`], and adds its work to `steps`.
     pub(crate) fn encode_counting(
         &self,
-        id: TypeId,
         value: &Value,
         out: &mut Vec<u8>,
         steps: &mut usize,
     ) -> Result<(), ValueError> {
-        let mut encoder = Encoder { schema: self, out, budget: Budget::new(STEPS_MAX) };
-        let result = encoder.value(id, value, 0);
+        let mut encoder = Encoder { schema: self, out, budget: Budget::new(STEPS_MAX), is_default: false };
+        let result = encoder.value(self.root, value, 0);
         *steps += STEPS_MAX - encoder.budget.left();
         result
+    }
+
+    /// Returns the payload for a schema that [is only `bytes`](Self::is_bytes).
+    pub(crate) fn encode_bytes<'a>(&self, value: &'a Value) -> Result<Cow<'a, [u8]>, ValueError> {
+        decimal::from_json(self.get(self.root), value, false)?.map_or_else(|| bytes_of(value), |it| Ok(it.into()))
     }
 }
 
 /// Returns a byte string, which JSON writes with one character for each byte.
-pub(crate) fn bytes_of(value: &Value) -> Result<Cow<'_, [u8]>, ValueError> {
+fn bytes_of(value: &Value) -> Result<Cow<'_, [u8]>, ValueError> {
     match value {
         Value::Bytes(bytes) => Ok(Cow::Borrowed(bytes)),
         Value::String(text) => {
@@ -67,6 +72,8 @@ struct Encoder<'a> {
     schema: &'a AvroSchema,
     out: &'a mut Vec<u8>,
     budget: Budget,
+    /// Whether the value is part of a default.
+    is_default: bool,
 }
 
 impl Encoder<'_> {
@@ -90,10 +97,21 @@ impl Encoder<'_> {
             (Kind::Map(item), Value::Map(entries)) => self.block(entries, |encoder, _, (key, value)| {
                 encoder.entry(*item, key.as_str().ok_or_else(|| mismatch("a string key", key))?, value, depth)
             }),
-            (kind, _) => match Decimal::of(self.schema.get(id)).map_or(Ok(None), |it| it.to_bytes(value))? {
-                Some(bytes) => self.scalar(kind, &Value::Bytes(bytes)),
-                None => self.scalar(kind, value),
-            },
+            (Kind::Bytes | Kind::Fixed(..), _) => self.bytes(id, value, false),
+            (kind, _) => self.scalar(kind, value),
+        }
+    }
+
+    /// `is_plain` says that the value is not in Avro's own JSON encoding.
+    fn bytes(&mut self, id: TypeId, value: &Value, is_plain: bool) -> Result<(), ValueError> {
+        let own = self.schema.get(id);
+        if !self.budget.spend(own.attributes.len() / 8) {
+            return Err(ValueError::too_large());
+        }
+        let is_literal = self.is_default && matches!(value, Value::String(_));
+        match if is_literal { None } else { decimal::from_json(own, value, is_plain)? } {
+            Some(bytes) => self.scalar(&own.kind, &Value::Bytes(bytes)),
+            None => self.scalar(&own.kind, value),
         }
     }
 
@@ -104,7 +122,10 @@ impl Encoder<'_> {
             (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
             (Kind::Int, _) => write_long(value.as_integer::<i32>().ok_or_else(error)?.into(), self.out),
             (Kind::Long, _) => write_long(value.as_integer().ok_or_else(error)?, self.out),
-            (Kind::Float, _) => self.out.extend((value.as_f64().ok_or_else(error)? as f32).to_le_bytes()),
+            (Kind::Float, _) => {
+                let fits = |number: &f64| (*number as f32).is_finite() == number.is_finite();
+                self.out.extend((value.as_f64().filter(fits).ok_or_else(error)? as f32).to_le_bytes());
+            }
             (Kind::Double, _) => self.out.extend(value.as_f64().ok_or_else(error)?.to_le_bytes()),
             (Kind::String, _) => write_bytes(value.as_str().ok_or_else(error)?.as_bytes(), self.out),
             (Kind::Bytes, _) => write_bytes(&bytes_of(value)?, self.out),
@@ -147,7 +168,7 @@ impl Encoder<'_> {
         if !self.budget.spend(record.fields.len() / 8 + given.len()) {
             return Err(ValueError::too_large());
         }
-        let mut values: Vec<Option<&Value>> = record.fields.iter().map(|field| field.default.as_ref()).collect();
+        let mut values: Vec<Option<&Value>> = vec![None; record.fields.len()];
         for (index, (name, value)) in given.iter().enumerate() {
             let is_in_order = record.fields.get(index).is_some_and(|field| field.name == *name);
             let position = if is_in_order { Some(index) } else { record.positions.get(name).copied() };
@@ -156,8 +177,12 @@ impl Encoder<'_> {
             values[position.ok_or_else(unknown)?] = Some(value);
         }
         for (field, value) in record.fields.iter().zip(values) {
-            let value = value.ok_or_else(|| ValueError::new("the field is missing, and has no default"));
+            let was_default = self.is_default;
+            self.is_default |= value.is_none();
+            let missing = || ValueError::new("the field is missing, and has no default");
+            let value = value.or(field.default.as_ref()).ok_or_else(missing);
             let result = value.and_then(|value| self.value(field.type_id, value, depth + 1));
+            self.is_default = was_default;
             result.map_err(|error| error.within(&field.name))?;
         }
         Ok(())
@@ -177,15 +202,27 @@ impl Encoder<'_> {
             }
             _ => {}
         }
-        for fit in [Fit::Exact, Fit::Converted] {
-            let fitting = (0..branches.len()).filter(|index| fit_of(schema.get(branches[*index]), value) == Some(fit));
-            candidates.extend(fitting.map(|index| (index, value)));
+        let wrapped = candidates.len();
+        if !self.budget.spend(branches.len() / 8) {
+            return Err(ValueError::too_large());
         }
+        let fit = |index: usize| fit_of(schema.get(branches[index]), value);
+        candidates.extend((0..branches.len()).filter(|index| fit(*index).is_some()).map(|index| (index, value)));
+        candidates[wrapped..].sort_by_key(|(index, _)| fit(*index));
         let start = self.out.len();
         let mut first_error = None;
-        for (index, value) in candidates {
+        for (attempt, (index, value)) in candidates.into_iter().enumerate() {
             write_long(index as i64, self.out);
-            let Err(error) = self.value(branches[index], value, depth + 1) else { return Ok(()) };
+            let result = match (schema.kind(branches[index]), value) {
+                (kind @ (Kind::Bytes | Kind::Fixed(..)), Value::String(_)) if attempt < wrapped => {
+                    self.scalar(kind, value)
+                }
+                (Kind::Bytes | Kind::Fixed(..), Value::String(_)) if !self.is_default => {
+                    self.bytes(branches[index], value, true)
+                }
+                _ => self.value(branches[index], value, depth + 1),
+            };
+            let Err(error) = result else { return Ok(()) };
             if !self.budget.spend(16 + branches.len()) {
                 return Err(ValueError::too_large());
             }
@@ -199,10 +236,15 @@ impl Encoder<'_> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
+/// The best comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     Exact,
+    /// A string for an enum, which must not end up as the bytes of an earlier branch.
+    Symbol,
     Converted,
+    /// An integer that a `float` cannot hold.
+    Rounded,
 }
 
 /// Returns whether a value may belong to a branch, without looking inside it.
@@ -219,8 +261,10 @@ fn fit_of(branch: &Type, value: &Value) -> Option<Fit> {
         | (Kind::Array(_), Value::Array(_))
         | (Kind::Map(_), Value::Map(_))
         | (Kind::Record(_), Value::Object(_)) => Some(Fit::Exact),
+        (Kind::Float, Value::Int(number)) if *number as f32 as i64 != *number => Some(Fit::Rounded),
         (Kind::Float | Kind::Double, _) => value.as_f64().map(|_| Fit::Converted),
-        (Kind::Enum(_) | Kind::Bytes | Kind::Fixed(..), Value::String(_))
+        (Kind::Enum(_), Value::String(_)) => Some(Fit::Symbol),
+        (Kind::Bytes | Kind::Fixed(..), Value::String(_))
         | (Kind::String, Value::Enum(_))
         | (Kind::Map(_), Value::Object(_)) => Some(Fit::Converted),
         (_, Value::Int(_) | Value::Number(_)) => Decimal::of(branch).map(|_| Fit::Converted),

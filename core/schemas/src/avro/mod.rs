@@ -6,12 +6,11 @@ mod decimal;
 mod decode;
 mod defaults;
 mod encode;
+mod logical;
 mod model;
 mod parse;
 mod print;
 mod resolve;
 
 pub(crate) use compatibility::can_read;
-pub(crate) use decode::bytes_to_json;
-pub(crate) use encode::bytes_of;
 pub use model::{AvroSchema, Enum, Field, Kind, Named, Record, Type, TypeId};

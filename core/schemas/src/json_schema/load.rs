@@ -1,12 +1,13 @@
 //! Builds the graph of a schema, and checks the types of the keywords that it reads.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jsonschema::Draft;
 use serde_json::Value as Json;
 
 use super::model::{Array, BOUNDS, Bounds, Criterion, Graph, Node, NodeId, Number, Object, Rest, Shape};
-use super::resources::{Resources, Scope, Target, address};
+use super::resources::{ANY_DRAFT, Resources, Scope, Target, address, is_modern};
 use crate::error::{SchemaError, excerpt, invalid};
 use crate::limits::SCHEMA_DEPTH_MAX;
 
@@ -23,11 +24,15 @@ const TYPE_KEYWORDS: [(&str, &[&str], &[&str]); 4] = [
     ("string", &["pattern", "format"], &[]),
 ];
 
-pub(super) fn graph(resources: &Resources<'_>) -> Result<Graph, SchemaError> {
+/// Only a schema that `is_new` must also have valid annotations.
+pub(super) fn graph(resources: &Resources<'_>, is_new: bool) -> Result<Graph, SchemaError> {
     let mut loader = Loader { resources, nodes: Vec::new(), ids: BTreeMap::new(), pending: Vec::new() };
     loader.node_for(resources.root, resources.root_scope.clone(), 0);
     while let Some((id, place)) = loader.pending.pop() {
         loader.nodes[id] = loader.load(&place)?;
+        if is_new {
+            place.validate_other_keywords()?;
+        }
     }
     Ok(Graph(loader.nodes))
 }
@@ -41,7 +46,7 @@ struct Place<'a> {
 
 impl<'a> Place<'a> {
     fn is_modern(&self) -> bool {
-        !matches!(self.scope.draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7)
+        is_modern(self.scope.draft)
     }
 
     fn get(&self, key: &str) -> Option<&'a Json> {
@@ -61,12 +66,33 @@ impl<'a> Place<'a> {
     fn bounds(&self, type_name: &str) -> Result<Bounds, SchemaError> {
         let mut bounds = Bounds::new();
         for (key, ..) in BOUNDS.into_iter().filter(|bound| bound.1 == type_name) {
-            let is_flag = key.starts_with("exclusive") && self.scope.draft == Draft::Draft4;
+            let may_be_flag = self.scope.draft == ANY_DRAFT && self.get(key).is_some_and(Json::is_boolean);
+            let is_flag = key.starts_with("exclusive") && (self.scope.draft == Draft::Draft4 || may_be_flag);
             if !is_flag && let Some(limit) = self.read(key, "a number", Json::as_f64)? {
                 bounds.insert(key, limit);
             }
         }
         Ok(bounds)
+    }
+
+    /// Checks what Confluent's registry checks beyond the keywords of the graph.
+    fn validate_other_keywords(&self) -> Result<(), SchemaError> {
+        if self.get("$ref").is_some() && !self.is_modern() {
+            return Ok(());
+        }
+        let id = (!self.is_modern()).then(|| self.scope.draft.id_keyword());
+        for key in ["title", "description", "format"].into_iter().chain(id) {
+            self.read(key, "a string", Json::as_str)?;
+        }
+        let flags: &[&str] = match self.scope.draft {
+            Draft::Draft4 => &["exclusiveMinimum", "exclusiveMaximum"],
+            Draft::Draft6 | ANY_DRAFT => &[],
+            _ => &["readOnly", "writeOnly"],
+        };
+        for key in flags {
+            self.read(key, "a boolean in this draft", Json::as_bool)?;
+        }
+        self.read("multipleOf", "a number other than 0", |json| json.as_f64().filter(|it| *it != 0.0)).map(drop)
     }
 }
 
@@ -76,6 +102,34 @@ fn wrong_type(key: &str, expected: &str, value: &Json) -> SchemaError {
 
 fn strings(json: &Json) -> Option<BTreeSet<String>> {
     json.as_array()?.iter().map(|item| item.as_str().map(str::to_owned)).collect()
+}
+
+/// Orders JSON values, and reads no more of them than the smaller has.
+fn compare(a: &Json, b: &Json) -> Ordering {
+    match (a, b) {
+        (Json::Array(a), Json::Array(b)) => {
+            let mut orders = a.iter().zip(b).map(|(a, b)| compare(a, b));
+            orders.find(|it| it.is_ne()).unwrap_or(a.len().cmp(&b.len()))
+        }
+        (Json::Object(a), Json::Object(b)) => {
+            let mut orders = a.iter().zip(b).map(|(a, b)| a.0.cmp(b.0).then_with(|| compare(a.1, b.1)));
+            orders.find(|it| it.is_ne()).unwrap_or(a.len().cmp(&b.len()))
+        }
+        (Json::String(a), Json::String(b)) => a.cmp(b),
+        _ => {
+            let kind = |json: &Json| (json.is_array(), json.is_object(), json.is_string());
+            kind(a).cmp(&kind(b)).then_with(|| a.to_string().cmp(&b.to_string()))
+        }
+    }
+}
+
+/// Returns the first of each group of equal members, in their order.
+fn distinct(members: &[Json]) -> impl Iterator<Item = &Json> {
+    let mut positions: Vec<usize> = (0..members.len()).collect();
+    positions.sort_by(|a, b| compare(&members[*a], &members[*b]));
+    positions.dedup_by(|a, b| compare(&members[*a], &members[*b]).is_eq());
+    positions.sort_unstable();
+    positions.into_iter().map(|position| &members[position])
 }
 
 struct Loader<'r, 'a> {
@@ -104,7 +158,7 @@ impl<'a> Loader<'_, 'a> {
     }
 
     fn child(&mut self, parent: &Place<'a>, json: &'a Json) -> NodeId {
-        self.node_for(json, parent.scope.enter(json), parent.depth + 1)
+        self.node_for(json, self.resources.enter(&parent.scope, json), parent.depth + 1)
     }
 
     fn combine(&mut self, criterion: Criterion, parts: Vec<Shape>) -> Shape {
@@ -142,9 +196,7 @@ impl<'a> Loader<'_, 'a> {
         parts.extend(values.map(|values| Shape::Enum(values.iter().map(Json::to_string).collect())));
         for criterion in [Criterion::All, Criterion::Any, Criterion::One] {
             if let Some(members) = place.read(criterion.keyword(), "an array of schemas", Json::as_array)? {
-                let mut seen = BTreeSet::new();
-                let distinct = members.iter().filter(|member| members.len() == 1 || seen.insert(member.to_string()));
-                parts.push(Shape::Combined(criterion, distinct.map(|member| self.child(place, member)).collect()));
+                parts.push(Shape::Combined(criterion, distinct(members).map(|it| self.child(place, it)).collect()));
             }
         }
         parts.extend(place.get("not").map(|negated| Shape::Not(self.child(place, negated))));
@@ -233,6 +285,8 @@ impl<'a> Loader<'_, 'a> {
 
     fn named(&mut self, place: &Place<'a>, key: &str) -> Result<BTreeMap<String, NodeId>, SchemaError> {
         let fields = place.read(key, "an object", Json::as_object)?.into_iter().flatten();
+        // Generators give the list of properties an id too.
+        let fields = fields.filter(|(name, json)| *name != place.scope.draft.id_keyword() || !json.is_string());
         Ok(fields.map(|(name, schema)| (name.clone(), self.child(place, schema))).collect())
     }
 

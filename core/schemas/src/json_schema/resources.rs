@@ -1,6 +1,6 @@
 //! Finds the target of a `$ref` in a schema and in its references.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jsonschema::{Draft, Uri, uri};
@@ -8,12 +8,22 @@ use serde_json::Value as Json;
 
 use crate::limits::NAME_BYTES_MAX;
 
+/// The `$schema` without a version. Confluent's registry takes it for draft 4, and others for the latest, so such a
+/// schema may have the keywords of both.
+pub(super) const ANY_DRAFT: Draft = Draft::Unknown;
+
 /// Returns the draft that a document names. Confluent's default is draft 7.
-pub(super) fn draft_of(document: &Json) -> Draft {
+fn draft_of(document: &Json) -> Draft {
+    let named = document.get("$schema").and_then(Json::as_str).unwrap_or_default();
     match Draft::Draft7.detect(document) {
+        Draft::Draft202012 if named.contains("json-schema.org/schema") => ANY_DRAFT,
         Draft::Unknown => Draft::Draft7,
         known => known,
     }
+}
+
+pub(super) fn is_modern(draft: Draft) -> bool {
+    !matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7)
 }
 
 /// The scope against which a `$ref` in some part of a document is resolved.
@@ -21,8 +31,8 @@ pub(super) fn draft_of(document: &Json) -> Draft {
 pub(super) struct Scope<'a> {
     base: Arc<Uri<String>>,
     /// The nearest enclosing schema with an id of its own.
-    resource: &'a Json,
-    document: &'a Json,
+    pub(super) resource: &'a Json,
+    pub(super) document: &'a Json,
     pub(super) draft: Draft,
 }
 
@@ -31,8 +41,7 @@ impl<'a> Scope<'a> {
         Self { base, resource: document, document, draft: draft_of(document) }.enter(document)
     }
 
-    /// Returns the scope inside a subschema.
-    pub(super) fn enter(&self, schema: &'a Json) -> Self {
+    fn enter(&self, schema: &'a Json) -> Self {
         let id = self.id_of(schema).filter(|id| !id.starts_with('#'));
         match id.and_then(|id| self.resolve(id)) {
             Some(base) => Self { base: Arc::new(base), resource: schema, ..*self },
@@ -41,7 +50,8 @@ impl<'a> Scope<'a> {
     }
 
     fn id_of(&self, schema: &'a Json) -> Option<&'a str> {
-        schema.get(self.draft.id_keyword())?.as_str()
+        let id = schema.get(self.draft.id_keyword());
+        if self.draft == ANY_DRAFT { id.or_else(|| schema.get("id")) } else { id }?.as_str()
     }
 
     /// Resolves a URI, without its fragment.
@@ -64,6 +74,10 @@ pub(super) struct Resources<'a> {
     named: BTreeMap<String, Scope<'a>>,
     /// By the address of the resource and the anchor.
     anchors: BTreeMap<(usize, &'a str), (&'a Json, Scope<'a>)>,
+    /// By the address of the resource.
+    scopes: BTreeMap<usize, Scope<'a>>,
+    /// The addresses of the resources that have a `$dynamicAnchor` or a `$recursiveAnchor`.
+    pub(super) dynamic: BTreeSet<usize>,
 }
 
 /// Identifies a part of a document. Only lookups use the result, so it does not affect any output.
@@ -75,7 +89,14 @@ impl<'a> Resources<'a> {
     pub(super) fn new(root: &'a Json, references: &'a [(String, Json)]) -> Self {
         let default = Arc::new(uri::from_str("json-schema:///").expect("the URI is valid"));
         let root_scope = Scope::of_document(root, Arc::clone(&default));
-        let mut all = Self { root, root_scope: root_scope.clone(), named: BTreeMap::new(), anchors: BTreeMap::new() };
+        let mut all = Self {
+            root,
+            root_scope: root_scope.clone(),
+            named: BTreeMap::new(),
+            anchors: BTreeMap::new(),
+            scopes: BTreeMap::new(),
+            dynamic: BTreeSet::new(),
+        };
         all.index(root, &root_scope);
         for (name, document) in references {
             let location = root_scope.resolve(name).map_or_else(|| Arc::clone(&default), Arc::new);
@@ -92,8 +113,13 @@ impl<'a> Resources<'a> {
     fn index(&mut self, json: &'a Json, scope: &Scope<'a>) {
         if std::ptr::eq(scope.resource, json) {
             self.named.entry(scope.base.as_str().to_owned()).or_insert_with(|| scope.clone());
+            self.scopes.insert(address(json), scope.clone());
         }
-        let from_id = scope.id_of(json).and_then(|id| Some(id.split_once('#')?.1));
+        if json.get("$dynamicAnchor").is_some() || json.get("$recursiveAnchor") == Some(&Json::Bool(true)) {
+            self.dynamic.insert(address(scope.resource));
+        }
+        let from_id =
+            scope.id_of(json).or_else(|| json.get("$id")?.as_str()).and_then(|id| Some(id.split_once('#')?.1));
         let declared = ["$anchor", "$dynamicAnchor"].into_iter().filter_map(|key| json.get(key)?.as_str());
         for anchor in from_id.into_iter().chain(declared) {
             self.anchors.entry((address(scope.resource), anchor)).or_insert_with(|| (json, scope.clone()));
@@ -104,6 +130,11 @@ impl<'a> Resources<'a> {
                 self.index(child, &scope.enter(child));
             }
         }
+    }
+
+    /// Returns the scope inside a subschema.
+    pub(super) fn enter(&self, outer: &Scope<'a>, schema: &Json) -> Scope<'a> {
+        self.scopes.get(&address(schema)).unwrap_or(outer).clone()
     }
 
     pub(super) fn find(&self, reference: &str, from: &Scope<'a>) -> Option<Target<'a>> {
@@ -123,22 +154,28 @@ impl<'a> Resources<'a> {
             return Some(Target::Schema(json, scope.clone()));
         }
         // Many schemas point at the definitions of their document from inside a subschema that has an id.
-        follow(fragment, scope.resource, scope).or_else(|| follow(fragment, scope.document, scope))
+        let found = self.follow(fragment, scope.resource).or_else(|| self.follow(fragment, scope.document));
+        found.or_else(|| match fragment.strip_prefix("/$defs/") {
+            Some(rest) => self.follow(&format!("/definitions/{rest}"), scope.document),
+            None if fragment == "/" => self.follow("", scope.resource),
+            None => None,
+        })
     }
-}
 
-/// Follows a JSON pointer. As in Confluent's registry, `$defs` also finds what is under `definitions`.
-fn follow<'a>(pointer: &str, start: &'a Json, scope: &Scope<'a>) -> Option<Target<'a>> {
-    let mut json = start;
-    let mut scope = Scope { resource: start, ..scope.clone() };
-    for part in pointer.split('/').skip(1) {
-        let key = percent_encoding::percent_decode_str(part).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
-        json = match json {
-            Json::Array(items) => items.get(key.parse::<usize>().ok()?)?,
-            _ if key == "$defs" => json.get("$defs").or_else(|| json.get("definitions"))?,
-            _ => json.get(&key)?,
-        };
-        scope = scope.enter(json);
+    /// Follows a JSON pointer. As in Confluent's registry, `$defs` also finds what is under `definitions`.
+    fn follow(&self, pointer: &str, resource: &'a Json) -> Option<Target<'a>> {
+        let mut json = resource;
+        let mut scope = self.scopes.get(&address(resource))?;
+        for part in pointer.split('/').skip(1) {
+            let key =
+                percent_encoding::percent_decode_str(part).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
+            json = match json {
+                Json::Array(items) => items.get(key.parse::<usize>().ok()?)?,
+                _ if key == "$defs" => json.get("$defs").or_else(|| json.get("definitions"))?,
+                _ => json.get(&key)?,
+            };
+            scope = self.scopes.get(&address(json)).unwrap_or(scope);
+        }
+        Some(Target::Schema(json, scope.clone()))
     }
-    Some(Target::Schema(json, scope))
 }

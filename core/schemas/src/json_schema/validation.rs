@@ -1,46 +1,45 @@
 //! Validates values with the `jsonschema` crate, in bounded time, memory and stack depth.
 
-use std::collections::BTreeSet;
+use jsonschema::{Retrieve, Uri, Validator};
+use serde_json::{Value as Json, json};
 
-use jsonschema::{PatternOptions, Retrieve, Uri, Validator};
-use serde_json::Value as Json;
-
+use super::bundle;
 use super::metered::{self, Metered};
 use super::model::{Graph, NodeId, Shape};
-use super::resources::draft_of;
-use crate::error::{ValueError, excerpt};
+use super::patterns::Patterns;
+use super::resources::Resources;
+use crate::error::{SchemaError, ValueError, excerpt, invalid};
 use crate::limits::{CHECK_STEPS_MAX, VALIDATION_DEPTH_MAX};
 
 /// How often a validation may read each part of a value, beyond [`CHECK_STEPS_MAX`].
 const READS_MAX: usize = 32;
-/// The memory of all compiled patterns of a schema, and of one.
-const PATTERNS_BYTES_MAX: usize = 64 * 1024 * 1024;
-const PATTERN_BYTES_MAX: usize = 10 * 1024 * 1024;
-const BACKTRACKS_MAX: usize = 100_000;
 
 #[derive(Debug)]
 pub(super) struct Validation {
     validator: Validator<Metered>,
     /// The most subschemas that are entered one inside the other for one level of a value.
     chain: usize,
+    patterns: Patterns,
+}
+
+/// Fails if no value could be validated. Returns the longest chain of subschemas, and the compiled patterns.
+pub(super) fn prepare(graph: &Graph) -> Result<(usize, Patterns), SchemaError> {
+    let chain = longest_chain(graph);
+    if chain > VALIDATION_DEPTH_MAX {
+        return Err(invalid(format!("more than {VALIDATION_DEPTH_MAX} subschemas include each other: merge them")));
+    }
+    Ok((chain, Patterns::compile(graph)?))
 }
 
 impl Validation {
-    /// Fails if the schema does not match its metaschema.
-    pub(super) fn compile(root: &Json, references: Vec<(String, Json)>, graph: &Graph) -> Result<Self, ValueError> {
-        let chain = longest_chain(graph);
-        if chain > VALIDATION_DEPTH_MAX {
-            return Err(too_complex());
-        }
-        validate_divisors(graph)?;
-        let bytes = (PATTERNS_BYTES_MAX / count_patterns(graph).max(1)).min(PATTERN_BYTES_MAX);
-        let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS_MAX).size_limit(bytes);
-        let options = jsonschema::options_for::<Metered>().with_draft(draft_of(root));
-        let options = options.with_pattern_options(patterns.dfa_size_limit(bytes));
-        match options.with_retriever(Registered(references)).build(root) {
-            Ok(validator) => Ok(Self { validator, chain }),
-            Err(error) => Err(ValueError::new(format!("the schema is invalid: {}", excerpt(error)))),
-        }
+    pub(super) fn compile(resources: &Resources<'_>, graph: &Graph) -> Result<Self, SchemaError> {
+        let (chain, mut patterns) = prepare(graph)?;
+        let bundle = Bundle(bundle::of(resources, &mut patterns)?);
+        // Only the root must match the metaschema, which has another syntax for patterns.
+        let root = json!({ "$ref": format!("{}#/$defs/0", bundle::LOCATION) });
+        let options = patterns.options().should_validate_formats(true).with_retriever(bundle);
+        let validator = options.build(&root).map_err(|error| invalid(excerpt(error)))?;
+        Ok(Self { validator, chain, patterns })
     }
 
     pub(super) fn validate(&self, value: &Json, spent: &mut usize) -> Result<(), ValueError> {
@@ -56,7 +55,7 @@ impl Validation {
             let error = self.validator.validate(it).err()?;
             let path = error.instance_path().to_string();
             let parts = path.rsplit('/').filter(|part| !part.is_empty());
-            Some(parts.fold(ValueError::new(excerpt(&error)), |error, part| error.within(part)))
+            Some(parts.fold(ValueError::new(self.patterns.describe(&error)), |error, part| error.within(part)))
         });
         Err(explained.flatten().unwrap_or_else(|| ValueError::new("the value does not match the schema")))
     }
@@ -66,38 +65,12 @@ fn too_complex() -> ValueError {
     ValueError::new("validating the value would take too long: simplify the schema, or split the value")
 }
 
-/// `jsonschema` checks only the root against the metaschema, and panics on such a divisor in a referenced schema.
-fn validate_divisors(graph: &Graph) -> Result<(), ValueError> {
-    for node in &graph.0 {
-        if let Shape::Number(number) = &node.shape
-            && let Some(divisor) = number.multiple_of
-            && divisor <= 0.0
-        {
-            let problem = format!("\"multipleOf\" is {}, and must be greater than 0", excerpt(divisor));
-            return Err(ValueError::new(format!("the schema is invalid: {problem}")));
-        }
-    }
-    Ok(())
-}
-
 fn depth(json: &Json) -> usize {
     1 + match json {
         Json::Array(items) => items.iter().map(depth).max().unwrap_or(0),
         Json::Object(members) => members.values().map(depth).max().unwrap_or(0),
         _ => 0,
     }
-}
-
-fn count_patterns(graph: &Graph) -> usize {
-    let mut distinct = BTreeSet::new();
-    for node in &graph.0 {
-        match &node.shape {
-            Shape::String(_, pattern) => distinct.extend(pattern),
-            Shape::Object(object) => distinct.extend(object.patterns.keys()),
-            _ => {}
-        }
-    }
-    distinct.len()
 }
 
 /// Returns the subschemas that apply to the same value as their parent.
@@ -132,17 +105,10 @@ fn longest_chain(Graph(nodes): &Graph) -> usize {
     levels + unfinished_children.iter().filter(|count| **count > 0).count()
 }
 
-/// The referenced schemas with their names.
-struct Registered(Vec<(String, Json)>);
+struct Bundle(Json);
 
-impl Retrieve for Registered {
-    /// A name may be relative to the `$id` of any schema that uses it, so the longest matching end counts.
+impl Retrieve for Bundle {
     fn retrieve(&self, uri: &Uri<String>) -> Result<Json, Box<dyn std::error::Error + Send + Sync>> {
-        let matches = |name: &str| {
-            let rest = uri.as_str().strip_suffix(name.trim_start_matches(['.', '/']).trim_end_matches('#'));
-            rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('/'))
-        };
-        let found = self.0.iter().filter(|(name, _)| matches(name)).max_by_key(|(name, _)| name.len());
-        Ok(found.ok_or("it is not among the schema's references")?.1.clone())
+        if uri.as_str() == bundle::LOCATION { Ok(self.0.clone()) } else { Err("nothing is fetched".into()) }
     }
 }
