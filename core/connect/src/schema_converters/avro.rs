@@ -1,7 +1,9 @@
 //! Derives the Connect schema for an Avro schema. [`tidelog_spi::avro`] has the other direction and the encoding.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tidelog_schemas::avro::{AvroSchema, Enum, Kind as Avro, Record, Type, TypeId};
 use tidelog_schemas::client::Registered;
 use tidelog_schemas::{Model, Name, Schema as Parsed, Value as Json};
@@ -9,38 +11,111 @@ use tidelog_spi::avro::{DEFAULT_PRECISION, Encoding, Input, Options, names};
 use tidelog_spi::decimal::DECIMAL;
 use tidelog_spi::mapping::{self, GENERAL_ENUM, GENERAL_UNION, MappingError, PRECISION, logical, set_parameter};
 use tidelog_spi::size::Budget;
-use tidelog_spi::{Field, Kind, Schema, Value};
+use tidelog_spi::{Datum, Field, Kind, Schema, Value};
 
-/// Returns the Connect schema and the encoding of its values, and charges the schema to `budget`.
-pub(super) fn to_connect(
-    model: &AvroSchema,
-    options: Options,
-    budget: &mut Budget,
-) -> Result<(Arc<Schema>, Encoding), MappingError> {
-    let mut mapper = Mapper { model, options, budget, enclosing: Vec::new(), unions: 0 };
-    mapper.shared(model.root(), Usage::default())
+use super::extent::{Extent, KEPT_BYTES_MAX, Latest, Step, endless};
+use super::settings::SchemaFormat;
+
+/// A Connect schema, and the encoding of its values.
+pub(super) type Mapped = (Arc<Schema>, Encoding);
+
+/// Gives the records of one Avro schema their Connect schemas.
+#[derive(Debug)]
+pub(super) enum Shapes {
+    Fixed(Mapped),
+    /// It has the types that lead into a cycle.
+    Recursive(BTreeSet<TypeId>, Latest<Arc<Mapped>>),
 }
 
-/// Converts a payload of the schema `own` to a framed value of `target`. If the rules for schema resolution fail, for
-/// example because the records have different names, the fields are matched by their names alone.
-pub(super) fn transcode(own: &Parsed, payload: &[u8], target: &Registered) -> Result<Vec<u8>, MappingError> {
+impl Shapes {
+    /// Charges the memory that it keeps to `budget`.
+    pub(super) fn new(model: &AvroSchema, options: Options, budget: &mut Budget) -> Result<Self, MappingError> {
+        let endless = endless(model.root(), |id| children(model, id));
+        if endless.is_empty() {
+            return Mapper::new(model, options, &endless, budget).root(None).map(Self::Fixed);
+        }
+        budget.charge(KEPT_BYTES_MAX)?;
+        Ok(Self::Recursive(endless, Latest::new()))
+    }
+
+    /// Reads the payload that starts at `offset`.
+    pub(super) fn read(
+        &mut self,
+        (model, format): (&AvroSchema, &SchemaFormat),
+        data: &Bytes,
+        offset: usize,
+        budget: &mut Budget,
+    ) -> Result<Datum, MappingError> {
+        let mut read = |(schema, encoding): &Mapped| {
+            let mut input = Input::new(data, offset);
+            let value = encoding.read(&mut input, Some(schema), budget)?;
+            if format.refuses_trailing_data && !input.is_empty() {
+                return Err(MappingError::new("bytes follow the value, and avro.fail.on.trailing.data is set"));
+            }
+            Ok(Datum { schema: Some(Arc::clone(schema)), value })
+        };
+        match self {
+            Self::Fixed(mapped) => read(mapped),
+            Self::Recursive(endless, latest) => {
+                let mut extent = Extent::default();
+                let value = model.decode(&data[offset..]).map_err(MappingError::new)?;
+                measure((model, endless), model.root(), &value, &mut extent)?;
+                read(&*latest.get(extent, |extent, budget| {
+                    Mapper::new(model, format.avro, endless, budget).root(Some(extent)).map(Arc::new)
+                })?)
+            }
+        }
+    }
+}
+
+fn children(model: &AvroSchema, id: TypeId) -> Vec<TypeId> {
+    match &model.get(id).kind {
+        Avro::Array(items) | Avro::Map(items) => vec![*items],
+        Avro::Union(branches) => branches.clone(),
+        Avro::Record(record) => record.fields.iter().map(|field| field.type_id).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Adds the values of recursive types to `extent`. The decoder has limited the depth.
+fn measure(
+    types @ (model, endless): (&AvroSchema, &BTreeSet<TypeId>),
+    id: TypeId,
+    value: &Json,
+    extent: &mut Extent,
+) -> Result<(), MappingError> {
+    let mut visit = |position: usize, id: TypeId, value: &Json| match endless.contains(&id) {
+        true => extent.extend(Step::Listed(position), true, |inner| measure(types, id, value, inner)),
+        false => Ok(()),
+    };
+    match (&model.get(id).kind, value) {
+        (Avro::Array(id), Json::Array(items)) => items.iter().try_for_each(|item| visit(0, *id, item)),
+        (Avro::Map(id), Json::Map(entries)) => entries.iter().try_for_each(|(_, item)| visit(0, *id, item)),
+        (Avro::Union(branches), Json::Branch(index, inner)) => visit(*index, branches[*index], inner),
+        (Avro::Record(record), Json::Object(values)) => {
+            let mut fields = record.fields.iter().zip(values).enumerate();
+            fields.try_for_each(|(position, (field, (_, value)))| visit(position, field.type_id, value))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Converts a payload of the schema `own` to a framed value of `target`, with the fields matched by their names. Unless
+/// it `is_strict`, the value may lose what the rules for schema resolution let a reader skip.
+pub(super) fn transcode(
+    own: &Parsed,
+    payload: &[u8],
+    target: &Registered,
+    is_strict: bool,
+) -> Result<Vec<u8>, MappingError> {
     let (Model::Avro(own), Model::Avro(reader)) = (own.model(), target.schema.model()) else {
         return Err(MappingError::new("the schema is not an Avro schema"));
     };
-    let value = reader.decode_from(own, payload).or_else(|_| own.decode(payload).map(without_branches));
-    value.and_then(|value| target.encode(None, &value)).map_err(MappingError::new)
-}
-
-fn without_branches(value: Json) -> Json {
-    match value {
-        Json::Branch(_, inner) => without_branches(*inner),
-        Json::Array(items) => Json::Array(items.into_iter().map(without_branches).collect()),
-        Json::Object(fields) => {
-            Json::Object(fields.into_iter().map(|(name, it)| (name, without_branches(it))).collect())
-        }
-        Json::Map(entries) => Json::Map(entries.into_iter().map(|(key, it)| (key, without_branches(it))).collect()),
-        scalar => scalar,
-    }
+    let resolved = if is_strict { None } else { reader.decode_from(own, payload).ok() };
+    let value = resolved.map_or_else(|| reader.convert_from(own, payload), Ok);
+    let encoded = value.and_then(|value| target.encode(None, &value));
+    encoded
+        .map_err(|error| MappingError::new(format!("the schema with id {} cannot hold the record: {error}", target.id)))
 }
 
 /// The attributes that a type gets from the place where it is used.
@@ -50,14 +125,22 @@ struct Usage<'a> {
     default: Option<&'a Json>,
     doc: Option<&'a str>,
     parameters: Option<&'a Json>,
+    /// `None` if the record has no value of a recursive type here.
+    extent: Option<&'a Extent>,
+}
+
+impl<'a> Usage<'a> {
+    fn at(extent: Option<&'a Extent>, position: usize) -> Self {
+        Self { extent: Extent::at(extent, position), ..Self::default() }
+    }
 }
 
 struct Mapper<'a> {
     model: &'a AvroSchema,
     options: Options,
     budget: &'a mut Budget,
-    /// The types that are being mapped.
-    enclosing: Vec<TypeId>,
+    endless: &'a BTreeSet<TypeId>,
+    depth: usize,
     unions: usize,
 }
 
@@ -70,33 +153,48 @@ fn text_of(json: &Json) -> String {
 }
 
 impl<'a> Mapper<'a> {
-    fn shared(&mut self, id: TypeId, usage: Usage<'a>) -> Result<(Arc<Schema>, Encoding), MappingError> {
+    fn new(model: &'a AvroSchema, options: Options, endless: &'a BTreeSet<TypeId>, budget: &'a mut Budget) -> Self {
+        Self { model, options, budget, endless, depth: 0, unions: 0 }
+    }
+
+    fn root(mut self, extent: Option<&'a Extent>) -> Result<Mapped, MappingError> {
+        self.shared(self.model.root(), Usage { extent, ..Usage::default() })
+    }
+
+    fn shared(&mut self, id: TypeId, usage: Usage<'a>) -> Result<Mapped, MappingError> {
         let own = self.model.get(id);
         if let Avro::Union(branches) = &own.kind {
             let null = branches.iter().position(|branch| matches!(self.model.get(*branch).kind, Avro::Null));
             let single = match (&branches[..], null) {
-                ([only], None) if !self.options.keeps_singleton_unions => Some(*only),
-                ([_, _], Some(null)) => Some(branches[1 - null]),
+                ([_], None) if !self.options.keeps_singleton_unions => Some(0),
+                ([_, _], Some(null)) => Some(1 - null),
                 _ => None,
             };
-            if let Some(branch) = single {
+            if let Some(index) = single {
+                let extent = Extent::at(usage.extent, index);
                 // As in Confluent's converter, a default of such a field does not replace its nulls.
-                let (schema, value) =
-                    self.shared(branch, Usage { is_optional: null.is_some(), default: None, ..usage })?;
+                let (schema, value) = self
+                    .shared(branches[index], Usage { is_optional: null.is_some(), default: None, extent, ..usage })?;
                 return Ok((schema, Encoding::Single { null, value: Box::new(value) }));
             }
         }
-        if self.enclosing.contains(&id) {
-            return Err(MappingError::recursive(own.kind.label()));
-        }
-        self.enclosing.push(id);
-        MappingError::check_depth(self.enclosing.len())?;
-        let (mut schema, encoding) = self.plain(own)?;
-        self.enclosing.pop();
+        self.depth += 1;
+        MappingError::check_depth(self.depth)?;
+        let is_endless = self.endless.contains(&id);
+        let (mut schema, encoding) = match own.kind {
+            Avro::Record(_) if is_endless && usage.extent.is_none() => {
+                (Schema::new(Kind::Struct(Vec::new())), Encoding::Record(Vec::new()))
+            }
+            _ => self.plain(own, usage.extent)?,
+        };
+        self.depth -= 1;
         schema.optional |= usage.is_optional;
         self.annotate(&mut schema, own, usage);
         let own_default = own.attribute("connect.default");
-        if let Some(default) = usage.default.or(own_default) {
+        // The record's schema may lack the types in any other default.
+        let is_usable =
+            |default: &&Json| !is_endless || matches!(&*default.to_string(), "[]" | "{}") && own.kind.name().is_none();
+        if let Some(default) = usage.default.or(own_default).filter(is_usable) {
             schema.default = self.default(id, default, &schema, &encoding);
             if own_default.is_none() && !self.options.discards_type_docs && !self.options.omits_metadata {
                 set_parameter(&mut schema, names::FIELD_DEFAULT, "true");
@@ -117,7 +215,7 @@ impl<'a> Mapper<'a> {
     }
 
     /// Maps a type without its `connect.*` attributes.
-    fn plain(&mut self, own: &'a Type) -> Result<(Schema, Encoding), MappingError> {
+    fn plain(&mut self, own: &'a Type, extent: Option<&'a Extent>) -> Result<(Schema, Encoding), MappingError> {
         let text = |name: &str| own.attribute(name).and_then(Json::as_str);
         let primitive = |schema| Ok((schema, Encoding::Primitive));
         match (&own.kind, text("logicalType"), text("connect.type")) {
@@ -140,18 +238,19 @@ impl<'a> Mapper<'a> {
                 Ok((schema, Encoding::Fixed(*size)))
             }
             (Avro::Enum(enumeration), ..) => Ok(self.enumeration(enumeration)),
-            (Avro::Array(items), ..) => self.array(*items),
+            (Avro::Array(items), ..) => self.array(*items, Extent::at(extent, 0)),
             (Avro::Map(values), ..) => {
-                let (values, encoding) = self.shared(*values, Usage::default())?;
+                let (values, encoding) = self.shared(*values, Usage::at(extent, 0))?;
                 let kind = Kind::Map(Arc::new(Schema::new(Kind::String)), values);
                 Ok((Schema::new(kind), Encoding::Map(Box::new(encoding))))
             }
-            (Avro::Record(record), ..) => self.record(record),
-            (Avro::Union(branches), ..) => self.union(branches),
+            (Avro::Record(record), ..) => self.record(record, extent),
+            (Avro::Union(branches), ..) => self.union(branches, extent),
         }
     }
 
-    fn array(&mut self, items: TypeId) -> Result<(Schema, Encoding), MappingError> {
+    /// `extent` is that of the items.
+    fn array(&mut self, items: TypeId, extent: Option<&'a Extent>) -> Result<(Schema, Encoding), MappingError> {
         let own = self.model.get(items);
         let is_marked = own.attribute("connect.internal.type").and_then(Json::as_str) == Some("MapEntry");
         if let Avro::Record(entry) = &own.kind
@@ -159,14 +258,14 @@ impl<'a> Mapper<'a> {
             && let [key, value] = &entry.fields[..]
             && (&*key.name, &*value.name) == ("key", "value")
         {
-            let (keys, key_encoding) = self.shared(key.type_id, Usage::default())?;
-            let (values, value_encoding) = self.shared(value.type_id, Usage::default())?;
+            let (keys, key_encoding) = self.shared(key.type_id, Usage::at(extent, 0))?;
+            let (values, value_encoding) = self.shared(value.type_id, Usage::at(extent, 1))?;
             return Ok((
                 Schema::new(Kind::Map(keys, values)),
                 Encoding::Entries(Box::new([key_encoding, value_encoding])),
             ));
         }
-        let (items, encoding) = self.shared(items, Usage::default())?;
+        let (items, encoding) = self.shared(items, Usage { extent, ..Usage::default() })?;
         Ok((Schema::new(Kind::Array(items)), Encoding::Array(Box::new(encoding))))
     }
 
@@ -189,15 +288,19 @@ impl<'a> Mapper<'a> {
         (schema, Encoding::Enum(enumeration.symbols.iter().map(|symbol| (&**symbol).into()).collect()))
     }
 
-    fn record(&mut self, record: &'a Record) -> Result<(Schema, Encoding), MappingError> {
+    fn record(&mut self, record: &'a Record, extent: Option<&'a Extent>) -> Result<(Schema, Encoding), MappingError> {
         let keeps_docs = !self.options.discards_type_docs && !self.options.omits_metadata;
         let mut docs = Vec::from_iter(record.name.doc.clone().map(|doc| (names::RECORD_DOC.to_owned(), doc)));
         let mut fields = Vec::new();
         let mut encodings = Vec::new();
-        for field in &record.fields {
+        for (position, field) in record.fields.iter().enumerate() {
             let parameters = attribute(&field.attributes, "connect.parameters");
-            let usage =
-                Usage { is_optional: false, default: field.default.as_ref(), doc: field.doc.as_deref(), parameters };
+            let usage = Usage {
+                default: field.default.as_ref(),
+                doc: field.doc.as_deref(),
+                parameters,
+                ..Usage::at(extent, position)
+            };
             let (schema, encoding) = self.shared(field.type_id, usage).map_err(|error| error.within(&field.name))?;
             self.budget.charge(field.name.len())?;
             docs.extend(field.doc.clone().map(|doc| (format!("{}{}", names::FIELD_DOC_PREFIX, field.name), doc)));
@@ -208,11 +311,12 @@ impl<'a> Mapper<'a> {
         Ok((Schema { parameters, ..Schema::new(Kind::Struct(fields)) }, Encoding::Record(encodings)))
     }
 
-    fn union(&mut self, branches: &[TypeId]) -> Result<(Schema, Encoding), MappingError> {
+    fn union(&mut self, branches: &[TypeId], extent: Option<&'a Extent>) -> Result<(Schema, Encoding), MappingError> {
         let is_general = self.options.generalizes_sum_types;
         let name = if is_general { format!("connect_union_{}", self.unions) } else { names::UNION.to_owned() };
         self.unions += 1;
-        let mut fields: Vec<Field> = Vec::new();
+        let mut short_names = BTreeSet::new();
+        let mut fields = Vec::new();
         let mut encodings = Vec::new();
         for (index, branch) in branches.iter().enumerate() {
             let kind = &self.model.get(*branch).kind;
@@ -223,10 +327,10 @@ impl<'a> Mapper<'a> {
             let short = kind.name().map_or(kind.keyword(), |name| name.split().1);
             let name = match short {
                 _ if is_general => format!("connect_union_field_{index}"),
-                _ if self.options.is_enhanced || fields.iter().any(|it| it.name == short) => kind.label().to_owned(),
+                _ if self.options.is_enhanced || !short_names.insert(short) => kind.label().to_owned(),
                 _ => short.to_owned(),
             };
-            let mapped = self.shared(*branch, Usage { is_optional: true, ..Usage::default() });
+            let mapped = self.shared(*branch, Usage { is_optional: true, ..Usage::at(extent, index) });
             let (schema, encoding) = mapped.map_err(|error| error.within(&name))?;
             fields.push(Field { name, schema });
             encodings.push(encoding);

@@ -21,9 +21,10 @@ const fn flag(name: &'static str, default: &'static str, about: &'static str) ->
     Key::new(name, Type::Boolean, Low, about).or(default)
 }
 
-const STRATEGY: &str = "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy.";
+const STRATEGY: &str = "TopicNameStrategy, RecordNameStrategy, TopicRecordNameStrategy or AssociatedNameStrategy.";
+const FALLBACK: &str = "The strategy that AssociatedNameStrategy stands for: TOPIC, RECORD or TOPIC_RECORD.";
 
-const COMMON: [Key; 16] = [
+const COMMON: [Key; 17] = [
     Key::new(URL, Type::List, High, "The URLs of the schema registry.").required(),
     Key::new(BASIC_SOURCE, Type::String, Medium, "Where the user name and the password are: URL or USER_INFO."),
     Key::new(USER_INFO, Type::Password, Medium, "The login at the registry, as USER:PASSWORD."),
@@ -36,8 +37,9 @@ const COMMON: [Key; 16] = [
     flag("latest.compatibility.strict", "true", "Whether the latest version must be able to read the record's."),
     Key::new("latest.cache.ttl.sec", Type::Int, Low, "How long the latest version is kept. -1 is no limit.").or("-1"),
     flag("normalize.schemas", "false", "Whether the registry stores and compares the normal form of schemas."),
-    Key::new("key.subject.name.strategy", Type::Class, Medium, STRATEGY).or("TopicNameStrategy"),
-    Key::new("value.subject.name.strategy", Type::Class, Medium, STRATEGY).or("TopicNameStrategy"),
+    Key::new("key.subject.name.strategy", Type::Class, Medium, STRATEGY).or("AssociatedNameStrategy"),
+    Key::new("value.subject.name.strategy", Type::Class, Medium, STRATEGY).or("AssociatedNameStrategy"),
+    Key::new("subject.name.strategy.fallback.type", Type::String, Low, FALLBACK).or("TOPIC"),
     flag("ignore.default.for.nullables", "false", "Whether an optional field with a default keeps its nulls."),
     flag("generalized.sum.type.support", "false", "Whether enums and unions look alike in all three formats."),
 ];
@@ -45,7 +47,8 @@ const COMMON: [Key; 16] = [
 const SCRUB: Key = flag("scrub.invalid.names", "false", "Whether to replace the characters that a name must not have.");
 const SINGLETONS: Key = flag("flatten.singleton.unions", "true", "Whether a union of one type is read as that type.");
 
-const AVRO: [Key; 6] = [
+const AVRO: [Key; 7] = [
+    flag("avro.fail.on.trailing.data", "false", "Whether bytes after a key or value make the record bad."),
     flag("enhanced.avro.schema.support", "false", "Whether to write enums, and to name union fields in full."),
     flag("connect.meta.data", "true", "Whether schemas have the connect.* attributes."),
     flag("allow.optional.map.keys", "false", "Whether a map whose string keys are optional is written as a map."),
@@ -67,7 +70,8 @@ const PROTOBUF: [Key; 10] = [
     SCRUB,
 ];
 
-const JSON: [Key; 5] = [
+const JSON: [Key; 6] = [
+    flag("tidelog.merge.properties", "true", "Whether a sink gets all properties that the schema declares in any way."),
     flag("object.additional.properties", "true", "Whether the objects of new schemas allow other properties."),
     flag("use.optional.for.nonrequired", "false", "Whether every property that is not required is read as optional."),
     flag("json.fail.invalid.schema", "false", "Whether each key or value is validated against its schema."),
@@ -76,13 +80,14 @@ const JSON: [Key; 5] = [
 ];
 
 /// Settings that only tune Confluent's clients, or that concern Java's classes.
-const IGNORED: [&str; 19] = [
+const IGNORED: [&str; 21] = [
+    "avro.reflection.allow.null",
     "avro.remove.java.properties",
-    "bearer.auth.identity.pool.id",
-    "bearer.auth.logical.cluster",
+    "avro.use.logical.type.converters",
     "http.connect.timeout.ms",
     "http.read.timeout.ms",
     "ignore.modern.dialects",
+    "json.default.property.inclusion",
     "json.fail.unknown.properties",
     "json.oneof.for.nullables",
     "json.schema.spec.version",
@@ -92,6 +97,7 @@ const IGNORED: [&str; 19] = [
     "max.schemas.per.subject",
     "retries.max.wait.ms",
     "retries.wait.ms",
+    "schema.reflection",
     "schema.registry.url.randomize",
     "schemas.cache.config",
     "skip.known.types",
@@ -99,16 +105,21 @@ const IGNORED: [&str; 19] = [
 ];
 
 /// Settings that would change records or where requests go, each with the end of the only value that is supported.
-pub(super) const FIXED: [(&str, &str); 10] = [
+pub(super) const FIXED: [(&str, &str); 15] = [
     ("context.name.strategy", "NullContextNameStrategy"),
+    ("key.schema.id.deserializer", "SchemaIdDeserializer"),
     ("key.schema.id.serializer", "PrefixSchemaIdSerializer"),
     ("preserve.additional.properties", "false"),
+    ("propagate.schema.tags", "false"),
     ("proxy.host", ""),
+    ("rule.actions", ""),
     ("rule.executors", ""),
     ("schema.backup.enabled", "false"),
     ("schema.registry.proxy.host", ""),
     ("use.latest.with.metadata", ""),
     ("use.schema.guid", ""),
+    ("validation.rules.execution", "DISABLED"),
+    ("value.schema.id.deserializer", "SchemaIdDeserializer"),
     ("value.schema.id.serializer", "PrefixSchemaIdSerializer"),
 ];
 
@@ -136,7 +147,8 @@ pub(super) fn all() -> Vec<Key> {
 /// Returns whether `name`, which follows `key.converter.` or `value.converter.`, belongs to one of these converters.
 pub(crate) fn is_known(name: &str) -> bool {
     let bare = name.strip_prefix("schema.registry.").unwrap_or(name);
-    let is_defined = |keys: &[Key]| keys.iter().any(|key| key.name == name || key.name == bare);
+    let name = if [USER_INFO, BASIC_SOURCE, TOKEN, BEARER_SOURCE].contains(&bare) { bare } else { name };
+    let is_defined = |keys: &[Key]| keys.iter().any(|key| key.name == name);
     name.starts_with("schema.registry.ssl.")
         || IGNORED.contains(&name)
         || FIXED.iter().any(|(known, _)| *known == name)

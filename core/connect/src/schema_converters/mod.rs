@@ -5,6 +5,7 @@
 //! [`RegistryLink`] has the request. The task sends that, and converts the same record again afterwards.
 
 mod avro;
+mod extent;
 mod json_schema;
 pub(crate) mod keys;
 mod link;
@@ -65,6 +66,7 @@ impl SchemaConverter {
     ) -> Result<(), ConvertError> {
         let writer = self.writers.get(&self.format, topic, datum)?;
         let registered = self.link.get(&writer.query, now)?;
+        writer.check_subject(&registered, &mut self.link, now)?;
         Ok(writer.write(&self.format, registered, &datum.value, out)?)
     }
 

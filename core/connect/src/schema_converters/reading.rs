@@ -11,7 +11,7 @@ use tidelog_schemas::{Model, SchemaType, ValueError};
 use tidelog_spi::avro::{Encoding, Input};
 use tidelog_spi::mapping::MappingError;
 use tidelog_spi::size::Budget;
-use tidelog_spi::{Datum, Kind, Schema, Value};
+use tidelog_spi::{Datum, Kind, Value};
 
 use super::link::ConvertError;
 use super::settings::SchemaFormat;
@@ -42,7 +42,7 @@ impl Readers {
         topic: &Arc<str>,
         frame: &Frame<'_>,
         look_up: &mut Lookup<'_>,
-    ) -> Result<&Reader, ConvertError> {
+    ) -> Result<&mut Reader, ConvertError> {
         // If the indexes are invalid, the schema may have another type, which is the better error.
         let indexes = (format.schema_type == SchemaType::Protobuf).then(|| frame.indexed_payload().ok()).flatten();
         let key = (Arc::clone(topic), frame.id, indexes.map(|(indexes, _)| indexes).unwrap_or_default());
@@ -73,19 +73,22 @@ impl Readers {
             }
             let mut budget = Budget::schema();
             let plan = Plan::new(format, latest.as_ref().map_or(&written, |it| &it.1), message, &mut budget);
+            let plan =
+                plan.and_then(|plan| if latest.is_some() { plan.for_writer(format, &written) } else { Ok(plan) });
             self.bytes += READER_BYTES + written.schema.text().len() + budget.used();
             self.all.insert(key.clone(), Reader { written, latest, plan });
         }
-        Ok(&self.all[&key])
+        Ok(self.all.get_mut(&key).expect("the reader is known or has been added"))
     }
 }
 
 /// The Connect schema for a registered one, with what its format needs to read values.
 #[derive(Debug)]
 enum Plan {
-    Avro(Option<Arc<Schema>>, Encoding),
+    /// `None` for values without a schema.
+    Avro(Option<avro::Shapes>),
     Protobuf(MessageType, protobuf::Reader),
-    Json(Option<Arc<Schema>>),
+    Json(json_schema::Shapes),
 }
 
 impl Plan {
@@ -96,19 +99,28 @@ impl Plan {
         budget: &mut Budget,
     ) -> Result<Self, MappingError> {
         match (registered.schema.model(), message) {
-            (Model::Avro(_), _) if registered.schema.text() == tidelog_spi::avro::ANYTHING => {
-                Ok(Self::Avro(None, Encoding::Anything))
-            }
-            (Model::Avro(model), _) => avro::to_connect(model, format.avro, budget)
-                .map(|(schema, encoding)| Self::Avro(Some(schema), encoding)),
+            (Model::Avro(_), _) if registered.schema.text() == tidelog_spi::avro::ANYTHING => Ok(Self::Avro(None)),
+            (Model::Avro(model), _) => avro::Shapes::new(model, format.avro, budget).map(|it| Self::Avro(Some(it))),
             (Model::Protobuf(file), Some(written)) => {
                 let message = file.message_named(written.descriptor().full_name()).unwrap_or(written);
                 let reader = protobuf::Reader::new(message.descriptor(), format.protobuf, budget)?;
                 Ok(Self::Protobuf(message, reader))
             }
             (Model::Protobuf(_), None) => Err(MappingError::new("the record names no message")),
-            (Model::Json(model), _) => json_schema::to_connect(model, format.json, budget).map(Self::Json),
+            (Model::Json(model), _) => json_schema::Shapes::new(model, format.json, budget).map(Self::Json),
         }
+    }
+
+    /// Fails if the plan would misread the values of another schema.
+    fn for_writer(self, format: &SchemaFormat, written: &Registered) -> Result<Self, MappingError> {
+        if let (Self::Json(shapes), Model::Json(model)) = (&self, written.schema.model()) {
+            let own = json_schema::Shapes::new(model, format.json, &mut Budget::schema()).ok().and_then(|it| it.usual);
+            if let (Some(reader), Some(writer)) = (&shapes.usual, own) {
+                let has_base64 = json_schema::has_base64_decimals(model);
+                json_schema::check_meaning(reader, &writer, !has_base64)?;
+            }
+        }
+        Ok(self)
     }
 }
 
@@ -124,60 +136,65 @@ pub(super) struct Reader {
 impl Reader {
     /// `frame` is that of `data`.
     pub(super) fn read(
-        &self,
+        &mut self,
         format: &SchemaFormat,
         frame: &Frame<'_>,
         data: &Bytes,
         budget: &mut Budget,
     ) -> Result<Datum, MappingError> {
-        let datum = match self.plan.as_ref().map_err(MappingError::clone)? {
-            Plan::Avro(schema, encoding) => {
-                let value =
-                    self.read_avro(schema.as_ref(), encoding, data, data.len() - frame.payload().len(), budget)?;
-                return Ok(Datum { schema: schema.clone(), value });
+        let datum = match self.plan.as_mut().map_err(|error| error.clone())? {
+            Plan::Avro(shapes) => {
+                let offset = data.len() - frame.payload().len();
+                let Some(shapes) = shapes else {
+                    let value = Encoding::Anything.read(&mut Input::new(data, offset), None, budget)?;
+                    return Ok(Datum { schema: None, value });
+                };
+                let reader = self.latest.as_ref().map_or(&self.written, |(_, latest)| latest);
+                read_avro(shapes, [reader, &self.written], format, (data, frame), budget)?
             }
             Plan::Protobuf(message, reader) => {
                 let fields = frame.indexed_payload().and_then(|(_, payload)| message.decode(payload));
                 reader.read(&fields.map_err(MappingError::new)?, budget)?
             }
-            Plan::Json(schema) => {
+            Plan::Json(shapes) => {
                 // The parsed JSON takes a multiple of its text.
                 budget.charge(data.len())?;
                 let json = self.written.schema.decode(frame).map_err(MappingError::new)?;
                 if let (Model::Json(model), true) = (self.written.schema.model(), format.json.validates) {
                     model.validate(&json).map_err(MappingError::new)?;
                 }
-                Datum {
-                    schema: schema.clone(),
-                    value: json_schema::from_json(&json, schema.as_ref(), format.json, budget)?,
-                }
+                let schema = shapes.of(&json, format.json)?;
+                Datum { value: json_schema::from_json(&json, schema.as_ref(), format.json, budget)?, schema }
             }
         };
         Ok(datum)
     }
+}
 
-    fn read_avro(
-        &self,
-        schema: Option<&Arc<Schema>>,
-        encoding: &Encoding,
-        data: &Bytes,
-        offset: usize,
-        budget: &mut Budget,
-    ) -> Result<Value, MappingError> {
-        // Confluent's serializers write no length in this case.
-        if *encoding == Encoding::Primitive && schema.is_some_and(|schema| schema.kind == Kind::Bytes) {
-            budget.charge(data.len())?;
-            return Ok(Value::Bytes(data.slice(offset..)));
-        }
-        let other = self.latest.as_ref().filter(|(_, latest)| latest.id != self.written.id);
-        let Some((Model::Avro(latest), Model::Avro(written))) =
-            other.map(|it| (it.1.schema.model(), self.written.schema.model()))
-        else {
-            return encoding.read(&mut Input::new(data, offset), schema, budget);
-        };
-        let mut resolved = Vec::new();
-        let value = latest.decode_from(written, &data[offset..]);
-        value.and_then(|value| latest.encode(&value, &mut resolved)).map_err(MappingError::new)?;
-        encoding.read(&mut Input::new(&resolved.into(), 0), schema, budget)
+/// `shapes` are those of `reader`.
+fn read_avro(
+    shapes: &mut avro::Shapes,
+    [reader, written]: [&Registered; 2],
+    format: &SchemaFormat,
+    (data, frame): (&Bytes, &Frame<'_>),
+    budget: &mut Budget,
+) -> Result<Datum, MappingError> {
+    let (Model::Avro(model), Model::Avro(written_model)) = (reader.schema.model(), written.schema.model()) else {
+        return Err(MappingError::new("the schema is not an Avro schema"));
+    };
+    let offset = data.len() - frame.payload().len();
+    // Confluent's serializers write no length in this case.
+    if let avro::Shapes::Fixed((schema, Encoding::Primitive)) = shapes
+        && schema.kind == Kind::Bytes
+    {
+        budget.charge(data.len())?;
+        return Ok(Datum { schema: Some(Arc::clone(schema)), value: Value::Bytes(data.slice(offset..)) });
     }
+    if reader.id == written.id {
+        return shapes.read((model, format), data, offset, budget);
+    }
+    let mut resolved = Vec::new();
+    let value = model.decode_from(written_model, frame.payload());
+    value.and_then(|value| model.encode(&value, &mut resolved)).map_err(MappingError::new)?;
+    shapes.read((model, format), &resolved.into(), 0, budget)
 }

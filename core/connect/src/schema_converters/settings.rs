@@ -89,6 +89,7 @@ pub(super) struct JsonOptions {
     pub(super) has_optional_properties: bool,
     pub(super) has_numeric_decimals: bool,
     pub(super) validates: bool,
+    pub(super) merges: bool,
 }
 
 /// A key or value converter that uses a schema registry, with its options.
@@ -105,6 +106,7 @@ pub struct SchemaFormat {
     pub(super) reads_with_latest: bool,
     pub(super) latest_ms: Option<u64>,
     pub(super) avro: avro::Options,
+    pub(super) refuses_trailing_data: bool,
     pub(super) protobuf: ProtobufOptions,
     pub(super) json: JsonOptions,
 }
@@ -197,10 +199,14 @@ impl SchemaFormat {
             _ if reads_with_latest => (Selection::Latest, Some("latest.compatibility.strict")),
             _ => (Selection::LookUp, None),
         };
+        let fallbacks =
+            [("TOPIC", Strategy::Topic), ("RECORD", Strategy::Record), ("TOPIC_RECORD", Strategy::TopicRecord)];
+        let fallback = settings.choice("subject.name.strategy.fallback.type", &fallbacks);
         let strategy = settings.parse(&format!("{}.subject.name.strategy", part.name()), |class| {
             match class.rsplit('.').next().unwrap_or(class) {
-                // The latter falls back on the former, because the registry has no associations.
-                "TopicNameStrategy" | "AssociatedNameStrategy" => Ok(Strategy::Topic),
+                // The registry has no associations.
+                "AssociatedNameStrategy" => Ok(fallback),
+                "TopicNameStrategy" => Ok(Strategy::Topic),
                 "RecordNameStrategy" => Ok(Strategy::Record),
                 "TopicRecordNameStrategy" => Ok(Strategy::TopicRecord),
                 _ => Err("is not supported: use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy"),
@@ -219,6 +225,7 @@ impl SchemaFormat {
             reads_with_latest,
             latest_ms: u64::try_from(latest_seconds).ok().map(|seconds| seconds.max(1) * 1_000),
             avro,
+            refuses_trailing_data: settings.flag("avro.fail.on.trailing.data"),
             protobuf: protobuf_options(settings, avro),
             json: json_options(settings, avro),
         }
@@ -322,5 +329,6 @@ fn json_options(settings: &Reader<'_>, shared: avro::Options) -> JsonOptions {
         has_optional_properties: settings.flag("use.optional.for.nonrequired"),
         has_numeric_decimals: settings.choice("decimal.format", &[("BASE64", false), ("NUMERIC", true)]),
         validates: settings.flag("json.fail.invalid.schema"),
+        merges: settings.flag("tidelog.merge.properties"),
     }
 }

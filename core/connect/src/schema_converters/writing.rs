@@ -9,10 +9,13 @@ use tidelog_schemas::wire::{self, SchemaId};
 use tidelog_schemas::{Model, Policy, Schema as Parsed, SchemaType, can_read};
 use tidelog_spi::avro::{Encoding, Mapping};
 use tidelog_spi::mapping::MappingError;
+use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Kind, Schema, Value};
 
+use super::link::{ConvertError, RegistryLink};
 use super::settings::{SchemaFormat, Selection};
 use super::{avro, json_schema, protobuf};
+use crate::time::Instant;
 
 /// The number of schemas that are remembered for one topic. They are searched one by one.
 const TOPIC_WRITERS_MAX: usize = 64;
@@ -78,7 +81,8 @@ enum Target {
     /// It is another Avro schema. This is the record's own, if it has one.
     OtherAvro(Option<Box<Parsed>>),
     Protobuf(MessageType),
-    Json,
+    /// It has the types of a JSON Schema that is not the record's own.
+    Json(Option<json_schema::Types>),
 }
 
 /// Writes the values of one Connect schema to one topic.
@@ -112,6 +116,40 @@ impl Writer {
         Ok(Self { schema: schema.cloned(), own, query, target: None })
     }
 
+    /// Fails if a schema that was selected by its id would bypass the subject's compatibility check.
+    pub(super) fn check_subject(
+        &self,
+        selected: &Arc<Registered>,
+        link: &mut RegistryLink,
+        now: Instant,
+    ) -> Result<(), ConvertError> {
+        let Query::ById { subject, .. } = &self.query else { return Ok(()) };
+        if self.target.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, selected)) {
+            return Ok(());
+        }
+        let latest = match link.get(&Query::latest(subject), now) {
+            Err(ConvertError::Invalid(_)) => return Ok(()),
+            result => result?,
+        };
+        let reads = |reader: &Registered, writer: &Registered| {
+            can_read(&reader.schema, &writer.schema, Policy::default()).is_empty()
+        };
+        if latest.id == selected.id || reads(&latest, selected) && reads(selected, &latest) {
+            return Ok(());
+        }
+        let mut submission = Submission::new(subject, selected.schema.schema_type(), selected.schema.text());
+        submission.references.clone_from(&selected.references);
+        match link.get(&Query::LookUp(submission), now) {
+            Err(ConvertError::Invalid(_)) => Err(MappingError::new(format!(
+                "the schema with id {} is not a version of subject {subject}, nor fully compatible with its latest: \
+                 register it there",
+                selected.id
+            ))
+            .into()),
+            result => result.map(drop),
+        }
+    }
+
     pub(super) fn write(
         &mut self,
         format: &SchemaFormat,
@@ -121,7 +159,7 @@ impl Writer {
     ) -> Result<(), MappingError> {
         self.target.take_if(|(known, _)| !Arc::ptr_eq(known, &registered));
         let (registered, target) = self.target.get_or_insert_with(|| {
-            let target = Target::new(format, self.own.as_ref(), &registered);
+            let target = Target::new(format, self.own.as_ref(), self.schema.as_deref(), &registered);
             (registered, target)
         });
         let schema = self.schema.as_deref();
@@ -140,7 +178,7 @@ impl Writer {
             Target::OtherAvro(Some(own)) => {
                 let mut payload = Vec::new();
                 encoding.write(value, schema, format.avro, &mut payload)?;
-                out.extend(avro::transcode(own, &payload, registered)?);
+                out.extend(avro::transcode(own, &payload, registered, format.is_strict)?);
             }
             Target::OtherAvro(None) => {
                 let json = json_schema::to_json(value, None, format.json)?;
@@ -152,8 +190,9 @@ impl Writer {
                 let fields = protobuf::to_message(message.descriptor(), value, schema, format.protobuf)?;
                 message.encode(&fields, out).map_err(MappingError::new)?;
             }
-            Target::Json => {
-                let json = json_schema::to_json(value, schema, format.json)?;
+            Target::Json(types) => {
+                let mut json = json_schema::to_json(value, schema, format.json)?;
+                types.iter().try_for_each(|types| types.omit_nulls(&mut json))?;
                 if let (Model::Json(target), true) = (registered.schema.model(), format.json.validates) {
                     target.validate(&json).map_err(MappingError::new)?;
                 }
@@ -187,7 +226,12 @@ impl OwnSchema {
 }
 
 impl Target {
-    fn new(format: &SchemaFormat, own: Option<&OwnSchema>, registered: &Registered) -> Result<Self, MappingError> {
+    fn new(
+        format: &SchemaFormat,
+        own: Option<&OwnSchema>,
+        schema: Option<&Schema>,
+        registered: &Registered,
+    ) -> Result<Self, MappingError> {
         format.check_type(registered)?;
         let is_own = matches!(format.selection, Selection::Register | Selection::LookUp);
         let parse =
@@ -212,7 +256,14 @@ impl Target {
                 let named = own.and_then(|own| file.message_named(own.name.as_deref()?));
                 Self::Protobuf(named.map_or_else(|| file.message_at(&[0]), Ok).map_err(MappingError::new)?)
             }
-            Model::Json(_) => Self::Json,
+            Model::Json(model) => {
+                let (Some(schema), false) = (schema, is_own) else { return Ok(Self::Json(None)) };
+                let shapes = json_schema::Shapes::new(model, format.json, &mut Budget::schema());
+                if let Some(selected) = shapes.ok().and_then(|it| it.usual) {
+                    json_schema::check_meaning(&selected, schema, format.json.has_numeric_decimals)?;
+                }
+                Self::Json(Some(json_schema::Types::new(model, true)))
+            }
         })
     }
 }

@@ -98,7 +98,9 @@ impl Fixture {
                     self.schemas.push((new.subject.clone(), schema));
                     Some(self.schemas.len() - 1)
                 } else {
-                    self.schemas.iter().position(|(_, known)| known.text() == schema.text())
+                    self.schemas
+                        .iter()
+                        .position(|(subject, known)| *subject == new.subject && known.text() == schema.text())
                 }
             }
             Query::ById { id: SchemaId::Id(id), .. } => Some(*id as usize),

@@ -2,6 +2,7 @@
 
 use serde_json::{Value as Json, json};
 use tidelog_schemas::SchemaType;
+use tidelog_schemas::wire::SchemaId;
 
 use crate::fixture::{Fixture, datum, envelope};
 
@@ -54,17 +55,105 @@ fn json_references_and_combinations_are_followed() {
 }
 
 #[test]
-fn recursive_schemas_are_refused() {
-    let avro = r#"{"type":"record","name":"Node","fields":[{"name":"next","type":["null","Node"]}]}"#;
-    for (class, schema_type, text) in [
-        ("Avro", SchemaType::Avro, avro),
-        ("Protobuf", SchemaType::Protobuf, "syntax = \"proto3\"; message Node { Node next = 1; }"),
-        ("JsonSchema", SchemaType::Json, r##"{"title":"Node","properties":{"next":{"$ref":"#"}}}"##),
-    ] {
-        let mut fixture = Fixture::new(class, &[]);
-        let record = [fixture.register(schema_type, text), vec![0]].concat();
-        assert!(fixture.read(&record).unwrap_err().starts_with("field next: the type Node is recursive"), "{class}");
+fn recursive_avro_value_is_read_as_nested_structs() {
+    let text = r#"{"type":"record","name":"Node","fields":[{"name":"next","type":["null","Node"]},
+        {"name":"children","type":{"type":"array","items":"Node"},"default":[]},
+        {"name":"named","type":{"type":"map","values":["int","Node"]},"default":{}}]}"#;
+    let mut fixture = Fixture::new("Avro", &[]);
+    fixture.register(SchemaType::Avro, text);
+    let leaf = json!({ "next": null, "children": [], "named": {} });
+    let list = (0..30).fold(leaf.clone(), |next, _| json!({ "next": next, "children": [], "named": {} }));
+    let tree = json!({ "next": null, "children": [list, leaf], "named": {} });
+    let named = |value: Json| json!({ "next": null, "children": [], "named": { "a": value } });
+    let union = named(json!({ "int": null, "Node": leaf }));
+    for (given, expected) in [(&leaf, &leaf), (&tree, &tree), (&named(leaf.clone()), &union), (&leaf, &leaf)] {
+        let value = tidelog_schemas::Value::from_json(&given.to_string()).unwrap();
+        let record = fixture.schemas[0].1.encode_json(SchemaId::Id(0), None, &value).unwrap();
+        let read = fixture.read(&record).unwrap();
+        assert_eq!(envelope(&read)["payload"], *expected);
+        assert_eq!(fixture.write(&read).unwrap()[5..], record[5..]);
     }
+}
+
+/// Returns the value of a record without the nulls that stand for missing properties, and without union structs.
+fn kept(schema: &Json, payload: &Json) -> Json {
+    fn plain(json: Json) -> Json {
+        match json {
+            Json::Object(members) => {
+                let present: Vec<_> = members.into_iter().filter(|(_, it)| !it.is_null()).collect();
+                match &present[..] {
+                    [(name, only)] if name.contains(".OneOf.") => plain(only.clone()),
+                    _ => present.into_iter().map(|(name, it)| (name, plain(it))).collect(),
+                }
+            }
+            Json::Array(items) => items.into_iter().map(plain).collect(),
+            other => other,
+        }
+    }
+    plain(read_json(schema, payload).unwrap_or_else(|error| panic!("{schema}: {error}"))["payload"].take())
+}
+
+#[test]
+fn recursive_json_value_is_read_as_nested_structs() {
+    let root = json!({ "$ref": "#" });
+    let operation = |name: &str| json!({ "properties": { "op": { "const": name }, "left": root, "right": root } });
+    let expression = json!({ "oneOf": [{ "type": "integer" }, operation("add"), operation("mul")] });
+    let deep = (0..20).fold(json!(1), |left, n| json!({ "op": (["add", "mul"][n % 2]), "left": left, "right": 2 }));
+    let tree = json!({ "properties": { "id": { "type": "integer" }, "children": { "type": "array", "items": root } } });
+    for (schema, value) in [
+        (expression, deep),
+        (tree, json!({ "children": [{ "id": 1 }, { "children": [{ "id": 2, "children": [] }] }] })),
+        (json!({ "type": "array", "items": root }), json!([[], [[]]])),
+    ] {
+        assert_eq!(kept(&schema, &value), value);
+    }
+}
+
+#[test]
+fn every_declared_json_property_arrives() {
+    let text = json!({ "type": "string" });
+    let address = json!({ "type": "object", "properties": { "zip": text, "city": text } });
+    let base = json!({ "properties": { "to": address } });
+    let zip = json!({ "properties": { "zip": { "minLength": 5 } } });
+    let narrower = json!({ "properties": { "to": zip } });
+    let only = |name: &str| json!({ "properties": { name: text } });
+    let to = |schema: Json| json!({ "properties": { "to": schema }, "$defs": { "zip": only("zip"), "base": base } });
+    let value = json!({ "to": { "zip": "10115", "city": "Berlin" } });
+    for schema in [
+        json!({ "allOf": [base, narrower] }),
+        json!({ "allOf": [narrower, base] }),
+        json!({ "allOf": [to(json!({ "oneOf": [{ "type": "null" }, address] })), narrower] }),
+        json!({ "$ref": "#/$defs/base", "properties": { "to": zip }, "$defs": { "base": base } }),
+        json!({ "properties": { "to": only("zip") }, "if": {}, "then": { "properties": { "to": only("city") } } }),
+        to(json!({ "$ref": "#/$defs/zip", "allOf": [only("city")] })),
+        to(json!({ "anyOf": [only("zip"), only("city")] })),
+        to(json!({ "allOf": [{ "oneOf": [only("zip"), only("a")] }, { "oneOf": [only("city"), only("b")] }] })),
+        to(json!({ "properties": { "zip": text }, "additionalProperties": text })),
+        to(json!({ "properties": { "zip": text }, "patternProperties": { "^c": text } })),
+    ] {
+        assert_eq!(kept(&schema, &value), value, "{schema}");
+    }
+    let list = |items: &Json| json!({ "type": "array", "items": items });
+    let parcels = json!([value["to"]]);
+    assert_eq!(kept(&json!({ "allOf": [list(&address), { "items": zip }] }), &parcels), parcels);
+}
+
+#[test]
+fn setting_keeps_only_the_last_declaration_of_a_json_property() {
+    let to = |name: &str| json!({ "properties": { "to": { "properties": { name: { "type": "integer" } } } } });
+    let schema = json!({ "allOf": [to("a"), to("b")], "additionalProperties": { "type": "integer" } });
+    let mut fixture = Fixture::new("JsonSchema", &[("tidelog.merge.properties", "false")]);
+    let start = fixture.register(SchemaType::Json, &schema.to_string());
+    let read = fixture.read(&[&start[..], br#"{"to":{"a":1,"b":2},"c":3}"#].concat()).unwrap();
+    assert_eq!(envelope(&read)["payload"], json!({ "to": { "b": 2 } }));
+}
+
+#[test]
+fn bytes_after_an_avro_value_can_be_refused() {
+    let mut fixture = Fixture::new("Avro", &[("avro.fail.on.trailing.data", "true")]);
+    let start = fixture.register(SchemaType::Avro, "\"int\"");
+    fixture.read(&[&start[..], &[2]].concat()).unwrap();
+    assert!(fixture.read(&[&start[..], &[2, 2]].concat()).unwrap_err().starts_with("bytes follow"));
 }
 
 #[test]

@@ -92,3 +92,69 @@ fn nulls_become_defaults_unless_that_is_turned_off() {
         }
     }
 }
+
+#[test]
+fn associated_name_strategy_has_the_configured_fallback() {
+    let mut fixture = Fixture::new("Avro", &[("subject.name.strategy.fallback.type", "RECORD")]);
+    fixture.write(&order(Some("a.Order"))).unwrap();
+    assert_eq!(fixture.schemas[0].0, "a.Order");
+}
+
+#[test]
+fn schema_id_does_not_bypass_the_subject() {
+    let mut fixture = Fixture::new("Avro", &[LATEST[0], ("use.schema.id", "0")]);
+    fixture.register(SchemaType::Avro, ORDER);
+    fixture.register(SchemaType::Avro, "\"string\"");
+    fixture.schemas[0].0 = "other-value".to_owned();
+    assert!(fixture.write(&order(Some("Order"))).unwrap_err().contains("is not a version of subject t-value"));
+
+    let mut fixture = Fixture::new("Avro", &[LATEST[0], ("use.schema.id", "0")]);
+    fixture.register(SchemaType::Avro, ORDER);
+    fixture.register(SchemaType::Avro, "\"string\"");
+    fixture.write(&order(Some("Order"))).unwrap();
+}
+
+#[test]
+fn latest_avro_schema_drops_a_field_only_if_it_is_not_strict() {
+    for (settings, is_written) in [(&LATEST[..], false), (&LENIENT, true)] {
+        let mut fixture = Fixture::new("Avro", settings);
+        fixture.register(SchemaType::Avro, r#"{"type":"record","name":"Order","fields":[]}"#);
+        assert_eq!(fixture.write(&order(Some("Order"))).is_ok(), is_written);
+    }
+}
+
+#[test]
+fn latest_schema_does_not_move_the_point_of_a_decimal() {
+    let name = "org.apache.kafka.connect.data.Decimal";
+    let field = json!({ "field": "n", "type": "bytes", "name": name, "parameters": { "scale": "1" } });
+    let schema = json!({ "type": "struct", "name": "R", "fields": [field] });
+    let record = datum(&json!({ "schema": schema, "payload": { "n": "Bw==" } }));
+    let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2 });
+    let mut avro = Fixture::new("Avro", &LATEST);
+    let text = json!({ "type": "record", "name": "R", "fields": [{ "name": "n", "type": decimal }] });
+    avro.register(SchemaType::Avro, &text.to_string());
+    assert_eq!(avro.write(&record).unwrap()[5..], [2, 70]);
+
+    let decimal =
+        json!({ "type": "string", "title": name, "connect.type": "bytes", "connect.parameters": { "scale": "2" } });
+    let mut json = Fixture::new("JsonSchema", &LATEST);
+    json.register(SchemaType::Json, &json!({ "type": "object", "properties": { "n": decimal } }).to_string());
+    assert!(json.write(&record).unwrap_err().contains("scale from 1 to 2"));
+}
+
+#[test]
+fn bytes_without_a_schema_stay_bytes() {
+    let mut fixture = Fixture::new("Avro", &LATEST);
+    fixture.register(SchemaType::Avro, r#"["null","bytes"]"#);
+    let record = Datum { schema: None, value: tidelog_spi::Value::Bytes(vec![7].into()) };
+    assert_eq!(fixture.write(&record).unwrap()[5..], [2, 2, 7]);
+}
+
+#[test]
+fn latest_json_schema_gets_no_null_that_it_does_not_allow() {
+    let mut fixture = Fixture::new("JsonSchema", &LENIENT);
+    let text = r#"{"properties":{"a":{"type":"string"},"b":{"type":["string","null"]}}}"#;
+    let start = fixture.register(SchemaType::Json, text);
+    let read = fixture.read(&[&start[..], b"{}"].concat()).unwrap();
+    assert_eq!(&fixture.write(&read).unwrap()[5..], br#"{"b":null}"#);
+}

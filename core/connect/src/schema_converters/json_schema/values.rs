@@ -22,6 +22,8 @@ pub(super) const NULL_SYMBOL: &str = "<NULL>";
 pub(super) const ANY_JSON: &str = "io.debezium.data.Json";
 /// Marks such a string as one that is written as JSON again.
 pub(super) const EMBEDDED: &str = "io.confluent.connect.json.Any";
+/// Marks the struct for a recursive type of which a record has no value.
+pub(super) const UNUSED: &str = "io.confluent.connect.json.Unused";
 
 pub(super) fn is_union(schema: &Schema) -> bool {
     schema.name.as_deref() == Some(ONE_OF) || parameter(schema, GENERAL_UNION).is_some()
@@ -64,7 +66,7 @@ fn write(value: &Value, schema: Option<&Schema>, options: JsonOptions) -> Result
             Some(scale) if options.has_numeric_decimals => {
                 Json::Number(Decimal::from_bytes(bytes, scale).map_err(MappingError::new)?.to_string().into())
             }
-            _ => Json::String(BASE64_STANDARD.encode(bytes)),
+            _ => Json::Bytes(bytes.to_vec()),
         },
         (Value::Float32(_) | Value::Float64(_), None | Some((_, Kind::Float32 | Kind::Float64))) => {
             let mut text = Vec::new();
@@ -145,7 +147,9 @@ impl Reader<'_> {
         self.budget.charge(VALUE_BYTES)?;
         Ok(match (&schema.kind, json) {
             (Kind::Struct(fields), _) if is_union(schema) => self.union(json, fields, schema)?,
-            (Kind::Struct(fields), Json::Object(given)) => {
+            (Kind::Struct(fields), Json::Object(given))
+                if !fields.is_empty() || parameter(schema, UNUSED).is_none() =>
+            {
                 let given: VecMap<&str, &Json> = given.iter().map(|(name, json)| (&**name, json)).collect();
                 let values = fields.iter().map(|field| {
                     self.budget.charge(field.name.len())?;
@@ -217,6 +221,9 @@ impl Reader<'_> {
 /// Counts the properties that a struct has fields for. A string among an enum's symbols counts twice.
 fn known_properties(json: &Json, schema: &Schema) -> usize {
     match (&schema.kind, json) {
+        (Kind::Struct(fields), Json::Object(_)) if is_union(schema) => {
+            fields.iter().map(|field| known_properties(json, &field.schema)).max().unwrap_or(0)
+        }
         (Kind::Struct(fields), Json::Object(_)) => {
             fields.iter().filter_map(|field| Some(1 + known_properties(json.get(&field.name)?, &field.schema))).sum()
         }
@@ -238,7 +245,7 @@ fn scalar(json: &Json, schema: &Schema) -> Option<Value> {
         (Kind::Int16, _) => Value::Int16(integer()?.try_into().ok()?),
         (Kind::Int32, _) => Value::Int32(integer()?.try_into().ok()?),
         (Kind::Int64, _) => Value::Int64(integer()?),
-        (Kind::Float32, Json::Number(text)) => Value::Float32(text.parse().ok()?),
+        (Kind::Float32, Json::Number(text)) => Value::Float32(text.parse().ok().filter(|it: &f32| it.is_finite())?),
         (Kind::Float32, _) => Value::Float32(json.as_f64()? as f32),
         (Kind::Float64, _) => Value::Float64(json.as_f64()?),
         (Kind::Bytes, Json::String(text)) => Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into()),
