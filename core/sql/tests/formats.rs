@@ -1,10 +1,10 @@
 //! The bytes of records, and the wait for schemas.
 
-use tidelog_schemas::client::Client;
+use tidelog_schemas::client::{Client, Query};
 use tidelog_schemas::{Schema, SchemaType};
 use tidelog_sql::analyze::{Action, Environment, analyze};
 use tidelog_sql::engine::{Record, Settings, Status};
-use tidelog_sql::format::ClientRegistry;
+use tidelog_sql::format::{ClientRegistry, Lookup, Registry as _};
 use tidelog_sql::{ErrorKind, syntax};
 
 use crate::host::{Server, Task, record};
@@ -95,4 +95,78 @@ fn queries_insert_with_the_schema_of_a_producer() {
         task.push(0, 0, 0, "x", r#"{"v":1}"#);
         assert_eq!(task.step().records[0].value.as_deref().unwrap(), [b"\0\0\0\0\x07", payload].concat(), "{format}");
     }
+}
+
+/// Returns a server whose subject `s-value` has a schema with the id 7.
+fn server_with(schema_type: SchemaType, text: &str) -> Server {
+    let mut server = Server::with_sources();
+    server.registry.add("s-value", Some(7), Schema::parse(schema_type, text, &[]).unwrap());
+    server
+}
+
+#[test]
+fn json_schema_gives_all_declared_properties_with_their_meaning() {
+    let text = r##"{"allOf":[{"$ref":"#base"},{"properties":{"to":{"properties":{"zip":{"minLength":5}}}}}],
+        "properties":{"price":{"type":"string","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
+            "connect.parameters":{"scale":"2"}}},
+        "if":{},"then":{"properties":{"n":{"type":"integer"}}},
+        "definitions":{"base":{"$id":"#base","properties":{
+            "to":{"properties":{"zip":{"type":"string"},"city":{"type":"string"}}}}}}}"##;
+    let script = "CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON_SR');
+        CREATE STREAM o WITH (VALUE_FORMAT='JSON') AS SELECT * FROM s";
+    let mut task = Task::on(server_with(SchemaType::Json, text), script, 1, Settings::default());
+    task.engine
+        .push(0, record(0, "", "\0\0\0\0\x07{\"to\":{\"zip\":\"10115\",\"city\":\"B\"},\"price\":\"1234\",\"n\":1}"));
+    let expected = r#"{"TO":{"ZIP":"10115","CITY":"B"},"PRICE":-26588.24,"N":1}"#;
+    assert_eq!(str::from_utf8(task.step().records[0].value.as_deref().unwrap()).unwrap(), expected);
+}
+
+#[test]
+fn inserted_values_keep_their_meaning_in_the_schema_of_a_producer() {
+    let avro = |ty: &str| {
+        (SchemaType::Avro, format!(r#"{{"type":"record","name":"R","fields":[{{"name":"x","type":{ty}}}]}}"#))
+    };
+    let json = |ty: &str| (SchemaType::Json, format!(r#"{{"properties":{{"x":{ty}}}}}"#));
+    let cases: [(_, _, _, Option<&[u8]>); 6] = [
+        (
+            avro(r#"{"type":"bytes","logicalType":"decimal","precision":18,"scale":2}"#),
+            "STRING",
+            "'1'",
+            Some(&[2, 100]),
+        ),
+        (avro(r#"{"type":"long","logicalType":"timestamp-micros"}"#), "BIGINT", "1", Some(&[2])),
+        (avro(r#"{"type":"int","logicalType":"date"}"#), "TIMESTAMP", "'1970-01-02T00:00:00'", Some(&[2])),
+        (avro(r#"{"type":"int","logicalType":"date"}"#), "TIMESTAMP", "'1970-01-01T00:00:01'", None),
+        (json(r#"{"type":"object"}"#), "STRING", "'{}'", Some(br#"{"x":{}}"#)),
+        (json(r#"{"type":"integer","minimum":2}"#), "INT", "1", None),
+    ];
+    for ((schema_type, text), ty, value, expected) in cases {
+        let format = if schema_type == SchemaType::Avro { "AVRO" } else { "JSON_SR" };
+        let script = format!(
+            "CREATE STREAM s (x {ty}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='{format}'); INSERT INTO s VALUES ({value})"
+        );
+        let written = match server_with(schema_type, &text).execute(&script) {
+            Ok(Action::Insert(inserted)) => inserted.value.map(|it| it[5..].to_vec()),
+            _ => None,
+        };
+        assert_eq!(written.as_deref(), expected, "{text}");
+    }
+}
+
+#[test]
+fn schema_that_a_result_names_by_its_id_is_registered_under_its_subject() {
+    let mut server =
+        server_with(SchemaType::Avro, r#"{"type":"record","name":"R","fields":[{"name":"V","type":"int"}]}"#);
+    let script = "CREATE STREAM o WITH (KAFKA_TOPIC='o', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID=7) AS SELECT k, v FROM a";
+    server.execute(script).unwrap();
+    assert!(matches!(server.registry.get(&Query::latest("o-value")), Lookup::Found(_)));
+}
+
+#[test]
+fn json_object_inside_itself_is_a_string_that_is_written_as_json() {
+    let text = r##"{"properties":{"next":{"$ref":"#"}}}"##;
+    let script =
+        r#"CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON_SR'); INSERT INTO s VALUES ('{"next":{}}')"#;
+    let Ok(Action::Insert(inserted)) = server_with(SchemaType::Json, text).execute(script) else { panic!("no row") };
+    assert_eq!(&inserted.value.unwrap()[5..], br#"{"next":{"next":{}}}"#);
 }

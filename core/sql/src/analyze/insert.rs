@@ -1,6 +1,7 @@
 //! Turns single rows into records.
 
 use bytes::Bytes;
+use tidelog_schemas::client::Query;
 
 use super::action::NewRecord;
 use super::binder::Binder;
@@ -48,6 +49,9 @@ impl RowWriter {
             let mut bytes = Vec::new();
             let is_present =
                 (part == Part::Value || !values.iter().all(Value::is_null)) && encoder.encode(&values, &mut bytes)?;
+            if is_present {
+                encoder.validate(&bytes)?;
+            }
             Ok(is_present.then(|| Bytes::from(bytes)))
         };
         let invalid = |error: DataError| {
@@ -66,6 +70,11 @@ fn encoder(source: &Source, part: Part, registry: &mut dyn Registry) -> Result<E
     let format = source.format(part);
     let fields = source.fields(part);
     let subject = part.subject(&source.topic);
+    if let Some(id) = format.schema_id
+        && let Some(new) = format::selected(id, &subject, registry)?
+    {
+        format::require(registry, &Query::Register(new))?;
+    }
     match format::latest_with(format, &fields, &subject, registry)? {
         Some(latest) => Ok(Encoder::with_schema(format, fields, Some(latest))?),
         None => Encoder::new(format, fields, &subject, registry),

@@ -134,15 +134,18 @@ fn plan_with(sums: Sums, create: &Create, query: &ast::Query, env: &mut Environm
     keep_former_fields(&mut sink, env.catalog);
     let retention = query.window.as_ref().and_then(|window| window.retention);
     let topic = Some(properties.topic(&sink, Partitions::Like(first.topic.clone()), retention)?);
-    let schemas = new_schemas(&sink)?;
+    let schemas = new_schemas(&sink, env)?;
     let columns = parts.into_iter().flatten().map(|item| item.expr).collect();
     Ok((finish(draft, columns, sink, properties.options()?, env)?, Change { topic, schemas, ..Change::default() }))
 }
 
-fn new_schemas(sink: &Source) -> Result<Vec<Submission>> {
+fn new_schemas(sink: &Source, env: &mut Environment<'_>) -> Result<Vec<Submission>> {
     // Only a generated schema restricts the names of the columns.
-    let parts = PARTS.into_iter().filter(|part| sink.format(*part).schema_id.is_none());
-    parts.filter_map(|part| new_schema(sink, part).transpose()).collect()
+    let schema = |part: Part| match sink.format(part).schema_id {
+        Some(id) => Ok(format::selected(id, &part.subject(&sink.topic), env.registry)?),
+        None => new_schema(sink, part),
+    };
+    PARTS.into_iter().map(schema).filter_map(Result::transpose).collect()
 }
 
 /// Checks that the selected columns are the first ones of a schema, and gives them its types.
@@ -302,11 +305,11 @@ fn adopt_schema(sink: &mut Source, part: Part, env: &mut Environment<'_>) -> Res
     Ok(())
 }
 
-pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &Environment<'_>) -> Result<Change> {
+pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &mut Environment<'_>) -> Result<Change> {
     let mut change = Change::default();
     if let Some(sink) = plan.sink() {
         refuse_cycle(&plan, sink, env.catalog)?;
-        change.schemas = new_schemas(sink)?;
+        change.schemas = new_schemas(sink, env)?;
     }
     let id = id.unwrap_or_else(|| format!("INSERTQUERY_{}", env.catalog.next_query()));
     if env.catalog.queries().contains_key(&id) {

@@ -7,7 +7,7 @@ use tidelog_schemas::client::{Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Model, Value as Datum};
 
-use super::registry::{CodecError, Registry, by_id, require, submission};
+use super::registry::{CodecError, Lookup, Registry, by_id, require, submission};
 use super::schema::{generate, latest_with, shape_of};
 use super::shape::Shape;
 use super::spec::{Format, FormatKind};
@@ -15,7 +15,7 @@ use super::{convert, delimited, json_schema, kafka};
 use crate::cast;
 use crate::error::{DataError, excerpt};
 use crate::json::{self, Style};
-use crate::types::Field;
+use crate::types::{Field, SqlType};
 use crate::value::Value;
 
 /// The most schemas that a decoder remembers.
@@ -32,6 +32,8 @@ pub(crate) struct Decoder {
     used_slots: Vec<usize>,
     /// By schema id and Protobuf message.
     writers: BTreeMap<(SchemaId, Vec<usize>), Writer>,
+    /// The shape of each JSON Schema whose values need it, and the type that they are read as.
+    json_shapes: BTreeMap<SchemaId, Option<(Shape, SqlType)>>,
 }
 
 /// A schema with which records were written.
@@ -47,7 +49,15 @@ impl Decoder {
     pub(crate) fn new(format: &Format, all: Vec<Field>, slots: Vec<Option<usize>>) -> Self {
         let (used, used_slots) =
             all.iter().zip(&slots).filter_map(|(field, slot)| Some((field.clone(), (*slot)?))).unzip();
-        Self { format: format.clone(), all, used, slots, used_slots, writers: BTreeMap::new() }
+        Self {
+            format: format.clone(),
+            all,
+            used,
+            slots,
+            used_slots,
+            writers: BTreeMap::new(),
+            json_shapes: BTreeMap::new(),
+        }
     }
 
     /// Creates a decoder for all fields.
@@ -67,7 +77,7 @@ impl Decoder {
         match self.format.kind {
             _ if self.all.is_empty() => {}
             FormatKind::Json => return Ok(self.json(bytes, row)?),
-            FormatKind::JsonSchema => return Ok(self.json(Frame::parse(bytes, header)?.payload(), row)?),
+            FormatKind::JsonSchema => return self.json_with_schema(&Frame::parse(bytes, header)?, registry, row),
             FormatKind::Delimited => self.delimited(bytes, row)?,
             FormatKind::Kafka | FormatKind::None => {
                 if let Some(slot) = self.slots[0] {
@@ -77,6 +87,31 @@ impl Decoder {
             _ => return self.with_schema(bytes, header, registry, row),
         }
         Ok(true)
+    }
+
+    /// Most JSON is read without its schema, so one that the registry lacks does not matter.
+    fn json_with_schema(
+        &mut self,
+        frame: &Frame<'_>,
+        registry: &mut dyn Registry,
+        row: &mut [Value],
+    ) -> Result<bool, CodecError> {
+        if !self.json_shapes.contains_key(&frame.id) {
+            let shape = match registry.get(&by_id(frame.id)) {
+                Lookup::Found(found) => shape_of(&found.schema, &self.format, None).ok(),
+                Lookup::Refused(_) => None,
+                Lookup::Pending => return Err(CodecError::Pending),
+            };
+            if self.json_shapes.len() == WRITERS_MAX {
+                self.json_shapes.pop_first();
+            }
+            let ty = if self.format.is_unwrapped { self.all[0].ty.clone() } else { SqlType::Struct(self.used.clone()) };
+            self.json_shapes.insert(frame.id, shape.filter(|it| json_schema::needs_schema(it, &ty)).zip(Some(ty)));
+        }
+        let Some((shape, ty)) = &self.json_shapes[&frame.id] else { return Ok(self.json(frame.payload(), row)?) };
+        let mut node = Datum::from_json(&String::from_utf8_lossy(frame.payload()))?;
+        json_schema::to_plain(&mut node, shape, ty)?;
+        Ok(self.json(node.to_string().as_bytes(), row)?)
     }
 
     fn json(&self, bytes: &[u8], row: &mut [Value]) -> Result<bool, DataError> {
@@ -219,6 +254,13 @@ impl Encoder {
     ) -> Result<Self, DataError> {
         let shape = schema.as_ref().map(|registered| shape_of(&registered.schema, format, None)).transpose()?;
         Ok(Self { format: format.clone(), fields, schema: schema.zip(shape) })
+    }
+
+    /// Fails if the result of [`Self::encode`] breaks a constraint of its JSON Schema.
+    pub(crate) fn validate(&self, encoded: &[u8]) -> Result<(), DataError> {
+        let Some((registered, _)) = &self.schema else { return Ok(()) };
+        let Model::Json(schema) = registered.schema.model() else { return Ok(()) };
+        Ok(schema.validate(&registered.schema.decode(&Frame::parse(encoded, None)?)?)?)
     }
 
     /// Appends the encoding. Returns false, and appends nothing, if the key or value is null.

@@ -92,6 +92,9 @@ fn scalar(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError
         (Datum::Int(number), Shape::Fine(own, units)) if ty.is_temporal() => {
             cast::from_integer(number.div_euclid(*units), own)?
         }
+        (Datum::Int(number), Shape::Plain(own)) if own.is_temporal() && ty.is_temporal() && own != ty => {
+            cast::cast(&cast::from_integer(*number, own)?, own, ty)?
+        }
         (Datum::Int(number), _) => Value::BigInt(*number),
         (Datum::UInt(number), _) => {
             i64::try_from(*number).map_or_else(|_| Value::decimal((*number).into()), Value::BigInt)
@@ -157,6 +160,15 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
         },
         (Value::Null, ..) => Datum::Null,
         (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() => time_text(value, ty).as_str().into(),
+        (_, _, Shape::Plain(own) | Shape::Fine(own, _)) if own.is_temporal() && ty.is_temporal() && own != ty => {
+            let is_exact = |it: &Value| cast::is_supported(ty, own) && cast::cast(it, own, ty).as_ref() == Ok(value);
+            let converted = cast::cast(value, ty, own).ok().filter(is_exact);
+            write(&converted.ok_or_else(|| cast::not_a(&cast::text(value, ty), own))?, own, shape)?
+        }
+        (Value::String(text), _, Shape::Decimal(precision, scale, _)) => {
+            let own = SqlType::Decimal(*precision, *scale);
+            write(&Value::decimal(decimal::parse(text).ok_or_else(|| cast::not_a(text, &own))?), &own, shape)?
+        }
         (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner)) => write(value, ty, inner)?,
         (_, _, Shape::Wrapper(inner)) => Datum::Object(vec![("value".into(), write(value, ty, inner)?)]),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(item)) => {
@@ -189,7 +201,9 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
             Datum::Bytes([padding, bytes].concat())
         }
         (_, _, Shape::Message(_)) => write_message(value, ty),
-        (_, _, Shape::Fine(_, units)) => Datum::Int(value.as_i64().saturating_mul(*units)),
+        (_, _, Shape::Fine(_, units)) if ty.is_temporal() => {
+            Datum::Int(value.as_i64().checked_mul(*units).ok_or_else(|| DataError::new("the time is out of range"))?)
+        }
         (Value::Boolean(flag), ..) => Datum::Bool(*flag),
         (Value::Double(_) | Value::Decimal(_), ..) => Datum::Double(value.as_f64()),
         (Value::String(text), ..) => text.as_str().into(),

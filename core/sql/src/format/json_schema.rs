@@ -2,101 +2,123 @@
 
 use serde_json::{Map, Value as Json, json};
 use tidelog_schemas::Value as Node;
-use tidelog_schemas::json_schema::JsonSchema;
+use tidelog_schemas::json_schema::{Form, JsonSchema, Layout, Part, PartId};
 
-use super::convert::{member_at, time_text};
+use super::convert::{member_at, member_of, time_text};
 use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape};
+use crate::error::DataError;
 use crate::json::{Style, write_list, write_string};
 use crate::types::{Field, SqlType};
 use crate::value::Value;
+use crate::{cast, decimal};
 
 const CONNECT: &str = "org.apache.kafka.connect.data.";
 
-pub(super) fn shape(schema: &JsonSchema) -> Shape {
-    Document { schema, root: schema.document() }.shape(schema.document(), &mut Budget::default())
-}
-
-/// The document in which `$ref`s are resolved.
-#[derive(Clone, Copy)]
-struct Document<'a> {
-    schema: &'a JsonSchema,
-    root: &'a Node,
+/// Unless it `unrolls`, an object inside itself is a STRING with its JSON.
+pub(super) fn shape(schema: &JsonSchema, unrolls: bool) -> Shape {
+    part(&schema.layout(true), 0, unrolls, &mut Budget::default())
 }
 
 fn text<'a>(node: &'a Node, key: &str) -> &'a str {
     node.get(key).and_then(Node::as_str).unwrap_or_default()
 }
 
-fn items<'a>(node: &'a Node, key: &str) -> &'a [Node] {
-    if let Some(Node::Array(items)) = node.get(key) { items } else { &[] }
+/// A part that allows several types is a STRING, which holds any JSON.
+fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shape {
+    let Part { form, keywords, .. } = &layout.parts[id];
+    let string = || Shape::Plain(SqlType::String);
+    if matches!(form, Form::Object(_)) && !unrolls && budget.encloses(&id.to_string()) {
+        return Shape::Json;
+    }
+    budget.enter(&id.to_string(), |budget| match form {
+        Form::Scalar(name) => match scalar(name, keywords) {
+            SqlType::Decimal(precision, scale) if *name == "string" => Shape::Decimal(precision, scale, None),
+            ty => Shape::Plain(ty),
+        },
+        Form::AnyObject => Shape::Json,
+        Form::AnyArray => Shape::Array(Box::new(string())),
+        Form::Array(items) => match part(layout, *items, unrolls, budget) {
+            Shape::Struct(entry) if entry.len() == 2 && text(keywords, "connect.type") == "map" => {
+                Shape::Entries(Box::new([entry[0].shape.clone(), entry[1].shape.clone()]))
+            }
+            item => Shape::Array(Box::new(item)),
+        },
+        Form::Map(values) => Shape::Map(Box::new([string(), part(layout, *values, unrolls, budget)])),
+        Form::Object(object) => {
+            let members = object.properties.iter().enumerate().map(|(index, property)| Member {
+                name: property.name.clone(),
+                index: Some(index),
+                shape: match part(layout, property.part, unrolls, budget) {
+                    shape if property.is_required || layout.parts[property.part].is_nullable => shape,
+                    shape => Shape::Defaulted(Box::new(shape)),
+                },
+            });
+            Shape::Struct(members.collect())
+        }
+        Form::OneOf(only) | Form::AnyOf(only) if only.len() == 1 => part(layout, only[0], unrolls, budget),
+        Form::OneOf(all) | Form::AnyOf(all) if all.iter().all(|id| is_never_text(&layout.parts[*id].form)) => {
+            Shape::Json
+        }
+        Form::Either(all) => {
+            let mut shapes: Vec<Shape> = all.iter().map(|id| part(layout, *id, unrolls, budget)).collect();
+            let agree = shapes.windows(2).all(|pair| pair[0].sql_type(true).ok() == pair[1].sql_type(true).ok());
+            if agree { shapes.pop().unwrap_or_else(string) } else { string() }
+        }
+        _ => string(),
+    })
 }
 
-fn names_null(node: &Node) -> bool {
-    let choices = ["oneOf", "anyOf"].into_iter().flat_map(|key| items(node, key)).map(|choice| text(choice, "type"));
-    choices.chain(items(node, "type").iter().filter_map(Node::as_str)).any(|ty| ty == "null")
+fn is_never_text(form: &Form) -> bool {
+    matches!(form, Form::Object(_) | Form::AnyObject | Form::Map(_) | Form::Scalar("boolean" | "integer" | "number"))
 }
 
-impl<'a> Document<'a> {
-    /// A schema that allows several types is a STRING, which holds any JSON.
-    fn shape(self, node: &'a Node, budget: &mut Budget) -> Shape {
-        let reference = text(node, "$ref");
-        budget.enter(reference, |budget| {
-            if !reference.is_empty() {
-                return self
-                    .resolve(reference)
-                    .map_or(Shape::Unsupported, |(document, node)| document.shape(node, budget));
-            }
-            let choices = ["oneOf", "anyOf", "allOf"].into_iter().flat_map(|key| items(node, key));
-            let choices: Vec<&Node> = choices.filter(|choice| text(choice, "type") != "null").collect();
-            let types = items(node, "type").iter().chain(node.get("type")).filter_map(Node::as_str);
-            match (&types.filter(|ty| *ty != "null").collect::<Vec<_>>()[..], &choices[..]) {
-                ([], [only]) => self.shape(only, budget),
-                (["object"] | [], _) if node.get("properties").is_some() => self.object(node, budget),
-                (["object"], _) => match node.get("additionalProperties") {
-                    Some(value @ Node::Object(_)) => {
-                        Shape::Map(Box::new([Shape::Plain(SqlType::String), self.shape(value, budget)]))
-                    }
-                    _ => Shape::Plain(SqlType::String),
-                },
-                (["array"], _) => match self.shape(node.get("items").unwrap_or(&Node::Null), budget) {
-                    Shape::Struct(entry) if entry.len() == 2 && text(node, "connect.type") == "map" => {
-                        Shape::Entries(Box::new([entry[0].shape.clone(), entry[1].shape.clone()]))
-                    }
-                    item => Shape::Array(Box::new(item)),
-                },
-                ([ty], _) => Shape::Plain(scalar(ty, node)),
-                _ => Shape::Plain(SqlType::String),
-            }
-        })
+/// Returns whether a column has parts that only the schema explains: decimals in base64, or maps as arrays.
+pub(super) fn needs_schema(shape: &Shape, ty: &SqlType) -> bool {
+    match (shape, ty) {
+        (Shape::Decimal(..), _) => ty.is_number(),
+        (Shape::Entries(_), SqlType::Map(..)) => true,
+        (Shape::Defaulted(inner), _) => needs_schema(inner, ty),
+        (Shape::Array(inner), SqlType::Array(ty)) => needs_schema(inner, ty),
+        (Shape::Map(entry), SqlType::Map(_, ty)) => needs_schema(&entry[1], ty),
+        (Shape::Struct(members), SqlType::Struct(fields)) => fields
+            .iter()
+            .any(|field| member_of(members, field).is_some_and(|at| needs_schema(&members[at].shape, &field.ty))),
+        _ => false,
     }
+}
 
-    fn object(self, node: &'a Node, budget: &mut Budget) -> Shape {
-        let Some(Node::Object(properties)) = node.get("properties") else { return Shape::Unsupported };
-        let is_required = |name: &str| items(node, "required").iter().any(|it| it.as_str() == Some(name));
-        let mut sorted: Vec<_> = properties.iter().collect();
-        sorted.sort_by_key(|(_, node)| node.get("connect.index").and_then(Node::as_integer).unwrap_or(u32::MAX));
-        let members = sorted.into_iter().enumerate();
-        let members = members.map(|(index, (name, node))| Member {
-            name: name.clone(),
-            index: Some(index),
-            shape: match self.shape(node, budget) {
-                shape if names_null(node) || is_required(name) => shape,
-                shape => Shape::Defaulted(Box::new(shape)),
-            },
-        });
-        Shape::Struct(members.collect())
+/// Turns those parts into numbers and objects.
+pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(), DataError> {
+    match (&mut *node, shape, ty) {
+        (_, Shape::Defaulted(inner), _) => to_plain(node, inner, ty)?,
+        (Node::String(text), Shape::Decimal(_, scale, _), _) if ty.is_number() => {
+            if let Some(bytes) = cast::parse_base64(text) {
+                *node = Node::Number(decimal::from_bytes(&bytes, (*scale).into())?.to_plain_string().into());
+            }
+        }
+        (Node::Array(items), Shape::Array(shape), SqlType::Array(ty)) => {
+            items.iter_mut().try_for_each(|item| to_plain(item, shape, ty))?;
+        }
+        (Node::Array(entries), Shape::Entries(_), SqlType::Map(..)) => {
+            let member = |entry: &Node, name| entry.get(name).cloned().unwrap_or(Node::Null);
+            let name = |key: Node| key.as_str().map_or_else(|| key.to_string().into(), Into::into);
+            *node = Node::Object(entries.iter().map(|it| (name(member(it, "key")), member(it, "value"))).collect());
+            to_plain(node, shape, ty)?;
+        }
+        (Node::Object(entries), Shape::Map(shapes) | Shape::Entries(shapes), SqlType::Map(_, ty)) => {
+            entries.iter_mut().try_for_each(|(_, value)| to_plain(value, &shapes[1], ty))?;
+        }
+        (Node::Object(given), Shape::Struct(members), SqlType::Struct(fields)) => {
+            for field in fields.iter().filter(|field| field.ty.is_number() || field.ty.is_nested()) {
+                let Some(member) = member_of(members, field).map(|at| &members[at]) else { continue };
+                if let Some((_, value)) = given.iter_mut().find(|(name, _)| *name == member.name) {
+                    to_plain(value, &member.shape, &field.ty).map_err(|error| error.within(&field.name))?;
+                }
+            }
+        }
+        _ => {}
     }
-
-    fn resolve(self, reference: &str) -> Option<(Self, &'a Node)> {
-        let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
-        let named = self.schema.references().iter().find(|(known, _)| known == name);
-        let root = if name.is_empty() { self.root } else { &named?.1 };
-        let node = pointer
-            .split('/')
-            .skip(1)
-            .try_fold(root, |node, key| node.get(&key.replace("~1", "/").replace("~0", "~")))?;
-        Some((Self { root, ..self }, node))
-    }
+    Ok(())
 }
 
 fn scalar(ty: &str, node: &Node) -> SqlType {
@@ -132,6 +154,27 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8
                 out.push(b':');
                 write(value, ty, &shapes[1], out);
             });
+        }
+        (Value::Map(entries), SqlType::Map(key_type, ty), Shape::Entries(shapes)) => {
+            write_list(*b"[]", entries.iter(), out, |(key, value), out| {
+                out.extend_from_slice(br#"{"key":"#);
+                let own =
+                    shapes[0].sql_type(true).ok().and_then(|own| Some((cast::cast(key, key_type, &own).ok()?, own)));
+                let (key, key_type) = own.as_ref().map_or((key, &**key_type), |(key, own)| (key, own));
+                write(key, key_type, &shapes[0], out);
+                out.extend_from_slice(br#","value":"#);
+                write(value, ty, &shapes[1], out);
+                out.push(b'}');
+            });
+        }
+        (Value::Decimal(number), _, Shape::Decimal(precision, scale, _)) => {
+            match decimal::fit(number, *precision, *scale) {
+                Ok(fitted) => write(&Value::bytes(&decimal::to_bytes(&fitted)[..]), &SqlType::Bytes, shape, out),
+                Err(_) => crate::json::write(value, ty, Style::Record, out),
+            }
+        }
+        (Value::String(text), _, Shape::Json | Shape::Struct(_)) if Node::from_json(text).is_ok() => {
+            out.extend_from_slice(text.as_bytes());
         }
         (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() && !value.is_null() => {
             write_string(&time_text(value, ty), out);

@@ -15,7 +15,7 @@ mod window;
 
 pub(crate) use codec::{Decoder, Encoder};
 pub use registry::{ClientRegistry, Lookup, Registry};
-pub(crate) use registry::{CodecError, by_id, submission};
+pub(crate) use registry::{CodecError, by_id, require, selected, submission};
 pub(crate) use schema::{generate, infer, infer_type, is_adoptable, latest_with};
 pub use spec::{Format, FormatKind, Nullable};
 pub use tidelog_schemas::client::Part;

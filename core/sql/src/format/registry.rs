@@ -57,6 +57,22 @@ pub(crate) fn submission(subject: &str, schema: &Schema) -> Submission {
     Submission::new(subject, schema.schema_type(), schema.text())
 }
 
+/// Returns the registration with which a subject checks the schema that a format writes with, unless it has that schema.
+pub(crate) fn selected(id: i32, subject: &str, registry: &mut dyn Registry) -> Result<Option<Submission>, CodecError> {
+    let registered = require(registry, &by_id(SchemaId::Id(id)))?;
+    let mut new = submission(subject, &registered.schema);
+    new.references.clone_from(&registered.references);
+    for query in [Query::latest(subject), Query::LookUp(new.clone())] {
+        match registry.get(&query) {
+            Lookup::Found(found) if found.id == registered.id || matches!(query, Query::LookUp(_)) => return Ok(None),
+            Lookup::Found(_) => {}
+            Lookup::Refused(_) => break,
+            Lookup::Pending => return Err(CodecError::Pending),
+        }
+    }
+    Ok(Some(new))
+}
+
 pub(crate) fn by_id(id: SchemaId) -> Query {
     Query::by_id(id, "")
 }
@@ -67,7 +83,7 @@ pub(crate) enum CodecError {
     Invalid(DataError),
 }
 
-pub(super) fn require(registry: &mut dyn Registry, query: &Query) -> Result<Arc<Registered>, CodecError> {
+pub(crate) fn require(registry: &mut dyn Registry, query: &Query) -> Result<Arc<Registered>, CodecError> {
     match registry.get(query) {
         Lookup::Found(found) => Ok(found),
         Lookup::Refused(reason) => Err(DataError::new(reason).into()),

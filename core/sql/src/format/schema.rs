@@ -34,7 +34,7 @@ pub(super) fn shape_of(schema: &Schema, format: &Format, indexes: Option<&[usize
     }
     Ok(match schema.model() {
         Model::Avro(schema) => avro::shape(schema, schema.root(), &mut Budget::default()),
-        Model::Json(schema) => json_schema::shape(schema),
+        Model::Json(schema) => json_schema::shape(schema, true),
         Model::Protobuf(schema) => {
             let missing = |name| DataError::new(format!("the schema has no message {}", excerpt(name)));
             let message = match (indexes, &format.full_name) {
@@ -48,7 +48,11 @@ pub(super) fn shape_of(schema: &Schema, format: &Format, indexes: Option<&[usize
 
 /// Returns the type of a whole key or value.
 pub(crate) fn infer_type(schema: &Schema, format: &Format, keeps_case: bool) -> Result<SqlType, DataError> {
-    shape_of(schema, format, None)?.sql_type(keeps_case)
+    let shape = match (schema.model(), format.kind) {
+        (Model::Json(schema), FormatKind::JsonSchema) => json_schema::shape(schema, false),
+        _ => shape_of(schema, format, None)?,
+    };
+    shape.sql_type(keeps_case)
 }
 
 /// Returns the columns for a schema. Their names are in upper case, unless the format names the schema's id.

@@ -15,7 +15,7 @@ pub(super) enum Shape {
     Plain(SqlType),
     /// A time or timestamp, with the units of one millisecond.
     Fine(SqlType, i64),
-    /// Avro's decimal, with the size of its `fixed`.
+    /// A decimal as bytes, with the size of Avro's `fixed`.
     Decimal(u32, u32, Option<usize>),
     /// One of Protobuf's messages for a timestamp, date, time or decimal.
     Message(SqlType),
@@ -32,6 +32,8 @@ pub(super) enum Shape {
     Struct(Vec<Member>),
     /// An Avro union of several types besides `null`. It is a struct with one field for each.
     Union(Vec<Member>),
+    /// JSON of several shapes, none of which is a string. A STRING holds its text.
+    Json,
     /// A recursive or very large type.
     Unsupported,
 }
@@ -60,6 +62,7 @@ impl Shape {
                 };
                 SqlType::Struct(members.iter().map(field).collect::<Result<_, DataError>>()?)
             }
+            Self::Json => SqlType::String,
             Self::Unsupported => return Err(DataError::new("the type is recursive or too large")),
         })
     }
@@ -86,6 +89,10 @@ pub(super) struct Budget {
 }
 
 impl Budget {
+    pub(super) fn encloses(&self, name: &str) -> bool {
+        self.path.iter().any(|known| known == name)
+    }
+
     /// Builds the shape of a type, unless it is too deep, or already encloses itself three times.
     pub(super) fn enter(&mut self, name: &str, build: impl FnOnce(&mut Self) -> Shape) -> Shape {
         self.parts += 1;
