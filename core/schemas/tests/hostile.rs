@@ -69,6 +69,13 @@ fn many_fields_in_many_ranges_link() {
 }
 
 #[test]
+fn options_of_many_ranges_are_refused_before_they_are_copied() {
+    let ranges: String = (2..20_000).map(|n| format!(",{n}")).collect();
+    let text = format!("message M {{ extensions 1{ranges} [(o) = '{}']; }}", "a".repeat(100_000));
+    assert_invalid(Protobuf, &text, "use shorter options");
+}
+
+#[test]
 fn protobuf_value_that_nests_without_end_is_an_error() {
     let schema = parse(Protobuf, "message M { optional M m = 1; }");
     // Each byte starts a group with an unknown number.
@@ -96,7 +103,7 @@ fn protobuf_value_that_repeats_a_long_name_is_an_error() {
     let record = framed(&[&[0, 0x0a, 0x80, 0x80, 1], &[0; 16_384][..]].concat());
     decode(&parse(Protobuf, &with_value(10)), &record, JsonStyle::Plain).unwrap();
     let error = decode(&parse(Protobuf, &with_value(1_024)), &record, JsonStyle::Plain).map(drop).unwrap_err();
-    assert!(error.contains("expands to more than"), "{error}");
+    assert!(error.contains("the value expands to"), "{error}");
     assert_invalid(Protobuf, &with_value(1_025), "longer than 1024 bytes");
     let renamed = format!("message M {{ optional int32 n = 1 [json_name = '{}']; }}", "a".repeat(1_025));
     assert_invalid(Protobuf, &renamed, "longer than 1024 bytes");

@@ -1,6 +1,7 @@
 //! Protobuf.
 
 use tidelog_schemas::SchemaType::Protobuf;
+use tidelog_schemas::protobuf::{ProtobufSchema, meta_parameters};
 use tidelog_schemas::wire::Frame;
 use tidelog_schemas::{JsonStyle, Model, Schema, SchemaError, Value};
 
@@ -24,8 +25,7 @@ fn message(body: &str) -> String {
 }
 
 fn serialized(schema: &Schema) -> String {
-    let Model::Protobuf(file) = schema.model() else { panic!("another format") };
-    file.serialized()
+    file(schema).serialized()
 }
 
 #[test]
@@ -284,4 +284,165 @@ fn names_and_numbers_that_collide_only_for_protoc_keep_their_meaning() {
     assert_eq!(encode(&parse(Protobuf, &serialized(&schema)), json).unwrap(), bytes);
     assert_invalid(Protobuf, &message("int32 a = 1; int32 a = 2;"), "conflicts with field");
     assert_invalid(Protobuf, &message("enum E { A = 0; A = 1; }"), "defined twice");
+}
+
+fn file(schema: &Schema) -> &ProtobufSchema {
+    let Model::Protobuf(file) = schema.model() else { panic!("another format") };
+    file
+}
+
+fn name_at(text: &str, indexes: &[usize]) -> Option<String> {
+    Some(file(&parse(Protobuf, text)).message_at(indexes).ok()?.descriptor().name().to_owned())
+}
+
+/// A map as it is printed from a descriptor.
+const ENTRY: &str =
+    "repeated .M.TagsEntry tags = 1; message TagsEntry { option map_entry = true; string key = 1; string value = 2; }";
+const MAP: &str = "map<string, string> tags = 1;";
+
+#[test]
+fn normal_form_keeps_the_indexes_of_nested_messages() {
+    let normalized = |body: String| parse(Protobuf, &message(&body)).normalized();
+    let written_out = normalized(format!("{ENTRY} message A {{}} message B {{}}"));
+    assert_eq!(name_at(&written_out, &[0, 1]).unwrap(), "A");
+    assert_eq!(parse(Protobuf, &written_out).normalized(), written_out);
+    let short = normalized(format!("{MAP} message A {{}} message B {{}}"));
+    assert_eq!(name_at(&short, &[0, 1]).unwrap(), "B");
+    assert_eq!(normalized(format!("message A {{}} message B {{}} {ENTRY}")), short);
+    assert_eq!(parse(Protobuf, &file(&parse(Protobuf, &written_out)).with_short_maps()).normalized(), short);
+}
+
+#[test]
+fn lookup_ignores_entry_types_unless_a_record_could_name_a_sibling() {
+    for (rest, is_found) in [
+        ("message A {}", true),
+        ("A a = 2; B b = 3; message A {} message B {}", true),
+        ("B b = 3; message A {} message B {}", false),
+        ("A a = 2; B b = 3; message A { message Inner {} } message B {}", false),
+    ] {
+        let short = parse(Protobuf, &message(&format!("{MAP} {rest}"))).normalized();
+        let written_out = parse(Protobuf, &message(&format!("{ENTRY} {rest}")));
+        assert_eq!(file(&written_out).lookup_form(), is_found.then_some(short), "{rest}");
+    }
+}
+
+#[test]
+fn index_of_an_entry_type_names_the_only_message_that_it_can_mean() {
+    assert_eq!(name_at(&message(&format!("{MAP} message A {{}}")), &[0, 1]).unwrap(), "A");
+    assert_eq!(name_at(&message(&format!("{ENTRY} message A {{}}")), &[0, 0]).unwrap(), "A");
+    let two_maps = message(&format!("{MAP} map<int32, int32> other = 2; message A {{}} message B {{}}"));
+    assert_eq!(name_at(&two_maps, &[0, 3]).unwrap(), "B");
+    assert_eq!(name_at(&two_maps, &[0, 2]), None);
+}
+
+#[test]
+fn groups_keep_their_indexes() {
+    let text = "message M { message A {} optional group C = 9 {} optional group B = 2 {}
+        oneof o { group D = 1 {} } message E {} extensions 50; } extend M { optional group F = 50 {} } message G {}";
+    let schema = parse(Protobuf, text);
+    for printed in [schema.text(), &schema.normalized(), &serialized(&schema)] {
+        let nested: String = (0..5).filter_map(|index| name_at(printed, &[0, index])).collect();
+        assert_eq!((nested, name_at(printed, &[1]).unwrap()), ("ACBDE".into(), "F".into()), "{printed}");
+    }
+    let [group, nested] = ["optional group G = 1 {}", "optional G g = 1; message G {}"]
+        .map(|body| parse(Protobuf, &format!("message M {{ {body} }}")));
+    assert_eq!(verdict(&group, &nested), "M.g FIELD_KIND_CHANGED");
+}
+
+#[test]
+fn file_with_only_a_public_import_has_the_imported_messages() {
+    let schema = try_parse(Protobuf, "import public 'm.proto';", &[("m.proto", &message("int32 a = 1;"))]).unwrap();
+    assert_eq!(encode(&schema, r#"{"a":1}"#).unwrap(), framed(&[0, 8, 1]));
+    assert_eq!(schema.record_name().unwrap(), "M");
+}
+
+#[test]
+fn all_spellings_of_an_option_have_one_normal_form() {
+    let rules = "syntax = 'proto3'; import 'google/protobuf/descriptor.proto';
+        message Text { int32 low = 1; float high = 2; repeated string in = 3; bool strict = 4; }
+        message Rules { Text text = 1; repeated Text any = 2; }
+        extend google.protobuf.FieldOptions { Rules check = 50001; repeated string tag = 50002; }";
+    let with = |options: &str, references: &[(&str, &str)]| {
+        let text = format!("import 'rules.proto'; message M {{ optional string a = 1 [{options}]; }}");
+        try_parse(Protobuf, &text, references).unwrap()
+    };
+    let known = [("rules.proto", rules)];
+    for spellings in [
+        &[
+            "(check).text.low = 16, (check).text.high = 0.5, (check).text.strict = false",
+            "(check) = { text { high: 5e-1 low: 0x10 } }",
+            "(check) = { text { low: 16 } }, (check).text.high = 0.50",
+            "(check) = { text: [{ low: 16 }, { high: 0.5 }] }",
+        ][..],
+        &["(check).text.in = 'b', (check).text.in = 'a'", "(check).text = { in: ['b', 'a'] }"],
+        &["(check).any = { low: 1 }, (check).any = { low: 2 }", "(check) = { any: [{ low: 1 }, { low: 2 }] }"],
+        &["(tag) = 'b', (tag) = 'a'", "(tag) = ['b', 'a']"],
+    ] {
+        let first = with(spellings[0], &known);
+        assert_eq!(try_parse(Protobuf, &serialized(&first), &known).unwrap().normalized(), first.normalized());
+        spellings.iter().for_each(|it| assert_eq!(with(it, &known).normalized(), first.normalized(), "{it}"));
+    }
+    let undefined = |options| with(options, &[]).normalized();
+    assert_eq!(undefined("(o).a.b = 1, (o).a.c = 2"), undefined("(o) = { a { c: 2 b: 1 } }"));
+}
+
+#[test]
+fn undefined_option_does_not_hide_the_scale_of_a_decimal() {
+    let meta = "(confluent.field_meta) = { params: [{ key: 'scale' value: '2' }] }";
+    let schema = parse(Protobuf, &message(&format!("confluent.type.Decimal d = 1 [{meta}, (unknown) = 1];")));
+    let field = file(&schema).message_at(&[0]).unwrap().descriptor().get_field(1).unwrap();
+    assert_eq!(meta_parameters(&field), [("scale".to_owned(), "2".to_owned())]);
+}
+
+#[test]
+fn extension_that_does_not_link_leaves_no_trace() {
+    let text = "import 'unit.proto'; message M { optional Unit unit = 1; } extend Unit { optional Gone gone = 9; }";
+    let schema = try_parse(Protobuf, text, &[("unit.proto", "message Unit { extensions 9; }")]).unwrap();
+    assert_eq!(decode(&schema, &framed(&[0, 10, 2, 72, 1]), JsonStyle::Plain).unwrap(), r#"{"unit":{}}"#);
+}
+
+const CONSTRUCTS: &str = r#"import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+    import "google/protobuf/wrappers.proto";
+    message M {
+        optional int64 big_id = 1; optional uint64 count = 2; optional float ratio = 3 [default = 1e30];
+        optional State state = 4; optional google.protobuf.DoubleValue level = 5; optional google.protobuf.Any any = 6;
+        optional google.protobuf.Value free = 7; extensions 100;
+    }
+    enum State { option allow_alias = true; ON = 1; STARTED = 1; }
+    message Packed { repeated int32 all = 1 [packed = true]; }
+    extend M { optional string note = 100; }"#;
+
+#[test]
+fn json_is_read_back_as_it_was_written() {
+    let schema = parse(Protobuf, CONSTRUCTS);
+    let again = |json| decode(&schema, &encode(&schema, json).unwrap(), JsonStyle::Plain).unwrap();
+    for json in [
+        r#"{"count":18446744073709551615,"[note]":"x"}"#,
+        r#"{"ratio":3.4028235e+38,"state":"ON","level":"NaN"}"#,
+        r#"{"any":{"@type":"example.com/Other","@value":"CAE="},"free":null}"#,
+        r#"{"any":{"@type":"example.com/google.protobuf.Duration","value":"-1.500s"}}"#,
+        r#"{"any":{},"free":{"a":[null,1.5,"x",true,{}]}}"#,
+    ] {
+        assert_eq!(again(json), json);
+    }
+    assert_eq!(again(r#"{"bigId":9007199254740993.0,"count":"1e3"}"#), r#"{"big_id":9007199254740993,"count":1000}"#);
+    let packed = schema.encode_json(ID, Some("Packed"), &Value::from_json(r#"{"all":[1,2]}"#).unwrap());
+    assert_eq!(packed.unwrap(), framed(&[2, 2, 10, 2, 1, 2]));
+}
+
+#[test]
+fn json_that_would_change_is_refused() {
+    let schema = parse(Protobuf, CONSTRUCTS);
+    for (json, expected) in [
+        (r#"{"count":18446744073709551616}"#, "count: expected uint64"),
+        (r#"{"big_id":-9223372036854775809}"#, "big_id: expected int64"),
+        (r#"{"big_id":9007199254740993.5}"#, "big_id: expected int64"),
+        (r#"{"big_id":1,"bigId":2}"#, "big_id: the field is given twice"),
+        (r#"{"ratio":"1e50"}"#, "ratio: expected float"),
+        (r#"{"state":7}"#, "state: expected State"),
+        (r#"{"any":{"@type":"example.com/Other","value":"CAE="}}"#, "any: the schema has no message for"),
+    ] {
+        let error = encode(&schema, json).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
 }

@@ -102,7 +102,7 @@ impl Check<'_> {
 
     fn field(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
         let rule = match (reader.kind(), writer.kind()) {
-            _ if reader.is_map() != writer.is_map() => "FIELD_KIND_CHANGED",
+            _ if reader.is_map() != writer.is_map() || reader.is_group() != writer.is_group() => "FIELD_KIND_CHANGED",
             (Kind::Message(new), Kind::Message(old)) if reader.is_map() => {
                 self.field(&new.map_entry_key_field(), &old.map_entry_key_field());
                 return self.field(&new.map_entry_value_field(), &old.map_entry_value_field());
@@ -152,6 +152,7 @@ fn describe(field: &FieldDescriptor) -> String {
     let name = type_of(field.field_descriptor_proto());
     match label(field) {
         _ if field.is_map() => "a map".to_owned(),
+        _ if field.is_group() => "a group".to_owned(),
         Some(label) => format!("{label} {}", name.trim_start_matches('.')),
         None => name.trim_start_matches('.').to_owned(),
     }

@@ -5,6 +5,7 @@ use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage as _, Value};
 
+use super::costs::COMPARISONS_MAX;
 use super::option::{OptionValue, quote};
 use super::print;
 use crate::error::{SchemaError, invalid};
@@ -22,6 +23,10 @@ pub(super) fn imports(bytes: &[u8]) -> Result<Vec<String>, SchemaError> {
 
 /// Returns the text of a file. Custom options that `pool` does not define are dropped.
 pub(super) fn to_text(bytes: &[u8], pool: &DescriptorPool) -> Result<String, SchemaError> {
+    // The decoder searches all extensions for each option, and a file has about one for every hundred bytes.
+    if pool.all_extensions().len().saturating_mul(bytes.len() / 100) > COMPARISONS_MAX {
+        return Err(invalid("the descriptor is too large for its number of extensions: send the text of the file"));
+    }
     let file_type = pool.get_message_by_name(FILE_TYPE);
     let file_type = file_type.or_else(|| DescriptorPool::global().get_message_by_name(FILE_TYPE));
     let mut file = DynamicMessage::decode(file_type.expect("the type is built in"), bytes).map_err(not_a_descriptor)?;
@@ -75,7 +80,7 @@ fn members(message: &DynamicMessage) -> impl Iterator<Item = (String, bool, Opti
     fields.chain(message.extensions().map(|(it, value)| (it.full_name().to_owned(), true, convert(value, &it.kind()))))
 }
 
-fn convert(value: &Value, kind: &Kind) -> OptionValue {
+pub(super) fn convert(value: &Value, kind: &Kind) -> OptionValue {
     let scalar = match value {
         Value::Bool(flag) => flag.to_string(),
         Value::I32(number) => number.to_string(),

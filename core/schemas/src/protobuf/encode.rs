@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use prost_reflect::prost::encoding::WireType;
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{Kind, MessageDescriptor, Syntax};
 use tidelog_text::avro::{write_long, write_varint};
 
-use super::conflicts::{value_named, written_name};
+use super::conflicts::value_named;
+use super::field::Field;
 use super::print::type_of;
 use crate::error::{ValueError, excerpt};
 use crate::value::Value;
@@ -30,8 +31,7 @@ pub(super) fn message(
     let mut oneofs = BTreeSet::new();
     for (name, value) in given.iter().filter(|(_, value)| *value != Value::Null) {
         let error = |message: String| ValueError::new(message).within(name);
-        let field = descriptor.get_field_by_name(name);
-        let field = field.or_else(|| descriptor.fields().find(|it| written_name(it.name()) == &**name));
+        let field = Field::find(descriptor, name);
         let field = field.ok_or_else(|| error(format!("message {} has no such field", descriptor.full_name())))?;
         if field.field_descriptor_proto().oneof_index.is_some_and(|index| !oneofs.insert(index)) {
             return Err(error("another field of the same oneof is set".to_owned()));
@@ -39,6 +39,9 @@ pub(super) fn message(
         fields.push((field, value));
     }
     fields.sort_by_key(|(field, _)| field.number());
+    if let Some(pair) = fields.windows(2).find(|pair| pair[0].0.number() == pair[1].0.number()) {
+        return Err(ValueError::new("the field is given twice").within(pair[0].0.name()));
+    }
     let is_set = |number: u32| fields.binary_search_by_key(&number, |(field, _)| field.number()).is_ok();
     if let Some(missing) = descriptor.fields().find(|field| field.is_required() && !is_set(field.number())) {
         return Err(ValueError::new("the required field is missing").within(missing.name()));
@@ -46,12 +49,12 @@ pub(super) fn message(
     fields.iter().try_for_each(|(it, value)| field(it, value, depth, out).map_err(|error| error.within(it.name())))
 }
 
-fn field(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
+fn field(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
     match (field.kind(), value) {
         (Kind::Message(entry), Value::Map(entries)) if field.is_map() => entries.iter().try_for_each(|(key, value)| {
             let mut bytes = Vec::new();
-            tagged(&entry.map_entry_key_field(), key, depth + 1, &mut bytes)?;
-            tagged(&entry.map_entry_value_field(), value, depth + 1, &mut bytes)?;
+            tagged(&Field::Own(entry.map_entry_key_field()), key, depth + 1, &mut bytes)?;
+            tagged(&Field::Own(entry.map_entry_value_field()), value, depth + 1, &mut bytes)?;
             write_tag(field, WireType::LengthDelimited, out);
             write_bytes(&bytes, out);
             Ok(())
@@ -82,7 +85,7 @@ fn field(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut Vec<u8>
 }
 
 /// Writes one value with its tag.
-fn tagged(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
+fn tagged(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
     match field.kind() {
         Kind::Message(nested) if field.is_group() => {
             write_tag(field, WireType::StartGroup, out);
@@ -103,7 +106,7 @@ fn tagged(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut Vec<u8
     Ok(())
 }
 
-fn scalar(field: &FieldDescriptor, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+fn scalar(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
     write_scalar(&field.kind(), value, out).ok_or_else(|| {
         let expected = type_of(field.field_descriptor_proto());
         ValueError::new(format!("expected {}, but found {}", expected.trim_start_matches('.'), excerpt(value)))
@@ -118,6 +121,10 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
             let number = value_named(enumeration, value.as_str()?)?.number();
             write_varint(i64::from(number).cast_unsigned(), out);
         }
+        // An enum of proto2 is closed, so its readers would drop another number.
+        (Kind::Enum(it), _) if it.parent_file().syntax() == Syntax::Proto2 => {
+            write_varint(i64::from(it.get_value(value.as_integer()?)?.number()).cast_unsigned(), out);
+        }
         (Kind::Int32 | Kind::Enum(_), _) => write_varint(i64::from(value.as_integer::<i32>()?).cast_unsigned(), out),
         (Kind::Int64, _) => write_varint(value.as_integer::<i64>()?.cast_unsigned(), out),
         (Kind::Uint32, _) => write_varint(value.as_integer::<u32>()?.into(), out),
@@ -128,7 +135,10 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
         (Kind::Fixed64, _) => out.extend(value.as_integer::<u64>()?.to_le_bytes()),
         (Kind::Sfixed32, _) => out.extend(value.as_integer::<i32>()?.to_le_bytes()),
         (Kind::Sfixed64, _) => out.extend(value.as_integer::<i64>()?.to_le_bytes()),
-        (Kind::Float, _) => out.extend((value.as_f64()? as f32).to_le_bytes()),
+        (Kind::Float, _) => {
+            let number = value.as_f64().filter(|it| it.is_finite() == (*it as f32).is_finite())?;
+            out.extend((number as f32).to_le_bytes());
+        }
         (Kind::Double, _) => out.extend(value.as_f64()?.to_le_bytes()),
         (Kind::String, _) => write_bytes(value.as_str()?.as_bytes(), out),
         (Kind::Bytes, Value::Bytes(bytes)) => write_bytes(bytes, out),
@@ -137,7 +147,7 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-fn write_tag(field: &FieldDescriptor, wire_type: WireType, out: &mut Vec<u8>) {
+fn write_tag(field: &Field, wire_type: WireType, out: &mut Vec<u8>) {
     write_varint(u64::from(field.number()) << 3 | wire_type as u64, out);
 }
 

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{DescriptorPool, FileDescriptor};
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, UninterpretedOption};
+use prost_reflect::{DescriptorError, DescriptorPool, FileDescriptor};
 
 use super::source::{self, for_each_option_list, is_map_entry, plain_name};
-use super::{builtin, conflicts};
+use super::{builtin, conflicts, costs};
 use crate::error::{SchemaError, excerpt, invalid};
 use crate::limits::SCHEMA_DEPTH_MAX;
 use crate::references::Dependency;
@@ -22,12 +22,14 @@ pub(super) struct Linker<'a> {
     pool: DescriptorPool,
     /// The texts of the references that have not been added.
     pending: BTreeMap<&'a str, &'a str>,
+    /// Whether a file has failed to link. That leaves wrong extensions in the types that it imports.
+    is_damaged: bool,
 }
 
 impl<'a> Linker<'a> {
     pub(super) fn new(dependencies: &'a [Dependency]) -> Result<Self, SchemaError> {
         let pending = dependencies.iter().map(|it| (it.name.as_str(), &*it.text)).collect();
-        let mut linker = Self { pool: DescriptorPool::new(), pending };
+        let mut linker = Self { pool: DescriptorPool::new(), pending, is_damaged: false };
         for dependency in dependencies {
             linker.import(&dependency.name, 0)?;
         }
@@ -65,6 +67,9 @@ impl<'a> Linker<'a> {
             return Err(invalid(format!("a reference must not have the name {OWN_NAME}")));
         }
         self.add(OWN_NAME, source.clone(), 0)?;
+        if self.is_damaged && self.pool.all_messages().any(|message| message.extensions().len() > 0) {
+            self.pool = DescriptorPool::decode(&*self.pool.encode_to_vec()).unwrap_or(self.pool);
+        }
         Ok(self.pool.get_file_by_name(OWN_NAME).expect("the file was added"))
     }
 
@@ -73,23 +78,34 @@ impl<'a> Linker<'a> {
         file.syntax.take_if(|syntax| syntax == "proto2");
         file.message_type.iter_mut().try_for_each(prepare_maps)?;
         let missing = self.add_imports(&mut file, depth)?;
+        costs::reduce(&mut file, &self.pool);
         conflicts::remove(&mut file, &self.pool);
-        if self.pool.add_file_descriptor_proto(file.clone()).is_ok() {
+        if self.link(&file).is_ok() {
             return Ok(());
         }
-        for_each_option_list(&mut file, &mut |_, options| {
-            options.retain(|option| matches!(plain_name(option), Some("allow_alias" | "packed")));
-        });
-        if self.pool.add_file_descriptor_proto(file.clone()).is_ok() {
+        // Confluent's options hold the scales of decimals, so they are given up last.
+        if drop_options(&mut file, true) && self.link(&file).is_ok() {
+            return Ok(());
+        }
+        let mut bare = file.clone();
+        if drop_options(&mut bare, false) && self.link(&bare).is_ok() {
             return Ok(());
         }
         self.import_everything(&mut file, depth);
         file.extension.clear();
         file.message_type.iter_mut().for_each(keep_only_fields);
-        self.pool.add_file_descriptor_proto(file).map_err(|error| {
+        let result = match self.link(&file) {
+            Err(_) if drop_options(&mut file, false) => self.link(&file),
+            result => result,
+        };
+        result.map_err(|error| {
             let hint = missing.map(|import| format!(": add a reference for the import {}", excerpt(import)));
             invalid(format!("{}{}", excerpt(error), hint.unwrap_or_default()))
         })
+    }
+
+    fn link(&mut self, file: &FileDescriptorProto) -> Result<(), DescriptorError> {
+        self.pool.add_file_descriptor_proto(file.clone()).inspect_err(|_| self.is_damaged = true)
     }
 
     /// Makes the types of all references visible in a file, and the built-in ones if it names any.
@@ -113,10 +129,7 @@ impl<'a> Linker<'a> {
         file.weak_dependency.clear();
         // Confluent's converters write these options without the import.
         let mut uses_meta = false;
-        for_each_option_list(file, &mut |_, options| {
-            let mut parts = options.iter().flat_map(|option| &option.name);
-            uses_meta |= parts.any(|part| part.name_part.trim_start_matches('.').starts_with("confluent."));
-        });
+        for_each_option_list(file, &mut |_, options| uses_meta |= options.iter().any(is_meta));
         if uses_meta && file.package() != "confluent" {
             imports.push((builtin::META.to_owned(), false));
         }
@@ -131,6 +144,21 @@ impl<'a> Linker<'a> {
         }
         Ok(missing)
     }
+}
+
+fn is_meta(option: &UninterpretedOption) -> bool {
+    option.name.iter().any(|part| part.name_part.trim_start_matches('.').starts_with("confluent."))
+}
+
+/// Removes the options that do not affect the encoding. Returns whether there were any.
+pub(super) fn drop_options(file: &mut FileDescriptorProto, keeps_meta: bool) -> bool {
+    let mut has_dropped = false;
+    for_each_option_list(file, &mut |_, options| {
+        let count = options.len();
+        options.retain(|it| matches!(plain_name(it), Some("allow_alias" | "packed")) || keeps_meta && is_meta(it));
+        has_dropped |= options.len() < count;
+    });
+    has_dropped
 }
 
 fn names_builtin_type(message: &DescriptorProto) -> bool {

@@ -70,28 +70,38 @@ fn has_paired_parentheses(name: &str) -> bool {
     parentheses.chunks(2).all(|pair| pair == ["(", ")"])
 }
 
-/// Sorts options by name, and gathers `(a).b = 1, (a).c = 2` into `(a) = { b: 1, c: 2 }`.
-pub(super) fn normalize(settings: Vec<Setting>) -> Vec<Setting> {
-    let mut whole = Vec::new();
-    let mut gathered: BTreeMap<String, Vec<(String, OptionValue)>> = BTreeMap::new();
-    for (mut name, mut value) in settings {
-        let key = |part: String| part.replace('(', "[").replace(')', "]");
-        while name.len() > 2 {
-            value = OptionValue::Message(vec![(name.pop().map(key).unwrap_or_default(), value)]);
-        }
-        match <[String; 2]>::try_from(name) {
-            Ok([outer, inner]) => gathered.entry(outer).or_default().push((key(inner), value)),
-            Err(name) => whole.push((name, value)),
+/// Gathers the parts of each option, so that `(a).b.c = 1, (a).b.d = 2` becomes `(a) = { b: { c: 1, d: 2 } }`. Returns
+/// each name with its values, of which a repeated option has several.
+pub(super) fn gather(settings: Vec<Setting>) -> Vec<(String, Vec<OptionValue>)> {
+    let mut by_name: BTreeMap<String, (Vec<OptionValue>, Vec<Setting>)> = BTreeMap::new();
+    for (name, value) in settings {
+        let mut parts = name.into_iter();
+        let (whole, inner) = by_name.entry(parts.next().unwrap_or_default()).or_default();
+        match Vec::from_iter(parts.map(|part| part.replace('(', "[").replace(')', "]"))) {
+            rest if rest.is_empty() => whole.extend(value.into_items()),
+            rest => inner.push((rest, value)),
         }
     }
-    whole.extend(gathered.into_iter().map(|(name, fields)| (vec![name], OptionValue::message(fields))));
-    whole.sort_by_cached_key(|(name, _)| name.concat().trim_start_matches('(').to_owned());
-    whole.into_iter().map(|(name, value)| (name, value.normalized())).collect()
+    let merge = |(name, (mut whole, inner)): (String, (Vec<OptionValue>, Vec<Setting>))| {
+        if !inner.is_empty() {
+            // Only a single message can be set in parts.
+            let mut all = Vec::new();
+            if let [OptionValue::Message(fields)] = &mut whole[..] {
+                all.extend(fields.drain(..).map(|(name, value)| (vec![name], value)));
+                whole.clear();
+            }
+            all.extend(inner);
+            let fields = gather(all).into_iter().map(|(name, values)| (name, OptionValue::List(values)));
+            whole.push(OptionValue::Message(fields.collect()));
+        }
+        (name, whole)
+    };
+    by_name.into_iter().map(merge).collect()
 }
 
 impl OptionValue {
     /// Creates a message in which the values of a repeated name form one list.
-    fn message(given: Vec<(String, Self)>) -> Self {
+    pub(super) fn message(given: Vec<(String, Self)>) -> Self {
         let mut positions = BTreeMap::new();
         let mut fields: Vec<(String, Self)> = Vec::new();
         for (name, value) in given {
@@ -123,7 +133,8 @@ impl OptionValue {
         }
     }
 
-    fn normalized(self) -> Self {
+    /// Sorts the fields, and writes lists and numbers in their shortest form.
+    pub(super) fn normalized(self) -> Self {
         match self {
             Self::Scalar(text) => match text.strip_suffix(".0") {
                 Some(integer) if integer.parse::<i64>().is_ok() => Self::Scalar(integer.to_owned()),

@@ -39,10 +39,11 @@ pub(super) fn file(file: &FileDescriptorProto, normalizes: bool) -> String {
     };
     let mut nested = Nested::new(&file.message_type);
     let extensions = printer.extensions(&file.extension, &mut nested);
+    let [types, extensions] = arrange([printer.types(&file.message_type, &nested, &file.enum_type), extensions]);
     text + &sections([
         imports.into_iter().map(import).collect(),
         printer.statements(options_of!(file)),
-        printer.types(&file.message_type, &nested, &file.enum_type),
+        types,
         extensions,
         file.service.iter().map(|service| printer.service(service)).collect(),
     ])
@@ -57,12 +58,25 @@ fn block<const N: usize>(head: &str, parts: [String; N]) -> String {
     format!("{head} {{{}}}\n", sections(parts.map(|part| indent(&part))))
 }
 
-/// The messages of a scope that no field has printed as its group or map.
-struct Nested<'a>(BTreeMap<&'a str, &'a DescriptorProto>);
+/// A definition, with the index of the first message that it defines, if any. A group is such a message too.
+type Piece = (Option<usize>, String);
+
+/// Joins the pieces of each section. If that would reorder messages, they all go to the last section.
+fn arrange<const N: usize>(mut sections: [Vec<Piece>; N]) -> [String; N] {
+    if !sections.iter().flatten().filter_map(|(index, _)| *index).is_sorted() {
+        let mut moved: Vec<Piece> = sections.iter_mut().flat_map(|it| it.extract_if(.., |it| it.0.is_some())).collect();
+        moved.sort();
+        sections[N - 1].splice(..0, moved);
+    }
+    sections.map(|pieces| pieces.into_iter().map(|(_, text)| text).collect())
+}
+
+/// The messages of a scope that no field has printed as its group, with their indexes.
+struct Nested<'a>(BTreeMap<&'a str, (usize, &'a DescriptorProto)>);
 
 impl<'a> Nested<'a> {
     fn new(messages: &'a [DescriptorProto]) -> Self {
-        Self(messages.iter().map(|message| (message.name(), message)).collect())
+        Self(messages.iter().enumerate().map(|(index, message)| (message.name(), (index, message))).collect())
     }
 }
 
@@ -72,34 +86,35 @@ struct Printer {
 }
 
 impl Printer {
-    fn types(&self, messages: &[DescriptorProto], nested: &Nested<'_>, enums: &[EnumDescriptorProto]) -> String {
-        let messages = messages.iter().filter(|it| !is_map_entry(it) && nested.0.contains_key(it.name()));
-        let messages = messages.map(|message| self.message(&format!("message {}", message.name()), message));
-        messages.chain(enums.iter().map(|enumeration| self.enumeration(enumeration))).collect()
+    fn types(&self, messages: &[DescriptorProto], nested: &Nested<'_>, enums: &[EnumDescriptorProto]) -> Vec<Piece> {
+        let messages = (0..).zip(messages).filter(|(_, it)| !is_map_entry(it) && nested.0.contains_key(it.name()));
+        let messages = messages.map(|(index, it)| (Some(index), self.message(&format!("message {}", it.name()), it)));
+        messages.chain(enums.iter().map(|enumeration| (None, self.enumeration(enumeration)))).collect()
     }
 
     fn message(&self, head: &str, message: &DescriptorProto) -> String {
         let mut nested = Nested::new(&message.nested_type);
         let mut fields = String::new();
-        let mut groups = String::new();
+        let mut groups = Vec::new();
         // The oneofs are in the order of their first fields.
         let mut order = Vec::new();
-        let mut members: BTreeMap<usize, String> = BTreeMap::new();
+        let mut members: BTreeMap<usize, Vec<Piece>> = BTreeMap::new();
         for field in &message.field {
             let oneof = if field.proto3_optional() { None } else { field.oneof_index.map(|index| index as usize) };
-            let text = self.field(field, oneof.is_some(), &mut nested);
+            let piece = self.field(field, oneof.is_some(), &mut nested);
             match oneof {
                 Some(index) => {
                     order.extend((!members.contains_key(&index)).then_some(index));
-                    members.entry(index).or_default().push_str(&text);
+                    members.entry(index).or_default().push(piece);
                 }
-                None if field.r#type() == Type::Group => groups += &text,
-                None => fields += &text,
+                None if field.r#type() == Type::Group => groups.push(piece),
+                None => fields += &piece.1,
             }
         }
         let oneofs = order.into_iter().map(|index| {
             let oneof = message.oneof_decl.get(index).cloned().unwrap_or_default();
-            block(&format!("oneof {}", oneof.name()), [self.statements(options_of!(oneof)), members[&index].clone()])
+            let (first, members) = join(members.remove(&index).unwrap_or_default());
+            (first, block(&format!("oneof {}", oneof.name()), [self.statements(options_of!(oneof)), members]))
         });
         let extension_ranges = message.extension_range.iter().map(|it| {
             let numbers = range(it.start(), it.end().saturating_sub(1), FIELD_NUMBER_MAX);
@@ -107,20 +122,22 @@ impl Printer {
         });
         let ranges = message.reserved_range.iter().map(|it| (it.start(), it.end().saturating_sub(1)));
         let extensions = self.extensions(&message.extension, &mut nested);
+        let types = self.types(&message.nested_type, &nested, &message.enum_type);
+        let [oneofs, groups, extensions, types] = arrange([oneofs.collect(), groups, extensions, types]);
         let parts = [
             self.reserved(ranges.collect(), FIELD_NUMBER_MAX, &message.reserved_name),
             self.statements(options_of!(message)),
             fields,
-            oneofs.collect(),
+            oneofs,
             groups,
             extension_ranges.collect(),
             extensions,
-            self.types(&message.nested_type, &nested, &message.enum_type),
+            types,
         ];
         block(head, parts)
     }
 
-    fn field(&self, field: &FieldDescriptorProto, is_in_oneof: bool, nested: &mut Nested<'_>) -> String {
+    fn field(&self, field: &FieldDescriptorProto, is_in_oneof: bool, nested: &mut Nested<'_>) -> Piece {
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
@@ -132,6 +149,11 @@ impl Printer {
             Type::String => quote(value.as_bytes()),
             // A descriptor holds this default with escapes.
             Type::Bytes => format!("\"{value}\""),
+            // The parser gives a large number all its digits, but reads no such integer.
+            Type::Float | Type::Double => match value.parse::<f64>() {
+                Ok(number) if number.is_finite() && number.abs() >= i64::MAX as f64 => format!("{number:e}"),
+                _ => value.clone(),
+            },
             _ => value.clone(),
         });
         let json_name = field.json_name.as_ref().map(|name| quote(name.as_bytes()));
@@ -140,22 +162,23 @@ impl Printer {
         }
         let end = format!("= {}{}", field.number(), self.brackets(all));
         if field.r#type() == Type::Group
-            && let Some(group) = field.type_name().rsplit('.').next().and_then(|name| nested.0.remove(name))
+            && let Some((index, group)) = field.type_name().rsplit('.').next().and_then(|name| nested.0.remove(name))
         {
-            return self.message(&format!("{label}group {} {end}", group.name()), group);
+            return (Some(index), self.message(&format!("{label}group {} {end}", group.name()), group));
         }
-        match nested.0.get(field.type_name()).map(|entry| (is_map_entry(entry), &entry.field[..])) {
+        let text = match nested.0.get(field.type_name()).map(|(_, entry)| (is_map_entry(entry), &entry.field[..])) {
             Some((true, [key, value])) => {
                 format!("map<{}, {}> {} {end};\n", type_of(key), type_of(value), field.name())
             }
             _ => format!("{label}{} {} {end};\n", type_of(field), field.name()),
-        }
+        };
+        (None, text)
     }
 
-    fn extensions(&self, fields: &[FieldDescriptorProto], nested: &mut Nested<'_>) -> String {
+    fn extensions(&self, fields: &[FieldDescriptorProto], nested: &mut Nested<'_>) -> Vec<Piece> {
         let extend = |fields: &[FieldDescriptorProto]| {
-            let members = fields.iter().map(|field| self.field(field, false, nested)).collect();
-            block(&format!("extend {}", fields[0].extendee()), [members])
+            let (first, members) = join(fields.iter().map(|field| self.field(field, false, nested)).collect());
+            (first, block(&format!("extend {}", fields[0].extendee()), [members]))
         };
         fields.chunk_by(|a, b| a.extendee == b.extendee).map(extend).collect()
     }
@@ -192,8 +215,10 @@ impl Printer {
         block(&format!("service {}", service.name()), [self.statements(options_of!(service)), methods.collect()])
     }
 
-    fn assignments(&self, settings: Vec<Setting>) -> Vec<String> {
-        let settings = if self.normalizes { option::normalize(settings) } else { settings };
+    fn assignments(&self, mut settings: Vec<Setting>) -> Vec<String> {
+        if self.normalizes {
+            settings.sort_by_cached_key(|(name, _)| name.concat().trim_start_matches('(').to_owned());
+        }
         let print = |value: &OptionValue| match value {
             OptionValue::List(items) if items.len() == 1 => format!("[{}]", items[0].print()),
             _ => value.print(),
@@ -213,6 +238,10 @@ impl Printer {
             _ => format!(" [\n{}]", comma_lines(all.into_iter())),
         }
     }
+}
+
+fn join(pieces: Vec<Piece>) -> Piece {
+    (pieces.iter().find_map(|(index, _)| *index), pieces.into_iter().map(|(_, text)| text).collect())
 }
 
 fn settings(options: &[UninterpretedOption]) -> Vec<Setting> {

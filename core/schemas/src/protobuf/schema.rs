@@ -8,10 +8,10 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use super::link::Linker;
-use super::{conflicts, decode, descriptor, encode, normalize, print, source};
+use super::{conflicts, decode, descriptor, encode, indexes, json, normalize, print, source};
 use crate::error::{SchemaError, ValueError, invalid};
 use crate::json::JsonStyle;
-use crate::limits::SCHEMA_BYTES_MAX;
+use crate::limits::{Budget, SCHEMA_BYTES_MAX};
 use crate::references::Dependency;
 use crate::value::Value;
 
@@ -21,15 +21,12 @@ pub struct ProtobufSchema {
     /// The file as it was written: names are not resolved, and options are not interpreted.
     source: FileDescriptorProto,
     file: FileDescriptor,
-    has_marks: bool,
 }
 
 /// A message type of a schema.
 #[derive(Clone, Debug)]
 pub struct MessageType {
     descriptor: MessageDescriptor,
-    /// Whether some names differ from their [written](conflicts::written_name) form.
-    has_marks: bool,
 }
 
 impl ProtobufSchema {
@@ -44,7 +41,6 @@ impl ProtobufSchema {
 
     fn from_text(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
         let source = source::parse(text)?;
-        let file = Linker::new(dependencies)?.finish(&source)?;
         let printed = print::file(&source, false);
         if printed.is_empty() {
             return Err(invalid("the schema defines nothing"));
@@ -52,11 +48,12 @@ impl ProtobufSchema {
         if printed.len() > SCHEMA_BYTES_MAX {
             return Err(SchemaError::TooLarge(printed.len()));
         }
+        let file = Linker::new(dependencies)?.finish(&source)?;
         if printed != text {
             source::parse(&printed)
                 .map_err(|error| error.within("the schema cannot be stored, because its text is invalid"))?;
         }
-        Ok(Self { source, has_marks: conflicts::has_marks(file.parent_pool()), file })
+        Ok(Self { source, file })
     }
 
     /// A descriptor is printed and then parsed, so that only the text is ever trusted.
@@ -79,14 +76,30 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn normalized(&self) -> String {
-        let normalized = print::file(&normalize::file(&self.source, self.file.parent_pool()), true);
+        let normalized = print::file(&normalize::file(&self.source, self.file.parent_pool(), true), true);
         // The normalized form omits the default syntax, and an empty text is not a schema.
         if normalized.is_empty() { self.text() } else { normalized }
     }
 
+    /// Returns the text with every map as `map<K, V>`, which can change the indexes of nested messages.
+    pub fn with_short_maps(&self) -> String {
+        let mut file = self.source.clone();
+        indexes::shorten_maps(&mut file);
+        print::file(&file, false)
+    }
+
+    /// Returns the normal form with every map as `map<K, V>`, if the file writes out entry types that shift the indexes
+    /// of nested messages, and no record would be misread because of it. A lookup may match by this form.
+    pub fn lookup_form(&self) -> Option<String> {
+        let mut own = self.file.parent_pool().all_messages().filter(|it| it.parent_file() == self.file);
+        let has_shifts = own.any(|it| !it.child_messages().is_sorted_by_key(|child| child.is_map_entry()));
+        (has_shifts && !indexes::are_ambiguous(&self.file))
+            .then(|| print::file(&normalize::file(&self.source, self.file.parent_pool(), false), true))
+    }
+
     /// Returns the file descriptor in base64, which clients request with `format=serialized`.
     pub fn serialized(&self) -> String {
-        if !self.has_marks {
+        if !conflicts::has_marks(self.file.parent_pool()) {
             return BASE64_STANDARD.encode(self.file.encode_to_vec());
         }
         let mut file = self.file.file_descriptor_proto().clone();
@@ -100,23 +113,33 @@ impl ProtobufSchema {
         &self.file
     }
 
+    /// A file that only has one `import public` stands for the imported file, as in Confluent's registry.
+    fn defining_file(&self) -> FileDescriptor {
+        let only_imports = self.source.message_type.is_empty() && self.source.dependency.len() == 1;
+        match self.file.public_dependencies().next() {
+            Some(imported) if only_imports => imported,
+            _ => self.file.clone(),
+        }
+    }
+
     /// Returns the message type with these [indexes](crate::wire::read_indexes).
     pub fn message_at(&self, indexes: &[usize]) -> Result<MessageType, ValueError> {
         let find = || {
             let (first, nested) = indexes.split_first()?;
-            let outermost = self.file.messages().nth(*first)?;
-            nested.iter().try_fold(outermost, |message, index| message.child_messages().nth(*index))
+            let outermost = self.defining_file().messages().nth(*first)?;
+            nested.iter().try_fold(outermost, |message, index| indexes::child(message, *index))
         };
         let descriptor = find().ok_or_else(|| ValueError::new(format!("the schema has no message at {indexes:?}")))?;
-        Ok(MessageType { descriptor, has_marks: self.has_marks })
+        Ok(MessageType { descriptor })
     }
 
     /// Returns a message type of this file by its name, with or without the package.
     pub fn message_named(&self, name: &str) -> Option<MessageType> {
-        let pool = self.file.parent_pool();
-        let qualified = format!("{}.{name}", self.file.package_name());
-        let message = pool.get_message_by_name(name).or_else(|| pool.get_message_by_name(&qualified))?;
-        (message.parent_file() == self.file).then_some(MessageType { descriptor: message, has_marks: self.has_marks })
+        let file = self.defining_file();
+        let qualified = format!("{}.{name}", file.package_name());
+        let mut found = [name, &qualified].into_iter().filter_map(|name| file.parent_pool().get_message_by_name(name));
+        let descriptor = found.find(|it| it.parent_file() == file && !it.is_map_entry())?;
+        Some(MessageType { descriptor })
     }
 }
 
@@ -132,19 +155,15 @@ impl MessageType {
         self.descriptor.path().iter().skip(1).step_by(2).map(|index| *index as usize).collect()
     }
 
-    /// Decodes a message to an object with all fields of the type, in the order of their numbers. Unknown fields are
-    /// dropped, and the entries of maps are sorted.
+    /// Decodes a message to an object with all fields of the type, in the order of their numbers. The extensions that
+    /// are set follow, as `[FULL_NAME]`. Unknown fields are dropped, and the entries of maps are sorted.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, ValueError> {
-        decode::to_value(&self.descriptor, payload)
+        decode::to_value(&self.descriptor, payload, &mut Budget::for_payload(payload))
     }
 
     /// Decodes a message to Protobuf's JSON, including the fields that have their default values.
     pub fn decode_json(&self, payload: &[u8], style: JsonStyle) -> Result<Value, ValueError> {
-        let mut json = decode::to_json(&self.descriptor, payload, style)?;
-        if self.has_marks {
-            decode::use_written_names(&self.descriptor, &mut json);
-        }
-        Ok(json)
+        json::decode(&self.descriptor, payload, style)
     }
 
     /// Appends the encoding of an object like those of [`Self::decode`]. Fields may be missing.
@@ -164,11 +183,6 @@ impl MessageType {
         out: &mut Vec<u8>,
         steps: &mut usize,
     ) -> Result<(), ValueError> {
-        if !self.has_marks {
-            return self.encode(&decode::from_json(&self.descriptor, json, steps)?, out);
-        }
-        let mut json = json.clone();
-        decode::use_linked_names(&self.descriptor, &mut json);
-        self.encode(&decode::from_json(&self.descriptor, &json, steps)?, out)
+        self.encode(&json::from_json(&self.descriptor, json, steps)?, out)
     }
 }

@@ -72,11 +72,36 @@ fn at_line(text: &str, position: usize, message: &str) -> SchemaError {
     invalid(format!("line {line}: {message}"))
 }
 
+/// Follows a statement such as `extensions 1, 5 [OPTIONS];`. The parser copies its options for each range.
+#[derive(Default)]
+struct Ranges {
+    /// The ranges after the first, within such a statement.
+    extra: Option<usize>,
+    /// The open square brackets.
+    brackets: usize,
+}
+
+impl Ranges {
+    /// Returns the additional bytes that the copies of a token take.
+    fn copies(&mut self, lexeme: &str) -> usize {
+        match (lexeme, &mut self.extra, self.brackets) {
+            ("extensions", None, _) => self.extra = Some(0),
+            (",", Some(extra), 0) => *extra += 1,
+            (";" | "{" | "}" | "=", Some(_), 0) => self.extra = None,
+            ("[", Some(_), _) => self.brackets += 1,
+            ("]", Some(_), 1..) => self.brackets -= 1,
+            _ => {}
+        }
+        if self.brackets > 0 { self.extra.unwrap_or(0) * lexeme.len() } else { 0 }
+    }
+}
+
 /// Matches the brackets before the recursive parsers see the text.
 fn validate_depth(text: &str) -> Result<(), SchemaError> {
     let mut closers = Vec::new();
     let mut position = 0;
     let mut indentation = 0;
+    let mut ranges = Ranges::default();
     for lexeme in dialect::lexemes(text) {
         match *lexeme.as_bytes() {
             // In ASCII, each of these brackets is closed by the next character but one.
@@ -91,7 +116,7 @@ fn validate_depth(text: &str) -> Result<(), SchemaError> {
             return Err(SchemaError::TooDeep);
         }
         if !lexeme.trim_ascii().is_empty() {
-            indentation += closers.len();
+            indentation += closers.len() + ranges.copies(lexeme);
         }
         position += lexeme.len();
     }
