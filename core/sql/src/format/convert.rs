@@ -2,6 +2,7 @@
 
 use bigdecimal::Signed as _;
 use tidelog_schemas::Value as Datum;
+use tidelog_schemas::protobuf::{from_json, to_json};
 
 use super::shape::{Member, Shape, find};
 use crate::error::{DataError, excerpt};
@@ -13,7 +14,8 @@ use crate::{cast, decimal};
 pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError> {
     match (datum, shape, ty) {
         (Datum::Null, ..) => Ok(Value::Null),
-        (_, Shape::Defaulted(inner) | Shape::Zeroed(inner), _) => read(datum, inner, ty),
+        (_, Shape::Recursive(message, _), SqlType::String) => Ok(Value::string(to_json(message, datum)?.to_string())),
+        (_, Shape::Defaulted(inner) | Shape::Zeroed(inner) | Shape::Recursive(_, inner), _) => read(datum, inner, ty),
         (Datum::Branch(index, inner), Shape::Union(members), _) => {
             let Some(member) = members.iter().find(|member| member.index == Some(*index)) else {
                 return Ok(Value::Null);
@@ -115,7 +117,7 @@ fn scalar(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError
 fn read_message(message: &Datum, ty: &SqlType) -> Result<Value, DataError> {
     let number = |name: &str| part(message, name).as_integer::<i64>().unwrap_or(0);
     let seconds = match (ty, part(message, "value")) {
-        (SqlType::Date, _) => return cast::date(days_from_date(number("year"), number("month"), number("day"))),
+        (SqlType::Date, _) => return read_date(["year", "month", "day"].map(number)),
         (SqlType::Decimal(..), Datum::Bytes(bytes)) => {
             return decimal::from_bytes(bytes, number("scale")).map(Value::decimal);
         }
@@ -125,10 +127,24 @@ fn read_message(message: &Datum, ty: &SqlType) -> Result<Value, DataError> {
     cast::from_integer(seconds.saturating_mul(1_000).saturating_add(number("nanos") / 1_000_000), ty)
 }
 
+/// Protobuf's dates have 0 for a part that is not known.
+fn read_date(parts @ [year, month, day]: [i64; 3]) -> Result<Value, DataError> {
+    if parts == [0; 3] {
+        return Ok(Value::Null);
+    }
+    let days = days_from_date(year, month, day);
+    let date = Civil::new(days.saturating_mul(DAY_MS));
+    if [date.year, date.month, date.day] != parts {
+        return Err(DataError::new(format!("year {year}, month {month} and day {day} are not a date")));
+    }
+    cast::date(days)
+}
+
 /// Converts to the type of the column, if that loses nothing but the precision of a DOUBLE.
 fn adapt(value: Value, ty: &SqlType) -> Result<Value, DataError> {
     match (&value, ty) {
-        (Value::Boolean(_), SqlType::Boolean)
+        (Value::Null, _)
+        | (Value::Boolean(_), SqlType::Boolean)
         | (Value::Double(_), SqlType::Double)
         | (Value::String(_), SqlType::String)
         | (Value::Bytes(_), SqlType::Bytes)
@@ -169,7 +185,8 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
             let own = SqlType::Decimal(*precision, *scale);
             write(&Value::decimal(decimal::parse(text).ok_or_else(|| cast::not_a(text, &own))?), &own, shape)?
         }
-        (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner)) => write(value, ty, inner)?,
+        (Value::String(text), _, Shape::Recursive(message, _)) => from_json(message, &Datum::from_json(text)?, &mut 0)?,
+        (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner) | Shape::Recursive(_, inner)) => write(value, ty, inner)?,
         (_, _, Shape::Wrapper(inner)) => Datum::Object(vec![("value".into(), write(value, ty, inner)?)]),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(item)) => {
             Datum::Array(items.iter().map(|it| write(it, ty, item)).collect::<Result<_, _>>()?)

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use tidelog_schemas::protobuf::meta_parameters;
 use tidelog_schemas::protobuf::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape, schema_name};
 use super::spec::Nullable;
 use crate::error::DataError;
 use crate::types::{Field, SqlType};
+
+/// The recursive types that stand for JSON.
+const FREE_FORM: [&str; 3] = ["google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Value"];
 
 pub(super) fn shape(message: &MessageDescriptor, budget: &mut Budget) -> Shape {
     budget.enter(message.full_name(), |budget| {
@@ -45,6 +49,10 @@ fn field_shape(field: &FieldDescriptor, budget: &mut Budget) -> Shape {
         });
     }
     let item = match field.kind() {
+        Kind::Message(message) if budget.encloses(message.full_name()) || FREE_FORM.contains(&message.full_name()) => {
+            let levels = Box::new(shape(&message, budget));
+            Shape::Recursive(message, levels)
+        }
         Kind::Message(message) => well_known(field, &message, budget).unwrap_or_else(|| shape(&message, budget)),
         Kind::Bool => Shape::Plain(SqlType::Boolean),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Shape::Plain(SqlType::Int),
@@ -75,13 +83,7 @@ fn well_known(field: &FieldDescriptor, message: &MessageDescriptor, budget: &mut
 
 /// Returns a number from the option `confluent.field_meta`.
 fn parameter(field: &FieldDescriptor, name: &str) -> Option<u32> {
-    let options = field.options();
-    let (_, meta) = options.extensions().find(|(extension, _)| extension.full_name() == "confluent.field_meta")?;
-    let parameters = meta.as_message()?.get_field_by_name("params")?;
-    parameters.as_list()?.iter().find_map(|entry| {
-        let text = |part: &str| Some(entry.as_message()?.get_field_by_name(part)?.as_str()?.to_owned());
-        if text("key")? == name { text("value")?.parse().ok() } else { None }
-    })
+    meta_parameters(field).into_iter().find(|(known, _)| known == name)?.1.parse().ok()
 }
 
 pub(super) fn generate(fields: &[Field], full_name: Option<&str>, nullable: Nullable) -> Result<String, DataError> {

@@ -1,6 +1,7 @@
 //! The structure of an Avro, Protobuf or JSON schema, in the terms that SQL needs.
 
 use tidelog_schemas::Name;
+use tidelog_schemas::protobuf::prost_reflect::MessageDescriptor;
 
 use crate::error::DataError;
 use crate::limits::{TYPE_DEPTH_MAX, TYPE_PARTS_MAX};
@@ -34,6 +35,8 @@ pub(super) enum Shape {
     Union(Vec<Member>),
     /// JSON of several shapes, none of which is a string. A STRING holds its text.
     Json,
+    /// A recursive Protobuf message, and its first levels. A STRING holds its JSON.
+    Recursive(MessageDescriptor, Box<Shape>),
     /// A recursive or very large type.
     Unsupported,
 }
@@ -62,7 +65,7 @@ impl Shape {
                 };
                 SqlType::Struct(members.iter().map(field).collect::<Result<_, DataError>>()?)
             }
-            Self::Json => SqlType::String,
+            Self::Json | Self::Recursive(..) => SqlType::String,
             Self::Unsupported => return Err(DataError::new("the type is recursive or too large")),
         })
     }
