@@ -57,13 +57,14 @@ const AVRO: [Key; 7] = [
     SINGLETONS,
 ];
 
-const PROTOBUF: [Key; 10] = [
+const PROTOBUF: [Key; 11] = [
+    flag("connect.meta.data", "true", "Whether new schemas keep logical types and nulls, and sinks read those types."),
     flag("enhanced.protobuf.schema.support", "false", "Whether the names of Connect's schemas have the package."),
     flag("int.for.enums", "false", "Whether enums are read as numbers."),
     flag("optional.for.nullables", "false", "Whether optional fields have the label optional, which keeps nulls."),
     flag("optional.for.proto2", "true", "Whether an absent optional field of proto2 is read as null."),
     flag("wrapper.for.nullables", "false", "Whether optional fields have wrapper types, which keep nulls."),
-    flag("wrapper.for.raw.primitives", "true", "Whether a whole key or value of a wrapper type is read as its value."),
+    flag("wrapper.for.raw.primitives", "true", "Whether a wrapper type is read as its value, at every level."),
     flag("generate.struct.for.nulls", "false", "Whether an absent field is read as its type's default."),
     flag("generate.index.for.unions", "true", "Whether the field for a oneof has its index in its name."),
     flag("flatten.unions", "false", "Whether the fields of a oneof are read as fields of its message."),

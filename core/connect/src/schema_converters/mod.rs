@@ -65,6 +65,14 @@ impl SchemaConverter {
         out: &mut Vec<u8>,
     ) -> Result<(), ConvertError> {
         let writer = self.writers.get(&self.format, topic, datum)?;
+        if let Some(former) = &writer.former {
+            match self.link.get(former, now) {
+                Ok(_) => writer.query = former.clone(),
+                Err(ConvertError::Waiting) => return Err(ConvertError::Waiting),
+                Err(ConvertError::Invalid(_)) => {}
+            }
+            writer.former = None;
+        }
         let registered = self.link.get(&writer.query, now)?;
         writer.check_subject(&registered, &mut self.link, now)?;
         Ok(writer.write(&self.format, registered, &datum.value, out)?)

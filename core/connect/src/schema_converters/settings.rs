@@ -73,10 +73,22 @@ pub(super) struct ProtobufOptions {
     pub(super) labels_optionals: bool,
     pub(super) has_proto2_nulls: bool,
     pub(super) wraps_optionals: bool,
-    pub(super) unwraps_roots: bool,
+    pub(super) unwraps: bool,
     pub(super) fills_absent_fields: bool,
     pub(super) numbers_unions: bool,
     pub(super) flattens_unions: bool,
+    pub(super) has_metadata: bool,
+    /// Whether the optional fields that are not messages get a label, unless another setting decides about nulls.
+    pub(super) labels_plain_optionals: bool,
+    /// Whether a writer stays with a schema [without metadata](Self::without_metadata) that its subject has.
+    pub(super) prefers_former_schemas: bool,
+}
+
+impl ProtobufOptions {
+    /// Returns the options that give the schemas of Confluent's converter.
+    pub(super) fn without_metadata(self) -> Self {
+        Self { has_metadata: false, labels_plain_optionals: false, ..self }
+    }
 }
 
 /// The settings that change the mapping of JSON Schema.
@@ -313,10 +325,15 @@ fn protobuf_options(settings: &Reader<'_>, shared: avro::Options) -> ProtobufOpt
         labels_optionals: settings.flag("optional.for.nullables"),
         has_proto2_nulls: settings.flag("optional.for.proto2"),
         wraps_optionals: settings.flag("wrapper.for.nullables"),
-        unwraps_roots: settings.flag("wrapper.for.raw.primitives"),
+        unwraps: settings.flag("wrapper.for.raw.primitives"),
         fills_absent_fields: settings.flag("generate.struct.for.nulls"),
         numbers_unions: settings.flag("generate.index.for.unions"),
         flattens_unions: settings.flag("flatten.unions"),
+        has_metadata: !shared.omits_metadata,
+        labels_plain_optionals: !shared.omits_metadata
+            && !settings.is_set("optional.for.nullables")
+            && !settings.flag("wrapper.for.nullables"),
+        prefers_former_schemas: !settings.is_set("connect.meta.data"),
     }
 }
 

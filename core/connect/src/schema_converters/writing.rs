@@ -92,6 +92,8 @@ pub(super) struct Writer {
     /// `None` for values without a schema, if they get one from the registry.
     own: Option<OwnSchema>,
     pub(super) query: Query,
+    /// The lookup of a schema that is used instead if the subject has it. A new id would move keys to other partitions.
+    pub(super) former: Option<Query>,
     target: Option<(Arc<Registered>, Result<Target, MappingError>)>,
 }
 
@@ -101,19 +103,25 @@ impl Writer {
         let own =
             if schema.is_none() && is_selected { None } else { Some(OwnSchema::of(format, schema.map(|it| &**it))?) };
         let subject = format.subject(topic, own.as_ref().and_then(|own| own.name.as_deref()))?;
-        let submission = || {
-            let text = own.as_ref().map_or_else(Arc::default, |own| Arc::clone(&own.text));
+        let submission = |text| {
             let mut submission = Submission::new(&subject, format.schema_type, text);
             submission.normalize = format.normalizes;
             submission
         };
+        let text = own.as_ref().map_or_else(Arc::default, |own| Arc::clone(&own.text));
+        let mut former = None;
+        if let (Some(schema), SchemaType::Protobuf, false) = (schema, format.schema_type, is_selected) {
+            let plain: Arc<str> = protobuf::file_of(schema, format.protobuf.without_metadata())?.0.into();
+            former =
+                (format.protobuf.prefers_former_schemas && plain != text).then(|| Query::LookUp(submission(plain)));
+        }
         let query = match format.selection {
-            Selection::Register => Query::Register(submission()),
-            Selection::LookUp => Query::LookUp(submission()),
+            Selection::Register => Query::Register(submission(text)),
+            Selection::LookUp => Query::LookUp(submission(text)),
             Selection::Id(id) => Query::by_id(SchemaId::Id(id), &subject),
             Selection::Latest => Query::latest(&subject),
         };
-        Ok(Self { schema: schema.cloned(), own, query, target: None })
+        Ok(Self { schema: schema.cloned(), own, query, former, target: None })
     }
 
     /// Fails if a schema that was selected by its id would bypass the subject's compatibility check.
@@ -214,7 +222,9 @@ impl OwnSchema {
             SchemaType::Protobuf => {
                 let hint = "Protobuf needs a schema, and the record has none: set auto.register.schemas=false and \
                             use.latest.version=true, or use JsonSchemaConverter";
-                let (text, name) = protobuf::file_of(schema.ok_or_else(|| MappingError::new(hint))?, format.protobuf)?;
+                let is_own = matches!(format.selection, Selection::Register | Selection::LookUp);
+                let options = if is_own { format.protobuf } else { format.protobuf.without_metadata() };
+                let (text, name) = protobuf::file_of(schema.ok_or_else(|| MappingError::new(hint))?, options)?;
                 Self { text: text.into(), name: Some(name), encoding: None }
             }
             _ => {
@@ -253,8 +263,7 @@ impl Target {
             }
             Model::Avro(_) => Self::OtherAvro(parsed.map(Box::new)),
             Model::Protobuf(file) => {
-                let named = own.and_then(|own| file.message_named(own.name.as_deref()?));
-                Self::Protobuf(named.map_or_else(|| file.message_at(&[0]), Ok).map_err(MappingError::new)?)
+                Self::Protobuf(protobuf::message_for(file, own.and_then(|own| own.name.as_deref()), schema)?)
             }
             Model::Json(model) => {
                 let (Some(schema), false) = (schema, is_own) else { return Ok(Self::Json(None)) };

@@ -24,7 +24,8 @@ fn check(line: &str) -> Vec<String> {
     let class = case["converter"].as_str().unwrap();
     let schema_type = SchemaType::from_name(class).unwrap();
     let settings = case["settings"].as_object().unwrap().iter().map(|(name, it)| (name.as_str(), it.as_str().unwrap()));
-    let mut fixture = Fixture::new(class, &settings.collect::<Vec<_>>());
+    let plain = (class == "Protobuf").then_some(("connect.meta.data", "false"));
+    let mut fixture = Fixture::new(class, &settings.chain(plain).collect::<Vec<_>>());
     let mut differences = Vec::new();
     let mut compare = |what: &str, ours: String, theirs: String| {
         differences.extend((ours != theirs).then(|| format!("{class} {} {what}:\n{ours}\n{theirs}", case["name"])));

@@ -3,5 +3,6 @@
 mod fixture;
 mod golden;
 mod mapping;
+mod protobuf;
 mod round_trip;
 mod selection;

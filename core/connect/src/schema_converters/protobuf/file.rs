@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 use tidelog_spi::mapping::{self, MappingError, PRECISION, parameter};
 use tidelog_spi::{Field, Kind, Schema};
 
-use super::known::{Logical, TAG, TYPE, WRAPPER, WRAPPERS, enum_marker, oneof_name, scrubbed};
+use super::known::{
+    Logical, META_NAME, META_PARAMETER, META_VERSION, TAG, TYPE, WRAPPER, WRAPPERS, enum_marker, oneof_name, scrubbed,
+};
 use crate::collections::sorted_distinct;
 use crate::schema_converters::settings::ProtobufOptions;
 
@@ -80,6 +82,24 @@ fn upper_camel(name: &str) -> String {
         word.get(..1).unwrap_or_default().to_uppercase() + &word.get(1..).unwrap_or_default().to_lowercase()
     };
     name.split('_').map(word).collect()
+}
+
+/// Returns the parameters of `confluent.field_meta` that keep a logical type for which Protobuf has no message.
+fn logical_type(schema: &Schema, options: ProtobufOptions) -> Vec<(String, String)> {
+    let Some(name) = &schema.name else { return Vec::new() };
+    let is_logical = match schema.kind {
+        Kind::Struct(_) => name.starts_with("io.debezium."),
+        Kind::Map(..) => false,
+        _ => Logical::of_schema(schema).is_none() && parameter(schema, enum_marker(options)).is_none(),
+    };
+    if !is_logical || !options.has_metadata {
+        return Vec::new();
+    }
+    let own = schema.parameters.iter().filter(|(key, _)| !key.starts_with("io.confluent.connect.protobuf."));
+    let mut all = vec![(META_NAME.to_owned(), name.clone())];
+    all.extend(schema.version.map(|version| (META_VERSION.to_owned(), version.to_string())));
+    all.extend(own.map(|(key, value)| (format!("{META_PARAMETER}{key}"), value.clone())));
+    all
 }
 
 /// The message that is being written.
@@ -198,6 +218,8 @@ impl Builder {
         is_in_oneof: bool,
     ) -> Result<String, MappingError> {
         let name = self.checked(name)?;
+        let is_plain = !matches!(schema.kind, Kind::Struct(_)) && Logical::of_schema(schema).is_none();
+        let keeps_null = self.options.labels_optionals || (self.options.labels_plain_optionals && is_plain);
         let (label, item) = match &schema.kind {
             Kind::Array(_) | Kind::Map(..) if is_in_oneof => {
                 return Err(MappingError::new("Protobuf does not allow an array or a map in a oneof"));
@@ -207,7 +229,7 @@ impl Builder {
             }
             Kind::Array(items) => ("repeated ", &**items),
             Kind::Map(..) => ("repeated ", schema),
-            _ if self.options.labels_optionals && schema.optional && !is_in_oneof => ("optional ", schema),
+            _ if keeps_null && schema.optional && !is_in_oneof => ("optional ", schema),
             _ => ("", schema),
         };
         let mut parameters = Vec::new();
@@ -225,10 +247,12 @@ impl Builder {
                 self.scalar(scope, item, is_in_oneof)?
             }
         };
-        let entries =
-            parameters.iter().filter(|(_, value)| value.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-'));
-        let entries: Vec<String> =
-            entries.map(|(key, value)| format!("{{ value: \"{value}\", key: \"{key}\" }}")).collect();
+        let logical = logical_type(item, self.options);
+        parameters.extend(logical.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let entry = |(key, value): &(&str, &str)| {
+            format!("{{ value: \"{}\", key: \"{}\" }}", value.as_bytes().escape_ascii(), key.as_bytes().escape_ascii())
+        };
+        let entries: Vec<String> = parameters.iter().map(entry).collect();
         let options = match &entries[..] {
             [] => String::new(),
             entries => format!(" [(confluent.field_meta) = {{ params: [{}] }}]", entries.join(", ")),

@@ -19,6 +19,12 @@ pub(super) const TYPE: &str = "io.confluent.connect.protobuf.Type";
 /// The parameter of a member of a oneof that has a wrapper type.
 pub(super) const WRAPPER: &str = "io.confluent.connect.protobuf.Wrapper";
 
+/// The parameters of `confluent.field_meta` with the name and the version of a logical type, and the start of those
+/// with its own parameters. Confluent's converter ignores them.
+pub(super) const META_NAME: &str = "connect.name";
+pub(super) const META_VERSION: &str = "connect.version";
+pub(super) const META_PARAMETER: &str = "connect.parameters.";
+
 /// The messages of `google/protobuf/wrappers.proto` in their order, each with the type of its value.
 pub(super) const WRAPPERS: [(&str, &str); 9] = [
     ("DoubleValue", "double"),

@@ -3,8 +3,9 @@
 mod file;
 mod known;
 mod read;
+mod recursion;
 mod write;
 
 pub(super) use file::file_of;
 pub(super) use read::Reader;
-pub(super) use write::to_message;
+pub(super) use write::{message_for, to_message};

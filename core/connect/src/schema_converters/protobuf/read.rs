@@ -6,12 +6,16 @@ use tidelog_schemas::Value as Proto;
 use tidelog_schemas::protobuf::prost_reflect::{
     EnumDescriptor, FieldDescriptor, Kind as ProtoKind, MessageDescriptor, Value as Reflected,
 };
-use tidelog_schemas::protobuf::{value_named, written_name};
+use tidelog_schemas::protobuf::{meta_parameters, value_named, written_name};
 use tidelog_spi::mapping::{GENERAL_UNION, MappingError, PRECISION, set_parameter};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Datum, Field, Kind, Schema, Value};
 
-use super::known::{Logical, TAG, TYPE, UNION_PREFIX, WRAPPER, WRAPPERS, enum_marker};
+use super::known::{
+    Logical, META_NAME, META_PARAMETER, META_VERSION, TAG, TYPE, UNION_PREFIX, WRAPPER, WRAPPERS, enum_marker,
+};
+use super::recursion::Endless;
+use crate::schema_converters::extent::{Extent, KEPT_BYTES_MAX, Latest};
 use crate::schema_converters::settings::ProtobufOptions;
 
 /// How to convert the values of one Connect schema. It has the shape of that schema.
@@ -36,11 +40,22 @@ struct Member {
     absent: Proto,
 }
 
+type Mapped = (Arc<Schema>, Shape);
+
 /// Reads the messages of one type.
 #[derive(Debug)]
-pub(in crate::schema_converters) struct Reader {
-    schema: Arc<Schema>,
-    shape: Shape,
+pub(in crate::schema_converters) struct Reader(Shapes);
+
+#[derive(Debug)]
+enum Shapes {
+    Fixed(Mapped),
+    /// Each record gets a schema that is as deep as its value.
+    Recursive {
+        message: MessageDescriptor,
+        options: ProtobufOptions,
+        endless: Endless,
+        latest: Latest<Arc<Mapped>>,
+    },
 }
 
 impl Reader {
@@ -50,23 +65,35 @@ impl Reader {
         options: ProtobufOptions,
         budget: &mut Budget,
     ) -> Result<Self, MappingError> {
-        let mut mapper = Mapper { options, budget, enclosing: Vec::new() };
-        let (schema, shape) = match wrapped_kind(message) {
-            Some(kind) if options.unwraps_roots => (Schema::new(kind), Shape::Wrapper),
-            _ => mapper.message(message)?,
-        };
-        Ok(Self { schema: Arc::new(schema), shape })
+        let endless = Endless::of(message);
+        Ok(Self(match wrapped_kind(message) {
+            Some(kind) if options.unwraps => Shapes::Fixed((Arc::new(Schema::new(kind)), Shape::Wrapper)),
+            _ if endless.contains(message) => {
+                budget.charge(KEPT_BYTES_MAX)?;
+                Shapes::Recursive { message: message.clone(), options, endless, latest: Latest::new() }
+            }
+            _ => Shapes::Fixed(Mapper { options, budget, endless: &endless, depth: 0 }.root(message, None)?),
+        }))
     }
 
     pub(in crate::schema_converters) fn read(
-        &self,
-        message: &Proto,
+        &mut self,
+        value: &Proto,
         budget: &mut Budget,
     ) -> Result<Datum, MappingError> {
-        Ok(Datum {
-            schema: Some(Arc::clone(&self.schema)),
-            value: convert(&self.shape, message, &self.schema, budget)?,
-        })
+        let mut read = |(schema, shape): &Mapped| {
+            Ok(Datum { schema: Some(Arc::clone(schema)), value: convert(shape, value, schema, budget)? })
+        };
+        match &mut self.0 {
+            Shapes::Fixed(mapped) => read(mapped),
+            Shapes::Recursive { message, options, endless, latest } => {
+                let mut extent = Extent::default();
+                endless.measure(message, value, &mut extent)?;
+                read(&*latest.get(extent, |extent, budget| {
+                    Mapper { options: *options, budget, endless, depth: 0 }.root(message, Some(extent)).map(Arc::new)
+                })?)
+            }
+        }
     }
 }
 
@@ -180,15 +207,17 @@ fn scalar_kind(kind: &ProtoKind) -> (Kind, Option<&'static str>) {
 }
 
 /// Returns a parameter of a field's option `confluent.field_meta`.
-fn meta_parameter(field: &FieldDescriptor, name: &str) -> Option<String> {
-    let options = field.options();
-    let (_, meta) = options.extensions().find(|(extension, _)| extension.full_name() == "confluent.field_meta")?;
-    let text = |entry: &Reflected, part| Some(entry.as_message()?.get_field_by_name(part)?.as_str()?.to_owned());
-    match &*meta.as_message()?.get_field_by_name("params")? {
-        Reflected::List(entries) => text(entries.iter().find(|it| text(it, "key").as_deref() == Some(name))?, "value"),
-        Reflected::Map(entries) => Some(entries.iter().find(|it| it.0.as_str() == Some(name))?.1.as_str()?.to_owned()),
-        _ => None,
-    }
+fn meta_parameter<'a>(meta: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    meta.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+}
+
+/// Gives a schema the logical type that the converter has written into the option.
+fn restore_logical_type(schema: &mut Schema, meta: &[(String, String)]) {
+    let Some(name) = meta_parameter(meta, META_NAME) else { return };
+    schema.name = Some(name.to_owned());
+    schema.version = meta_parameter(meta, META_VERSION).and_then(|version| version.parse().ok());
+    let own = meta.iter().filter_map(|(key, it)| Some((key.strip_prefix(META_PARAMETER)?.to_owned(), it.clone())));
+    schema.parameters.extend(own);
 }
 
 fn default_of(field: &FieldDescriptor) -> Proto {
@@ -230,8 +259,8 @@ fn lower_underscore(name: &str) -> String {
 struct Mapper<'a> {
     options: ProtobufOptions,
     budget: &'a mut Budget,
-    /// The messages that are being mapped.
-    enclosing: Vec<MessageDescriptor>,
+    endless: &'a Endless,
+    depth: usize,
 }
 
 impl Mapper<'_> {
@@ -239,24 +268,33 @@ impl Mapper<'_> {
         if self.options.is_enhanced { full_name } else { full_name.rsplit('.').next().unwrap_or_default() }.to_owned()
     }
 
-    fn enter(&mut self, message: &MessageDescriptor) -> Result<(), MappingError> {
-        if self.enclosing.contains(message) {
-            return Err(MappingError::recursive(message.full_name()));
-        }
-        self.enclosing.push(message.clone());
-        MappingError::check_depth(self.enclosing.len())
+    fn root(mut self, message: &MessageDescriptor, extent: Option<&Extent>) -> Result<Mapped, MappingError> {
+        self.message(message, extent).map(|(schema, shape)| (Arc::new(schema), shape))
+    }
+
+    fn enter(&mut self) -> Result<(), MappingError> {
+        self.depth += 1;
+        MappingError::check_depth(self.depth)
     }
 
     /// The oneofs come first, and then the other fields in the order of the file.
-    fn message(&mut self, message: &MessageDescriptor) -> Result<(Schema, Shape), MappingError> {
-        self.enter(message)?;
+    fn message(
+        &mut self,
+        message: &MessageDescriptor,
+        extent: Option<&Extent>,
+    ) -> Result<(Schema, Shape), MappingError> {
+        let name = Some(self.name(message.full_name()));
+        if extent.is_none() && self.endless.contains(message) {
+            return Ok((Schema { name, ..Schema::new(Kind::Struct(Vec::new())) }, Shape::Struct(Vec::new())));
+        }
+        self.enter()?;
         let numbers: Vec<u32> = message.fields().map(|field| field.number()).collect();
         let declared = message.descriptor_proto().field.iter().filter_map(|it| message.get_field(it.number() as u32));
         let declared: Vec<FieldDescriptor> = declared.collect();
         let oneof_of = |field: &FieldDescriptor| field.containing_oneof().filter(|oneof| !oneof.is_synthetic());
         let mut all = Vec::new();
         for (index, oneof) in message.oneofs().enumerate().filter(|(_, oneof)| !oneof.is_synthetic()) {
-            let members = oneof.fields().map(|field| self.member(&field, &numbers, true));
+            let members = oneof.fields().map(|field| self.member(&field, &numbers, true, extent));
             let members = members.collect::<Result<Vec<_>, _>>()?;
             if self.options.flattens_unions {
                 all.extend(members);
@@ -275,11 +313,10 @@ impl Mapper<'_> {
             all.push((Field { name, schema: Arc::new(schema) }, member));
         }
         for field in declared.iter().filter(|field| oneof_of(field).is_none()) {
-            all.push(self.member(field, &numbers, false)?);
+            all.push(self.member(field, &numbers, false, extent)?);
         }
-        self.enclosing.pop();
+        self.depth -= 1;
         let (fields, members) = all.into_iter().unzip();
-        let name = Some(self.name(message.full_name()));
         Ok((Schema { name, ..Schema::new(Kind::Struct(fields)) }, Shape::Struct(members)))
     }
 
@@ -289,8 +326,9 @@ impl Mapper<'_> {
         field: &FieldDescriptor,
         numbers: &[u32],
         is_in_oneof: bool,
+        extent: Option<&Extent>,
     ) -> Result<(Field, Member), MappingError> {
-        let (schema, shape) = self.field(field, is_in_oneof).map_err(|error| error.within(field.name()))?;
+        let (schema, shape) = self.field(field, is_in_oneof, extent).map_err(|error| error.within(field.name()))?;
         let is_null = is_in_oneof || (self.is_nullable(field) && !self.options.fills_absent_fields);
         let absent = if is_null { Proto::Null } else { default_of(field) };
         let member = Member { position: numbers.binary_search(&field.number()).ok(), shape, absent };
@@ -303,9 +341,18 @@ impl Mapper<'_> {
         field.supports_presence() && (has_label || field.kind().as_message().is_some())
     }
 
-    fn field(&mut self, field: &FieldDescriptor, is_in_oneof: bool) -> Result<(Arc<Schema>, Shape), MappingError> {
+    /// `extent` is that of the field's message.
+    fn field(
+        &mut self,
+        field: &FieldDescriptor,
+        is_in_oneof: bool,
+        extent: Option<&Extent>,
+    ) -> Result<Mapped, MappingError> {
+        let meta = meta_parameters(field);
         let (mut schema, mut shape) = match field.kind() {
-            ProtoKind::Message(message) => self.nested(field, &message)?,
+            ProtoKind::Message(message) => {
+                self.nested(field, &message, &meta, Extent::at(extent, field.number() as usize))?
+            }
             ProtoKind::Enum(enumeration) => (self.enumeration(&enumeration), Shape::Enum(enumeration)),
             kind => {
                 let (kind, name) = scalar_kind(&kind);
@@ -314,14 +361,17 @@ impl Mapper<'_> {
             }
         };
         if schema.kind == Kind::Int32 && schema.name.is_none() {
-            match meta_parameter(field, "connect.type").as_deref() {
+            match meta_parameter(&meta, "connect.type") {
                 Some("int8") => schema.kind = Kind::Int8,
                 Some("int16") => schema.kind = Kind::Int16,
                 _ => {}
             }
         }
+        if self.options.has_metadata && matches!(shape, Shape::Scalar | Shape::Wrapper | Shape::Struct(_)) {
+            restore_logical_type(&mut schema, &meta);
+        }
         schema.optional |= !matches!(shape, Shape::Scalar);
-        if is_in_oneof && matches!(shape, Shape::Wrapper) {
+        if is_in_oneof && self.options.wraps_optionals && matches!(shape, Shape::Wrapper) {
             set_parameter(&mut schema, WRAPPER, "true");
         }
         if field.is_list() && !matches!(shape, Shape::Map(_)) {
@@ -341,24 +391,31 @@ impl Mapper<'_> {
         &mut self,
         field: &FieldDescriptor,
         message: &MessageDescriptor,
+        meta: &[(String, String)],
+        extent: Option<&Extent>,
     ) -> Result<(Schema, Shape), MappingError> {
         if let Some(logical) = Logical::of_message(message.full_name()) {
             let mut schema = logical.schema();
             if logical == Logical::Decimal {
-                let number = |name| meta_parameter(field, name).filter(|text| text.parse::<i32>().is_ok());
+                let number = |name| meta_parameter(meta, name).filter(|it| it.parse::<i32>().is_ok()).map(String::from);
                 set_parameter(&mut schema, "scale", number("scale").unwrap_or_else(|| "0".to_owned()));
                 schema.parameters.extend(number("precision").map(|precision| (PRECISION.to_owned(), precision)));
             }
             return Ok((schema, Shape::Logical(logical)));
         }
-        if let (Some(kind), true) = (wrapped_kind(message), self.options.wraps_optionals) {
+        if let (Some(kind), true) = (wrapped_kind(message), self.options.wraps_optionals || self.options.unwraps) {
             return Ok((Schema::new(kind), Shape::Wrapper));
         }
-        let Some([key, value]) = entry_fields(field, message) else { return self.message(message) };
-        self.enter(message)?;
-        let (keys, key_shape) = self.field(&key, false)?;
-        let (values, value_shape) = self.field(&value, false)?;
-        self.enclosing.pop();
+        // Entries that are written out can hold a list of themselves.
+        let has_end =
+            |[_, value]: &[FieldDescriptor; 2]| extent.is_some() || !value.is_list() || !self.endless.contains(message);
+        let Some([key, value]) = entry_fields(field, message).filter(has_end) else {
+            return self.message(message, extent);
+        };
+        self.enter()?;
+        let (keys, key_shape) = self.field(&key, false, extent)?;
+        let (values, value_shape) = self.field(&value, false, extent)?;
+        self.depth -= 1;
         let own_name = self.name(message.full_name());
         let package = own_name.strip_suffix(message.name()).unwrap_or_default();
         let name = format!("{package}{}", lower_underscore(message.name().trim_end_matches("Entry")));

@@ -2,12 +2,33 @@
 //! was derived from the value's schema or any registered one.
 
 use tidelog_schemas::protobuf::prost_reflect::{FieldDescriptor, Kind as ProtoKind, MessageDescriptor};
+use tidelog_schemas::protobuf::{MessageType, ProtobufSchema, written_name};
 use tidelog_schemas::{Name, Value as Proto};
 use tidelog_spi::mapping::{MappingError, field_value, fields_of};
 use tidelog_spi::{Kind, Schema, Value};
 
 use super::known::{Logical, oneof_name, scrubbed};
 use crate::schema_converters::settings::ProtobufOptions;
+
+/// Returns the message of a registered file that a struct with this name and schema is written as.
+pub(in crate::schema_converters) fn message_for(
+    file: &ProtobufSchema,
+    name: Option<&str>,
+    schema: Option<&Schema>,
+) -> Result<MessageType, MappingError> {
+    let first = file.message_at(&[0]).map_err(MappingError::new);
+    let Some(name) = name else { return first };
+    // A sink's struct for a nested message has only the last part of its name.
+    let nested = || {
+        let Kind::Struct(fields) = &schema?.kind else { return None };
+        let first = first.as_ref().ok()?.descriptor();
+        let fits =
+            fields.iter().all(|it| oneof_name(&it.schema).is_some() || first.get_field_by_name(&it.name).is_some());
+        let mut all = first.parent_pool().all_messages().filter(|it| it.name() == name);
+        if fits { None } else { all.find_map(|it| file.message_named(it.full_name())) }
+    };
+    file.message_named(name).or_else(nested).map_or(first, Ok)
+}
 
 pub(in crate::schema_converters) fn to_message(
     message: &MessageDescriptor,
@@ -80,7 +101,9 @@ impl Converter {
         if *value == Value::Null {
             return Ok(());
         }
-        let field = message.get_field_by_name(&scrubbed(name, self.options));
+        let wanted = scrubbed(name, self.options);
+        let field = message.get_field_by_name(&wanted);
+        let field = field.or_else(|| message.fields().find(|it| written_name(it.name()) == wanted));
         let field =
             field.ok_or_else(|| MappingError::new(format!("message {} has no such field", message.full_name())));
         let converted = field.and_then(|field| Ok((field.name().into(), self.field(&field, value, schema)?)));
