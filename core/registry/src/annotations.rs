@@ -61,6 +61,27 @@ pub(crate) fn has_rules(rule_set: &Json) -> bool {
     lists.any(|rules| rules.as_array().is_some_and(|rules| !rules.is_empty()))
 }
 
+const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+
+/// Adds the rules of `later`, which replace those with the same name.
+pub(crate) fn merge_rules(mut earlier: Json, later: Json) -> Json {
+    for (name, value) in later.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        match (&mut earlier[name], value) {
+            (Json::Array(rules), Json::Array(new)) => {
+                rules.retain(|rule| new.iter().all(|it| it["name"] != rule["name"]));
+                rules.extend_from_slice(new);
+            }
+            (own, _) => own.clone_from(value),
+        }
+    }
+    earlier
+}
+
+/// Returns whether a rule set has a rule with this type, such as `ENCRYPT`.
+pub(crate) fn has_rule_of_type(rule_set: &Json, name: &str) -> bool {
+    RULE_LISTS.iter().filter_map(|list| rule_set[list].as_array()).flatten().any(|rule| rule["type"] == name)
+}
+
 /// Returns the bytes that Confluent's registry adds to the hash of a schema.
 pub(crate) fn hashed(metadata: Option<&Metadata>, rule_set: Option<&Json>) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -72,7 +93,7 @@ pub(crate) fn hashed(metadata: Option<&Metadata>, rule_set: Option<&Json>) -> Ve
     }
     if let Some(rule_set) = rule_set {
         bytes.push(1);
-        let lists = ["migrationRules", "domainRules", "encodingRules"].map(|name| rule_set[name].as_array());
+        let lists = RULE_LISTS.map(|name| rule_set[name].as_array());
         for rule in lists.into_iter().flatten().flatten() {
             let keys = ["name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure"];
             keys.into_iter().chain(["disabled"]).for_each(|key| append(&rule[key], &mut bytes));

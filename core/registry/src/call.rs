@@ -98,6 +98,8 @@ pub struct Call {
     query: Vec<(String, String)>,
     pub(crate) body: Json,
     pub(crate) accepts_new_members: bool,
+    /// Whether a registration may add a version.
+    pub(crate) may_add: bool,
 }
 
 impl Call {
@@ -130,9 +132,30 @@ impl Call {
             _ => subject::qualify(subject, context.as_deref().unwrap_or(DEFAULT_CONTEXT)),
         };
         let body = if matches!(method, "POST" | "PUT") { parse_body(request.body)? } else { Json::Null };
-        let call = Self { endpoint, subject, context, query, body, accepts_new_members: request.accepts_new_members };
+        let accepts_new_members = request.accepts_new_members;
+        let call = Self { endpoint, subject, context, query, body, accepts_new_members, may_add: true };
         call.validate_subject()?;
+        call.validate_query()?;
         Ok(call)
+    }
+
+    fn validate_query(&self) -> Outcome<()> {
+        for (name, least) in [("offset", 0), ("limit", i64::MIN)] {
+            let is_valid = |value: &str| value.is_empty() || value.parse::<i64>().is_ok_and(|number| number >= least);
+            if let Some(value) = self.parameters(name).find(|value| !is_valid(value)) {
+                return Err(Response::error(400, format!("Invalid {name} '{value:.40}': use a number from 0.")));
+            }
+        }
+        if self.endpoint == Endpoint::ByMetadata && self.parameters("key").count() != self.parameters("value").count() {
+            return Err(Response::error(400, "The query needs one value for each key."));
+        }
+        Ok(())
+    }
+
+    /// Turns a registration into a call that needs no right: it succeeds only if the subject already has the schema.
+    /// Serializers register each import of their schema, even one that an administrator has registered for them.
+    pub fn without_change(self) -> Option<Self> {
+        (self.endpoint == Endpoint::Register).then_some(Self { may_add: false, ..self })
     }
 
     fn validate_subject(&self) -> Outcome<()> {
@@ -157,7 +180,7 @@ impl Call {
     /// Returns what the call changes, unless it only reads.
     pub fn change(&self) -> Option<Change<'_>> {
         let name = match self.endpoint {
-            Endpoint::Register => "RegisterSchema",
+            Endpoint::Register if self.may_add => "RegisterSchema",
             Endpoint::DeleteSubject => "DeleteSubject",
             Endpoint::DeleteVersion(_) => "DeleteSchemaVersion",
             Endpoint::DeleteContext => "DeleteSchemaContext",

@@ -14,13 +14,15 @@
 //! # Hosting it
 //!
 //! The host turns an HTTP request into a [`Call`], checks that the caller has its [`Right`], and passes it to
-//! [`Registry::step`]. Every request gets one [`Effect::Respond`] within the [timeout](Settings::timeout).
+//! [`Registry::step`]. Every request gets one [`Effect::Respond`] within the [timeout](Settings::timeout), plus the
+//! time of its own computations. A host with threads [runs those](Settings::has_jobs) beside the registry.
 //!
 //! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 
 mod annotations;
 mod api;
 mod call;
+mod jobs;
 mod parsed;
 mod record;
 mod registry;
@@ -28,7 +30,9 @@ mod replay;
 mod response;
 mod state;
 mod subject;
+mod work;
 
 pub use call::{BODY_BYTES_MAX, Call, Change, Request, Right};
+pub use jobs::{FinishedJob, Job};
 pub use registry::{DEFAULT_TOPIC, Effect, Input, Registry, Settings, Status};
 pub use response::{CONTENT_TYPE, Response};

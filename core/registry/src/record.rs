@@ -89,6 +89,22 @@ impl Content {
         Guid::of(&self.text, &self.references, &annotations::hashed(self.metadata.as_ref(), self.rule_set.as_ref()))
     }
 
+    /// Returns whether the text may tag one of its types or fields.
+    pub(crate) fn has_inline_tags(&self) -> bool {
+        self.text.contains("confluent:tags") || self.text.contains("_meta)") && self.text.contains("tags")
+    }
+
+    /// Returns whether a `.proto` file may declare or use an extension.
+    pub(crate) fn has_extensions(&self) -> bool {
+        let is_foreign = |option: &str| !option.trim_start_matches('.').starts_with("confluent.");
+        self.text.lines().map(str::trim_start).any(|line| {
+            let option = line.split_once("option (").or_else(|| line.split_once("[(")).map(|(_, option)| option);
+            line.starts_with("extend ")
+                || line.starts_with("extensions ")
+                || option.or_else(|| line.strip_prefix('(')).is_some_and(is_foreign)
+        })
+    }
+
     /// Returns the members that records and responses have in common.
     pub(crate) fn to_json(&self) -> Map<String, Json> {
         let reference = |it: &Reference| json!({ "name": it.name, "subject": it.subject, "version": it.version });

@@ -16,10 +16,11 @@ use tidelog_schemas::Level;
 
 use crate::api::{self, Context, Decision};
 use crate::call::Call;
-use crate::parsed::Parser;
+use crate::jobs::{FinishedJob, Job, Jobs, Pending};
 use crate::replay::Replay;
 use crate::response::{Response, code};
 use crate::state::State;
+use crate::work::{Tasks, Work};
 
 /// The topic of Confluent's registry.
 pub const DEFAULT_TOPIC: &str = "_schemas";
@@ -41,13 +42,16 @@ pub struct Settings {
     pub compatibility: Level,
     /// How long a request may wait for the brokers.
     pub timeout: Duration,
+    /// Whether the host calls [`Registry::take_job`]. Otherwise a step takes as long as the schemas that it parses.
+    pub has_jobs: bool,
 }
 
 impl Settings {
     /// Returns the defaults.
     pub fn new(client: client::Config) -> Self {
         let topic = DEFAULT_TOPIC.to_owned();
-        Self { client, topic, replicas: None, compatibility: Level::default(), timeout: Duration::from_secs(15) }
+        let timeout = Duration::from_secs(15);
+        Self { client, topic, replicas: None, compatibility: Level::default(), timeout, has_jobs: false }
     }
 }
 
@@ -61,6 +65,8 @@ pub enum Input {
     Net(client::Input),
     /// A request, with a number that the host chooses.
     Request(u64, Call),
+    /// The result of [`Job::run`].
+    Finished(FinishedJob),
 }
 
 /// Work for the host.
@@ -108,13 +114,6 @@ pub struct Status {
     pub aborted_writes: u64,
 }
 
-#[derive(Debug)]
-struct Pending {
-    id: u64,
-    call: Call,
-    deadline: Instant,
-}
-
 /// A request whose response holds if the current write commits.
 #[derive(Debug)]
 struct Decided {
@@ -133,7 +132,7 @@ pub struct Registry {
     store: Store,
     replay: Replay,
     state: State,
-    parser: Parser,
+    jobs: Jobs,
     /// The requests that wait for the reader, for the next write, and for the outcome of the current one.
     reading: VecDeque<(Pending, Ticket)>,
     queued: VecDeque<Pending>,
@@ -165,7 +164,7 @@ impl Registry {
             replay: Replay::new(settings.client.mutants),
             settings,
             state: State::default(),
-            parser: Parser::default(),
+            jobs: Jobs::default(),
             reading: VecDeque::new(),
             queued: VecDeque::new(),
             writing: Vec::new(),
@@ -190,12 +189,19 @@ impl Registry {
                 self.store.link.on_net(now, &event, &mut |effect| out.push(Effect::Net(effect)));
             }
             Input::Request(id, call) => {
-                if let Some(response) = self.respond_at_once(&call) {
+                let deadline = now.mono + self.settings.timeout;
+                let request = Pending { id, call, deadline, work: Work::default(), is_current: false };
+                if let Some(response) = self.admit(request) {
                     return out.push(Effect::Respond(id, response));
                 }
-                let request = Pending { id, call, deadline: now.mono + self.settings.timeout };
-                self.reading.push_back((request, self.store.table.read_to(End::Stable)));
             }
+            Input::Finished(job) => match self.jobs.finish(now.mono, job) {
+                Some(request) if request.is_current => self.serve(request, out),
+                Some(request @ Pending { id, .. }) => {
+                    out.extend(self.admit(request).map(|response| Effect::Respond(id, response)))
+                }
+                None => {}
+            },
         }
         loop {
             self.advance(now.mono, out);
@@ -207,23 +213,46 @@ impl Registry {
         out.extend(self.deadline().map(Effect::WakeAt));
     }
 
-    fn decide(&mut self, call: &Call) -> Decision {
-        let default_level = self.settings.compatibility;
-        api::decide(&mut Context { state: &self.state, parser: &mut self.parser, default_level }, call)
+    /// Returns a computation to run on another thread. Call it after each step until it returns `None`. Only a few jobs
+    /// are out at a time.
+    pub fn take_job(&mut self, now: Now) -> Option<Job> {
+        self.jobs.start(now.mono)
     }
 
-    fn respond_at_once(&mut self, call: &Call) -> Option<Response> {
-        if call.is_lookup_by_id() && self.status.is_loaded && api::has_exact_match(&self.state, call) {
-            let response = self.decide(call).response;
-            if response.status == 200 {
-                return Some(response);
+    /// Returns the decision on a request, or the tasks that the host must run first.
+    fn decide(&mut self, Pending { call, work, .. }: &mut Pending) -> Result<Decision, Tasks> {
+        let default_level = self.settings.compatibility;
+        loop {
+            let decision = api::decide(&mut Context { state: &self.state, work, default_level }, call);
+            match work.take_tasks() {
+                None => return Ok(decision),
+                Some(tasks) if self.settings.has_jobs => return Err(tasks),
+                Some(tasks) => tasks.run(&mut self.jobs.parser),
             }
         }
-        if self.settings.client.mutants.planted(Mutant::RegistryMissNotCaughtUp) && call.is_lookup_by_id() {
-            return Some(self.decide(call).response);
+    }
+
+    /// Returns the response to a request that needs no broker, or else lets the request wait.
+    fn admit(&mut self, mut request: Pending) -> Option<Response> {
+        let accepts_miss = self.settings.client.mutants.planted(Mutant::RegistryMissNotCaughtUp);
+        let call = &request.call;
+        if call.is_lookup_by_id() && (accepts_miss || self.status.is_loaded && api::has_exact_match(&self.state, call))
+        {
+            match self.decide(&mut request) {
+                Ok(Decision { response, .. }) if response.status == 200 || accepts_miss => return Some(response),
+                Ok(_) => {}
+                Err(tasks) => {
+                    self.jobs.add(request, tasks);
+                    return None;
+                }
+            }
         }
-        let is_full = self.reading.len() + self.queued.len() >= PENDING_MAX;
-        is_full.then(|| Response::error(503, "Too many requests wait for the brokers: try again."))
+        if self.reading.len() + self.queued.len() + self.jobs.waiting().count() >= PENDING_MAX {
+            return Some(Response::error(503, "Too many requests are waiting: try again."));
+        }
+        request.is_current = true;
+        self.reading.push_back((request, self.store.table.read_to(End::Stable)));
+        None
     }
 
     fn advance(&mut self, now: Instant, out: &mut Vec<Effect>) {
@@ -278,10 +307,14 @@ impl Registry {
     }
 
     /// Responds to a request, or queues it for a write. The state is current, unless the table has stopped.
-    fn serve(&mut self, request: Pending, out: &mut Vec<Effect>) {
-        let Decision { response, edits } = self.decide(&request.call);
-        // `tidelog schema copy` rescues the state in memory, and must learn which subjects have no config.
-        let is_missing = || response.status == 404 && !response.has_code(code::CONFIG_NOT_FOUND);
+    fn serve(&mut self, mut request: Pending, out: &mut Vec<Effect>) {
+        let Decision { response, edits } = match self.decide(&mut request) {
+            Ok(decision) => decision,
+            Err(tasks) => return self.jobs.add(request, tasks),
+        };
+        // `tidelog schema copy` rescues the state in memory, and must learn which subjects have no settings.
+        let is_unset = || response.has_code(code::CONFIG_NOT_FOUND) || response.has_code(code::MODE_NOT_FOUND);
+        let is_missing = || response.status == 404 && !is_unset();
         let is_unsure = self.store.table.error().is_some() && (is_missing() || !self.status.is_loaded);
         match &self.read_only {
             Some(why) if is_unsure || !edits.is_empty() => {
@@ -300,9 +333,15 @@ impl Registry {
         let mut undo = Vec::new();
         let mut bytes = 0;
         while bytes < WRITE_BYTES_MAX
-            && let Some(request) = self.queued.pop_front()
+            && let Some(mut request) = self.queued.pop_front()
         {
-            let Decision { response, edits } = self.decide(&request.call);
+            let Decision { response, edits } = match self.decide(&mut request) {
+                Ok(decision) => decision,
+                Err(tasks) => {
+                    self.jobs.add(request, tasks);
+                    continue;
+                }
+            };
             if edits.is_empty() && undo.is_empty() {
                 out.push(Effect::Respond(request.id, response));
                 continue;
@@ -346,25 +385,26 @@ impl Registry {
         }
     }
 
-    /// Each queue is in the order of its deadlines.
     fn expire(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let mut fail = |request: &Pending, what: &str| {
-            let message = format!("The request timed out, and {what}: {}.", self.store.obstacle());
-            out.push(Effect::Respond(request.id, Response::error(code::TIMEOUT, message)));
+        let mut is_kept = |request: &Pending, what: &str, why: Option<&str>| {
+            if request.deadline <= now {
+                let why = why.map_or_else(|| self.store.obstacle(), str::to_owned);
+                let message = format!("The request timed out, and {what}: {why}.");
+                out.push(Effect::Respond(request.id, Response::error(code::TIMEOUT, message)));
+            }
+            request.deadline > now
         };
-        let count = self.reading.partition_point(|(request, _)| request.deadline <= now);
-        self.reading.drain(..count).for_each(|(request, _)| fail(&request, "changed nothing"));
-        let count = self.queued.partition_point(|request| request.deadline <= now);
-        self.queued.drain(..count).for_each(|request| fail(&request, "changed nothing"));
-        let count = self.writing.partition_point(|decided| decided.request.deadline <= now);
-        self.writing.drain(..count).for_each(|decided| fail(&decided.request, "may still take effect"));
+        self.reading.retain(|(request, _)| is_kept(request, "changed nothing", None));
+        self.queued.retain(|request| is_kept(request, "changed nothing", None));
+        self.writing.retain(|decided| is_kept(&decided.request, "may still take effect", None));
+        self.jobs
+            .retain_waiting(|request| is_kept(request, "changed nothing", Some("other schemas are being checked")));
     }
 
     fn deadline(&self) -> Option<Instant> {
         let Store { table, link, .. } = &self.store;
-        let requests =
-            [self.reading.front().map(|it| &it.0), self.queued.front(), self.writing.first().map(|it| &it.request)];
-        let own = requests.into_iter().flatten().map(|request| request.deadline);
+        let requests = self.reading.iter().map(|it| &it.0).chain(&self.queued).chain(self.jobs.waiting());
+        let own = requests.chain(self.writing.iter().map(|it| &it.request)).map(|request| request.deadline);
         [self.store.deadline(), table.deadline(), table.link.deadline(), link.deadline()]
             .into_iter()
             .flatten()

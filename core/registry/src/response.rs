@@ -28,6 +28,18 @@ impl Response {
         Self { status: status as u16, body: json!({ "error_code": code, "message": message.to_string() }).to_string() }
     }
 
+    /// Adds a member to an error.
+    pub(crate) fn with(self, name: &str, value: impl Into<Json>) -> Self {
+        let mut body: Json = serde_json::from_str(&self.body).unwrap_or_default();
+        body[name] = value.into();
+        Self { body: body.to_string(), ..self }
+    }
+
+    pub(crate) fn message(&self) -> String {
+        let body: Json = serde_json::from_str(&self.body).unwrap_or_default();
+        body["message"].as_str().unwrap_or_default().to_owned()
+    }
+
     pub(crate) fn has_code(&self, code: u32) -> bool {
         serde_json::from_str::<Json>(&self.body).is_ok_and(|body| body["error_code"] == code)
     }
@@ -37,6 +49,7 @@ impl Response {
 pub(crate) type Outcome<T> = Result<T, Response>;
 
 pub(crate) mod code {
+    pub(crate) const DENIED: u32 = 40301;
     pub(crate) const SUBJECT_NOT_FOUND: u32 = 40401;
     pub(crate) const VERSION_NOT_FOUND: u32 = 40402;
     pub(crate) const SCHEMA_NOT_FOUND: u32 = 40403;

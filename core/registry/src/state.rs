@@ -173,6 +173,12 @@ impl State {
         from.map_while(|(key, _)| if let Key::Context(context) = key { Some(context.as_str()) } else { None })
     }
 
+    /// Iterates over the scopes that have a config of their own.
+    pub(crate) fn scopes_with_config(&self) -> impl Iterator<Item = &str> {
+        let from = self.others.range(Key::Config(String::new())..);
+        from.map_while(|(key, _)| if let Key::Config(scope) = key { Some(scope.as_str()) } else { None })
+    }
+
     /// Iterates over the scopes that have a mode of their own.
     pub(crate) fn scopes_with_mode(&self) -> impl Iterator<Item = &str> {
         let from = self.others.range(Key::Mode(String::new())..);

@@ -207,3 +207,70 @@ fn null_clears_a_mode() {
     it.ok(0, "PUT /mode", &json!({ "mode": null }));
     assert_eq!(it.get(0, "/mode"), json!({ "mode": "READWRITE" }));
 }
+
+#[test]
+fn long_registration_delays_nothing_and_is_checked_against_what_came_meanwhile() {
+    let mut it = Fixture::new(1);
+    let record = |kind: &str| {
+        let fields =
+            json!([{ "name": "a", "type": kind, "default": if kind == "int" { json!(0) } else { json!("") } }]);
+        json!({ "schema": json!({ "type": "record", "name": "R", "fields": fields }).to_string() })
+    };
+    it.register(0, "s", &avro(&[]));
+    it.processes[0].withholds_job = true;
+    let slow = it.send(0, "POST /subjects/s/versions", &record("string"));
+    it.run_until(|it| it.processes[0].job.is_some());
+    assert_eq!(it.get(0, "/schemas/ids/1/schema")["name"], "R");
+    assert_eq!(it.register(0, "s", &record("int")), 2);
+    let later = it.cluster.now.mono + tidelog_core::time::Duration::from_secs(10);
+    it.run_until(|it| it.cluster.now.mono > later);
+    it.release_job(0);
+    assert_eq!(it.receive(0, slow).0, 409);
+}
+
+#[test]
+fn members_and_parameters_are_honoured_or_refused() {
+    let mut it = Fixture::new(1);
+    let tagged = r#"{"type":"record","name":"R","fields":[],"confluent:tags":["PII"]}"#;
+    it.register(0, "tagged", &json!({ "schema": tagged }));
+    let extended = "syntax = \"proto2\"; message M { extensions 5 to 9; }";
+    it.register(0, "extended", &json!({ "schema": extended, "schemaType": "PROTOBUF" }));
+    let with = |name: &str, value| json!({ "schema": tagged, name: value });
+    for (line, body, code) in [
+        ("POST /subjects/tagged/versions", with("schemaTagsToAdd", json!([{ "tags": ["A"] }])), 42201),
+        ("POST /subjects/tagged", with("schemaTagsToRemove", json!([{ "tags": ["A"] }])), 42201),
+        ("POST /subjects/tagged/versions", with("propagateSchemaTags", json!(true)), 42201),
+        ("POST /subjects/tagged/versions", with("schemaType", json!(1)), 42201),
+        ("POST /subjects/tagged/versions", with("ruleSet", json!([{}])), 42201),
+        ("GET /schemas/ids/1?findTags=*", Null, 422),
+        ("GET /schemas/ids/2?format=ignore_extensions", Null, 422),
+        ("GET /subjects?limit=ten", Null, 400),
+        ("GET /subjects?offset=-1", Null, 400),
+        ("GET /subjects/tagged/metadata?key=a", Null, 400),
+        ("PUT /config", json!({ "compatability": "NONE" }), 42203),
+        ("PUT /config", json!({ "aliasForDeks": "other" }), 42203),
+    ] {
+        it.fails(0, line, &body, code);
+    }
+    let empty = json!({ "schema": "\"int\"", "schemaTagsToAdd": [], "propagateSchemaTags": true, "ruleSet": {} });
+    it.register(0, "plain", &empty);
+    it.get(0, "/subjects/plain/versions/1?findTags=*&format=serialized&offset=0&limit=-1");
+    it.ok(0, "PUT /config/other", &json!({ "alias": "plain", "validateRules": false, "newer": 1 }));
+    assert_eq!(it.get(0, "/config/other")["validateRules"], false);
+    assert_eq!(it.get(0, "/subjects?configuredOnly=true"), json!(["other"]));
+    assert_eq!(it.get(0, "/schemas?aliases=true&subjectPrefix=oth")[0]["aliases"], json!(["other"]));
+    for query in ["ruleType=ENCRYPT", "resourceType=topic"] {
+        assert_eq!(it.get(0, &format!("/schemas?{query}")), json!([]));
+    }
+}
+
+#[test]
+fn new_version_gets_the_rules_of_a_migrated_config() {
+    let mut it = Fixture::new(0);
+    let rules = json!({ "domainRules": [{ "name": "hide", "type": "ENCRYPT" }] });
+    it.create_topic("_schemas", 1, "compact");
+    it.produce("_schemas", r#"{"keytype":"CONFIG","magic":0}"#, &json!({ "defaultRuleSet": rules }).to_string());
+    it.start("_schemas");
+    it.register(0, "s", &avro(&[]));
+    assert_eq!(it.get(0, "/schemas?ruleType=ENCRYPT")[0]["ruleSet"], rules);
+}

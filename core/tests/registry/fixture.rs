@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use tidelog_core::client::{self, Assignment, Config, IsolationLevel, OffsetSpec, Operation, Record, call};
 use tidelog_core::kafka::ApiKey;
 use tidelog_core::time::{Duration, Instant};
-use tidelog_registry::{Call, Effect, Input, Registry, Request, Response, Settings};
+use tidelog_registry::{Call, Effect, Input, Job, Registry, Request, Response, Settings};
 
 use crate::client::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
@@ -28,6 +28,9 @@ pub(crate) struct Process {
     /// Whether to withhold the next EndTxn request, which is then kept in `withheld`.
     pub(super) withholds_commit: bool,
     withheld: Option<client::Effect>,
+    /// Whether to withhold the next job, which is then kept in `job`.
+    pub(super) withholds_job: bool,
+    pub(super) job: Option<Job>,
 }
 
 pub(crate) struct Fixture {
@@ -49,6 +52,13 @@ impl Process {
         while let Some(input) = inputs.pop().or_else(|| self.wire.next_input(cluster).map(Input::Net)) {
             let mut effects = Vec::new();
             self.registry.step(cluster.now, input, &mut effects);
+            while let Some(job) = self.registry.take_job(cluster.now) {
+                if std::mem::take(&mut self.withholds_job) {
+                    self.job = Some(job);
+                } else {
+                    inputs.push(Input::Finished(job.run()));
+                }
+            }
             for effect in effects {
                 match effect {
                     Effect::Net(net) if is_commit(&net) && std::mem::take(&mut self.withholds_commit) => {
@@ -88,6 +98,7 @@ impl Fixture {
     pub(crate) fn start(&mut self, topic: &str) -> usize {
         let number = self.processes.len() as u64 + 2;
         let mut settings = Settings::new(Config { seed: number, ..Config::new(vec![("host1".to_owned(), 9092)]) });
+        settings.has_jobs = true;
         settings.topic = topic.to_owned();
         settings.timeout = Duration::from_secs(8);
         self.processes.push(Process {
@@ -98,6 +109,8 @@ impl Fixture {
             warnings: Vec::new(),
             withholds_commit: false,
             withheld: None,
+            withholds_job: false,
+            job: None,
         });
         self.processes.len() - 1
     }
@@ -118,6 +131,13 @@ impl Fixture {
     pub(super) fn release_commit(&mut self, at: usize) {
         let process = &mut self.processes[at];
         process.wire.execute(&mut self.cluster, process.withheld.take().expect("a commit was withheld"));
+    }
+
+    /// Runs the job that a registry has withheld.
+    pub(super) fn release_job(&mut self, at: usize) {
+        let process = &mut self.processes[at];
+        let finished = process.job.take().expect("a job was withheld").run();
+        process.step(&mut self.cluster, Some(Input::Finished(finished)));
     }
 
     /// Sends a request such as `GET /subjects`, and returns its number.

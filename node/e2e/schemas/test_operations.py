@@ -58,6 +58,7 @@ def test_callers_have_the_rights_of_their_kafka_user(tmp_path: Path) -> None:
             assert "Log in with" in error(at, "", "list") and "Log in with" in error(at, "orders:wrong@", "list")
             assert error(at, "orders:orders-secret@", "register", "orders-value", file) == ""
             assert error(at, "reader:reader-secret@", "get", "orders-value") == ""
+            assert error(at, "reader:reader-secret@", "register", "orders-value", file) == ""
             denied = error(at, "reader:reader-secret@", "register", "orders-key", file)
             assert "User:reader is denied this change: it needs Write on topic orders or _schemas" in denied
             assert "needs Write on topic _schemas" in error(at, "orders:orders-secret@", "delete", "orders-value")

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use tidelog_registry::{Call, Effect, Input, Registry, Response, Status};
 use tidelog_service::client::{Connections, Security, sleep};
 use tidelog_service::clock::Clock;
+use tidelog_service::host::run_blocking;
 use tidelog_service::rest::Reservation;
 use tidelog_service::{info, warn};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use crate::metrics::Metrics;
 
@@ -37,12 +39,17 @@ pub(crate) async fn run(
     let published = Published(metrics);
     let mut connections = Connections::new(move |_| security.clone());
     let mut responders: BTreeMap<u64, Responder> = BTreeMap::new();
+    let mut jobs = JoinSet::new();
     let mut last_id = 0;
     let mut wake = None;
     let mut effects = Vec::new();
     let mut input = Input::Wake;
     loop {
-        registry.step(clock.now(), input, &mut effects);
+        let now = clock.now();
+        registry.step(now, input, &mut effects);
+        while let Some(job) = registry.take_job(now) {
+            jobs.spawn(run_blocking(|| job.run()));
+        }
         published.0.set_status(registry.status());
         for effect in effects.drain(..) {
             match effect {
@@ -56,6 +63,7 @@ pub(crate) async fn run(
         }
         input = tokio::select! {
             event = connections.next() => Input::Net(event),
+            Some(done) = jobs.join_next() => Input::Finished(done.expect("no job panics")),
             Some((call, responder)) = requests.recv() => {
                 last_id += 1;
                 responders.insert(last_id, responder);

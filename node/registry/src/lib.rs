@@ -44,6 +44,7 @@ pub fn start(plan: Plan) -> io::Result<(Running<Status>, Reader)> {
     let mut settings = config.settings;
     settings.client.bootstrap = bootstrap;
     settings.client.seed = u64::from_ne_bytes(random());
+    settings.has_jobs = true;
     let metrics = Metrics::new(METRICS);
     let own_metrics = metrics.clone();
     let (sender, requests) = mpsc::unbounded_channel();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidelog_registry::{BODY_BYTES_MAX, CONTENT_TYPE, Call, Response as Reply};
 use tidelog_service::caller::{Action, LoginError};
 use tidelog_service::debug;
+use tidelog_service::host::run_blocking;
 use tidelog_service::http::{BodyError, Handler, Request, Response, StatusCode};
 use tidelog_service::rest::{self, Gate, Listener, Reservation};
 use tokio::sync::{mpsc, oneshot};
@@ -12,6 +13,9 @@ use tokio::sync::{mpsc, oneshot};
 use crate::callers::Callers;
 use crate::driver::Responder;
 use crate::metrics::Metrics;
+
+/// A larger body is parsed on another thread.
+const INLINE_BODY_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) struct Port {
     gate: Gate,
@@ -56,7 +60,7 @@ impl Port {
         let mut caller = self.gate.admit(request).await.map_err(|(code, message)| Reply::error(code, message))?;
         let authorization = request.header("authorization").map(<[u8]>::to_vec);
         // The login comes before the body, so that only users can take up memory.
-        let session = if parse(request, &[]).is_ok_and(|call| call.is_lookup_by_id()) {
+        let session = if parser(request)(&[]).is_ok_and(|call| call.is_lookup_by_id()) {
             self.callers.log_in_cached(caller.address, authorization.as_deref()).await
         } else {
             self.callers.log_in(caller.address, authorization.as_deref()).await
@@ -66,8 +70,9 @@ impl Port {
             caller.principal = format!("User:{user}");
         }
         let (body, memory) = self.read_body(request).await?;
-        let call = parse(request, &body)?;
-        drop(body);
+        let parse = parser(request);
+        let is_large = body.len() > INLINE_BODY_BYTES_MAX;
+        let call = if is_large { run_blocking(move || parse(&body)).await } else { parse(&body) }?;
         let Some(change) = call.change() else { return self.forward(call, memory).await };
         let action = Action {
             api: change.name,
@@ -77,8 +82,14 @@ impl Port {
             detail: format!("{} {}", request.head.method, request.head.uri),
         };
         if !self.callers.has_right(&session, call.right()).await.map_err(login_failed)? {
-            self.gate.access.denied(&caller, &action);
             let needed = self.callers.describe(call.right());
+            if let Some(lookup) = call.without_change() {
+                let reply = self.forward(lookup, memory).await?;
+                if !(400..500).contains(&reply.status) {
+                    return Ok(reply);
+                }
+            }
+            self.gate.access.denied(&caller, &action);
             return Err(Reply::error(40301, format!("{} is denied this change: it needs {needed}.", caller.principal)));
         }
         let audit = self.gate.access.begin_change(caller, action);
@@ -103,14 +114,16 @@ impl Port {
     }
 }
 
-fn parse(request: &Request, body: &[u8]) -> Result<Call, Reply> {
+/// Returns a function from the body to the call.
+fn parser(request: &Request) -> impl Fn(&[u8]) -> Result<Call, Reply> + use<> {
     let accepted = request.header("confluent-accept-unknown-properties");
-    Call::parse(&tidelog_registry::Request {
-        method: request.head.method.as_str(),
-        target: request.head.uri.path_and_query().map_or("/", |target| target.as_str()),
-        body,
-        accepts_new_members: accepted.is_some_and(|value| value.eq_ignore_ascii_case(b"true")),
-    })
+    let accepts_new_members = accepted.is_some_and(|value| value.eq_ignore_ascii_case(b"true"));
+    let method = request.head.method.clone();
+    let target = request.head.uri.path_and_query().cloned();
+    move |body| {
+        let target = target.as_ref().map_or("/", |target| target.as_str());
+        Call::parse(&tidelog_registry::Request { method: method.as_str(), target, body, accepts_new_members })
+    }
 }
 
 /// Returns the first of the registry's media types that the caller accepts by name, or else the usual one.

@@ -1,12 +1,13 @@
 //! The requests that read schemas, subjects and contexts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 use tidelog_schemas::Guid;
 
-use super::context::{Context, in_all_contexts};
+use super::context::{Context, describe, in_all_contexts};
+use crate::annotations::has_rule_of_type;
 use crate::call::{Call, Endpoint, Part, Selector};
 use crate::record::Version;
 use crate::response::{Outcome, Response, code, subject_not_found, version_not_found};
@@ -49,14 +50,19 @@ pub(crate) fn has_exact_match(state: &State, call: &Call) -> bool {
 }
 
 pub(super) fn by_id(cx: &mut Context<'_>, call: &Call, subject: &str, id: i32, part: Part) -> Outcome<Response> {
-    let found = find_by_id(cx.state, subject, id).ok_or_else(|| schema_not_found(id))?;
+    let Some(found) = find_by_id(cx.state, subject, id) else {
+        let error = schema_not_found(id);
+        let max_id = cx.state.highest_ids.get(subject::context_of(subject)).copied().unwrap_or(0);
+        // `tidelog schema copy` needs it even if the context has no schema left.
+        return Err(if call.flag("fetchMaxId") { error.with("maxId", max_id) } else { error });
+    };
     let with_deleted = call.flag("deleted");
     let holders = || {
         let holders = cx.state.holders(found.context(), id).iter().filter(|it| with_deleted || !it.is_deleted);
         holders.map(|it| (it.subject.as_str(), it.version)).collect::<BTreeSet<_>>().into_iter()
     };
     Ok(match part {
-        Part::Text => Response { status: 200, body: cx.text(call, found)? },
+        Part::Text => Response { status: 200, body: cx.text(call, found)?.to_string() },
         Part::Subjects => {
             let subjects: BTreeSet<&str> = holders().map(|(subject, _)| subject).collect();
             Response::json(Json::from_iter(call.page(subjects.into_iter())))
@@ -96,26 +102,72 @@ pub(super) fn by_guid(cx: &mut Context<'_>, call: &Call, guid: &str, part: Part)
 
 /// Iterates over the subjects with a prefix, which selects the default context unless it names another or all.
 fn with_prefix<'a>(state: &'a State, prefix: &'a str) -> impl Iterator<Item = &'a str> {
-    let in_any_context = prefix.strip_prefix(ANY_CONTEXT);
-    state.subjects(if in_any_context.is_some() { "" } else { prefix }).filter(move |name| match in_any_context {
+    state.subjects(if prefix.starts_with(ANY_CONTEXT) { "" } else { prefix }).filter(|name| has_prefix(name, prefix))
+}
+
+fn has_prefix(name: &str, prefix: &str) -> bool {
+    match prefix.strip_prefix(ANY_CONTEXT) {
         Some(rest) => subject::split(name).1.starts_with(rest),
-        None => prefix.starts_with(':') || subject::context_of(name) == DEFAULT_CONTEXT,
-    })
+        None => name.starts_with(prefix) && (prefix.starts_with(':') || subject::context_of(name) == DEFAULT_CONTEXT),
+    }
+}
+
+/// Returns the aliases with a prefix, by the subject that they stand for.
+fn aliases<'a>(state: &'a State, prefix: &str) -> BTreeMap<String, Vec<&'a str>> {
+    let mut all: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for name in state.scopes_with_config().filter(|name| has_prefix(name, prefix)) {
+        let subject = state.resolve_alias(name);
+        if subject != name {
+            all.entry(subject).or_default().push(name);
+        }
+    }
+    all
 }
 
 pub(super) fn schemas(cx: &mut Context<'_>, call: &Call) -> Outcome<Response> {
     let state = cx.state;
+    // No subject has an association.
+    let is_set = |name| call.parameters(name).any(|value| !value.is_empty());
+    if ["resourceType", "associationType", "lifecycle"].into_iter().any(is_set) && !call.has("lifecycle", "NONE") {
+        return Ok(Response::json(json!([])));
+    }
     let prefix = call.prefix("");
-    let versions = with_prefix(state, &prefix).flat_map(|subject| {
+    let aliases = if call.flag("aliases") { aliases(state, &prefix) } else { BTreeMap::new() };
+    let others = aliases.keys().map(String::as_str).filter(|name| !has_prefix(name, &prefix));
+    let rule_type = call.parameters("ruleType").find(|name| !name.is_empty());
+    let versions = with_prefix(state, &prefix).chain(others).flat_map(|subject| {
         let versions = state.versions(subject, call.flag("deleted"));
         let older = if call.flag("latestOnly") { versions.clone().count().saturating_sub(1) } else { 0 };
-        versions.skip(older)
+        versions.skip(older).filter(|version| {
+            let rules = version.content.rule_set.as_ref();
+            rule_type.is_none_or(|name| rules.is_some_and(|rules| has_rule_of_type(rules, name)))
+        })
     });
-    call.page(versions).map(|it| cx.describe(call, it)).collect::<Outcome<Json>>().map(Response::json)
+    // All missing texts become one job.
+    let listed: Vec<Outcome<_>> = call
+        .page(versions)
+        .map(|it| Ok((Arc::clone(it), cx.text(call, it)?, aliases.get(&it.subject).map(|names| json!(names)))))
+        .collect();
+    let listed = listed.into_iter().collect::<Outcome<Vec<_>>>()?;
+    let call = call.clone();
+    cx.work.list(listed.iter().map(|(_, text, _)| text.len()).sum(), move || {
+        Response::json(Json::from_iter(listed.into_iter().map(|(version, text, aliases)| {
+            let mut members = describe(&call, &version, &text);
+            members.extend(aliases.map(|names| ("aliases".to_owned(), names)));
+            members
+        })))
+    })
 }
 
 pub(super) fn subjects(state: &State, call: &Call) -> Response {
     let prefix = call.prefix(ANY_CONTEXT);
+    // `tidelog schema copy` needs the settings of subjects that have no version.
+    if call.flag("configuredOnly") {
+        let scopes = state.scopes_with_config().chain(state.scopes_with_mode());
+        let names: BTreeSet<&str> =
+            scopes.filter(|it| !subject::split(it).1.is_empty() && has_prefix(it, &prefix)).collect();
+        return Response::json(Json::from_iter(call.page(names.into_iter())));
+    }
     let only_deleted = call.flag("deletedOnly");
     let with_deleted = call.flag("deleted");
     let is_listed =
@@ -156,7 +208,7 @@ pub(super) fn version(
         return Err(if has_subject { version_not_found(selector.unwrap_or(-1)) } else { subject_not_found(subject) });
     };
     Ok(match part {
-        Part::Text => Response { status: 200, body: cx.text(call, found)? },
+        Part::Text => Response { status: 200, body: cx.text(call, found)?.to_string() },
         Part::Referrers => {
             let referrers = state.referrers(found).filter(|it| call.flag("deleted") || !it.is_deleted);
             let ids: BTreeSet<i32> = referrers.map(|it| it.id).collect();

@@ -1,6 +1,7 @@
 //! The handlers of the REST API. Each is a function of the state and the call, and returns its edits without applying
 //! them.
 
+mod comparison;
 mod context;
 mod deletions;
 mod lookups;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value as Json, json};
-use tidelog_schemas::{Direction, Level, Policy, Schema, SchemaType};
+use serde_json::json;
+use tidelog_schemas::SchemaType;
 
+use super::comparison::incompatibilities;
 use super::context::{Context, Decision, in_all_contexts, require_writable};
 use super::lookups::no_match;
 use super::submission::{Submission, sorted};
@@ -14,9 +15,7 @@ use crate::record::{Content, Key, Record, Version};
 use crate::response::{Outcome, Response, code, invalid_schema, version_not_found};
 use crate::state::{IMPORT, READ_WRITE, State};
 use crate::subject::{self, DEFAULT_CONTEXT};
-
-/// How much of the old schema a refusal quotes.
-const QUOTED_CHARS_MAX: usize = 16 * 1024;
+use crate::work::Form;
 
 pub(super) fn look_up(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outcome<Response> {
     let state = cx.state;
@@ -40,65 +39,15 @@ pub(super) fn check(cx: &mut Context<'_>, call: &Call, subject: &str, against: O
         Some(Some(it)) => vec![state.select(subject, Some(it), false).ok_or_else(|| version_not_found(it))?],
     };
     let submission = Submission::read(state, call, subject)?;
-    let messages = match submission.parse(cx, true) {
-        Ok(schema) => incompatibilities(cx, &submission, &schema, versions),
-        Err(error) if call.flag("verbose") => vec![message_of(&error)],
+    let messages = match submission.print_new(cx, Form::Stored) {
+        Ok(_) => incompatibilities(cx, &submission, versions)?,
+        Err(error) if call.flag("verbose") => vec![error.message()],
         Err(error) => return Err(error),
     };
     Ok(Response::json(match call.flag("verbose") {
         true => json!({ "is_compatible": messages.is_empty(), "messages": messages }),
         false => json!({ "is_compatible": messages.is_empty() }),
     }))
-}
-
-fn message_of(error: &Response) -> String {
-    let body: Json = serde_json::from_str(&error.body).unwrap_or_default();
-    body["message"].as_str().unwrap_or_default().to_owned()
-}
-
-/// Compares a schema with those of `versions` that the config selects, and describes the newest that does not fit.
-fn incompatibilities(
-    cx: &mut Context<'_>,
-    submission: &Submission<'_>,
-    schema: &Schema,
-    mut versions: Vec<&Arc<Version>>,
-) -> Vec<String> {
-    let setting = |name: &str| submission.config.get(name).and_then(Json::as_str);
-    let level = setting("compatibilityLevel").and_then(Level::from_name).unwrap_or(cx.default_level);
-    let policy = if setting("compatibilityPolicy") == Some("LENIENT") { Policy::Lenient } else { Policy::Strict };
-    if let Some(group) = setting("compatibilityGroup") {
-        let own = submission.metadata(cx.state).properties.remove(group);
-        versions.retain(|it| it.content.metadata.as_ref().and_then(|it| it.properties.get(group)) == own.as_ref());
-    }
-    let count = if level.is_transitive() { usize::MAX } else { usize::from(level != Level::None) };
-    for old in versions.into_iter().rev().take(count) {
-        let describe = |rule: &str, path: &str, text: String| {
-            format!("{{errorType:'{rule}', path:'{path}', description:'{text}'}}")
-        };
-        let mut messages: Vec<String> = match cx.parser.stored(cx.state, old) {
-            Ok(parsed) => {
-                let found = level.compare(schema, &parsed, policy).into_iter().map(|(direction, it)| {
-                    let (reader, writer) =
-                        if direction == Direction::Backward { ("new", "old") } else { ("old", "new") };
-                    let text =
-                        format!("With the {reader} schema as reader and the {writer} one as writer, {}", it.message);
-                    describe(it.rule, &it.path, text)
-                });
-                found.collect()
-            }
-            Err(error) => {
-                let text = format!("The old schema cannot be compared, so use the level NONE. {}", message_of(&error));
-                vec![describe("OLD_SCHEMA_INVALID", "#", text)]
-            }
-        };
-        if !messages.is_empty() {
-            messages.push(format!("{{oldSchemaVersion: {}}}", old.version));
-            messages.push(format!("{{oldSchema: '{:.QUOTED_CHARS_MAX$}'}}", old.content.text));
-            messages.push(format!("{{compatibility: '{level}'}}"));
-            return messages;
-        }
-    }
-    Vec::new()
 }
 
 fn registered(cx: &mut Context<'_>, call: &Call, version: &Version) -> Outcome<Response> {
@@ -117,6 +66,7 @@ pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outc
     let state = cx.state;
     let submission = Submission::read(state, call, subject)?;
     if let Some(id) = submission.id
+        && call.may_add
         && state.mode(subject) == IMPORT
     {
         return import(cx, call, &submission, id);
@@ -132,6 +82,9 @@ pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outc
     if let Some(found) = submission.find(cx, known, by_normal_form)? {
         return registered(cx, call, found).map(Into::into);
     }
+    if !call.may_add {
+        return Err(Response::error(code::DENIED, format!("Subject {subject} does not have this schema.")));
+    }
     require_writable(state, subject)?;
     if submission.id.is_some() {
         return Err(not_permitted(format!(
@@ -146,9 +99,9 @@ pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outc
     if submission.content.rule_set.is_some() {
         return Err(Response::error(code::INVALID_RULE_SET, "Rule sets are not supported: remove ruleSet."));
     }
-    let schema = submission.parse(cx, true)?;
+    let text = submission.print_new(cx, if submission.normalizes { Form::Normalized } else { Form::Stored })?;
     let earlier = if call.flag("force") { Vec::new() } else { state.versions(subject, false).collect() };
-    let messages = incompatibilities(cx, &submission, &schema, earlier);
+    let messages = incompatibilities(cx, &submission, earlier)?;
     if !messages.is_empty() {
         let start = "Schema being registered is incompatible with an earlier schema for subject";
         return Err(Response::error(
@@ -156,7 +109,7 @@ pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outc
             format!("{start} \"{subject}\", details: [{}]", messages.join(", ")),
         ));
     }
-    let version = new_version(state, &submission, &schema)?;
+    let version = new_version(state, &submission, text)?;
     add(cx, call, version)
 }
 
@@ -165,7 +118,7 @@ fn next_version(state: &State, subject: &str) -> Outcome<i32> {
     next.ok_or_else(|| not_permitted(format!("Subject {subject} has reached the highest version number.")))
 }
 
-fn new_version(state: &State, submission: &Submission<'_>, schema: &Schema) -> Outcome<Version> {
+fn new_version(state: &State, submission: &Submission<'_>, text: Arc<str>) -> Outcome<Version> {
     let Submission { subject, content: given, normalizes, .. } = submission;
     let version = next_version(state, subject)?;
     if submission.version.is_some_and(|given| given != -1 && given != version) {
@@ -177,11 +130,10 @@ fn new_version(state: &State, submission: &Submission<'_>, schema: &Schema) -> O
     }
     let content = Content {
         type_name: given.type_name.clone(),
-        text: if *normalizes { schema.normalized().into() } else { schema.text().into() },
+        text,
         references: if *normalizes { sorted(&given.references) } else { given.references.clone() },
         metadata: (metadata != Metadata::default()).then_some(metadata),
-        // Clients would otherwise stop applying migrated rules, such as those that encrypt a field.
-        rule_set: state.select(subject, None, false).and_then(|latest| latest.content.rule_set.clone()),
+        rule_set: submission.inherited_rules(state),
     };
     let context = subject::context_of(subject);
     // Another registry may have stored the text as it was sent.
@@ -201,15 +153,21 @@ fn new_version(state: &State, submission: &Submission<'_>, schema: &Schema) -> O
 fn import(cx: &mut Context<'_>, call: &Call, submission: &Submission<'_>, id: i32) -> Outcome<Decision> {
     let state = cx.state;
     let subject = submission.subject;
-    let schema = submission.parse(cx, false)?;
+    if submission.version.is_some_and(|version| version < -1) {
+        return Err(invalid_schema("the version must be positive"));
+    }
+    // The config does not count here, because a copy must keep each text.
+    let normalizes = call.flag("normalize");
+    let form = if normalizes { Form::Normalized } else { Form::Stored };
+    let text = submission.print(cx, form)?;
     let mut content = submission.content.clone();
     // The text of a `.proto` file is kept, so that the schema keeps its GUID.
-    if submission.schema_type != SchemaType::Protobuf || !content.text.contains([';', '{']) {
-        content.text = schema.text().into();
+    if normalizes || submission.schema_type != SchemaType::Protobuf || !content.text.contains([';', '{']) {
+        content.text = Arc::clone(&text);
     }
     if let Some(holder) = state.holders(subject::context_of(subject), id).first() {
         let is_equal = Content { text: Arc::clone(&content.text), ..holder.content.clone() } == content
-            && cx.parser.stored(state, holder).is_ok_and(|stored| stored.text() == schema.text());
+            && cx.print(holder, form).is_ok_and(|stored| stored == text);
         if !is_equal {
             return Err(not_permitted(format!(
                 "Overwrite new schema with id {id} is not permitted: another schema has it."

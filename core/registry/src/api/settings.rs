@@ -38,7 +38,7 @@ pub(super) fn config(cx: &Context<'_>, call: &Call) -> Outcome<Response> {
     Ok(with_level(cx, config, scope))
 }
 
-/// Validates a member of a PUT request. Returns its stored name and value, or `None` if it has no effect.
+/// Validates a member of a PUT request. Returns its stored name and value, or `None` if it is no setting.
 fn setting<'a>(name: &'a str, value: &Json) -> Outcome<Option<(&'a str, Json)>> {
     let invalid = |rule: &str| Response::error(code::INVALID_CONFIG, format!("Invalid {name}: {rule}."));
     let choice = |choices: &[&'static str]| {
@@ -50,19 +50,26 @@ fn setting<'a>(name: &'a str, value: &Json) -> Outcome<Option<(&'a str, Json)>> 
         "compatibility" | LEVEL => (LEVEL, choice(&Level::ALL.map(|(name, _)| name))?),
         _ if value.is_null() => (name, Json::Null),
         "compatibilityPolicy" => (name, choice(&["STRICT", "LENIENT"])?),
-        "normalize" | "validateNewSchemas" if !value.is_boolean() => return Err(invalid("use true or false")),
+        "validateFields" if *value == true => return Err(invalid("reserved fields are not supported")),
+        "normalize" | "validateNewSchemas" | "validateFields" | "validateRules" if value.is_boolean() => {
+            (name, value.clone())
+        }
+        "normalize" | "validateNewSchemas" | "validateFields" | "validateRules" => {
+            return Err(invalid("use true or false"));
+        }
         "alias" | "compatibilityGroup" if !value.is_string() => return Err(invalid("use a string")),
-        "normalize" | "validateNewSchemas" | "alias" | "compatibilityGroup" => (name, value.clone()),
+        "alias" | "compatibilityGroup" => (name, value.clone()),
         "defaultMetadata" | "overrideMetadata" => {
             (name, Metadata::parse(value).ok_or_else(|| invalid("use tags, properties and sensitive"))?.to_json())
         }
-        "validateFields" if *value == true => return Err(invalid("reserved fields are not supported")),
+        "aliasForDeks" if *value != "" => return Err(invalid("encryption keys are not supported")),
         "defaultRuleSet" | "overrideRuleSet" if has_rules(value) => {
             return Err(Response::error(
                 code::INVALID_RULE_SET,
                 format!("Rule sets are not supported: remove {name}."),
             ));
         }
+        "aliasForDeks" | "defaultRuleSet" | "overrideRuleSet" => (name, Json::Null),
         _ => return Ok(None),
     }))
 }
@@ -70,12 +77,20 @@ fn setting<'a>(name: &'a str, value: &Json) -> Outcome<Option<(&'a str, Json)>> 
 pub(super) fn set_config(state: &State, call: &Call) -> Outcome<Decision> {
     let key = Key::Config(call.subject.clone());
     let mut config = state.members(&key).cloned().unwrap_or_default();
-    for (name, value) in call.body.as_object().into_iter().flatten() {
-        match setting(name, value)? {
-            Some((name, Json::Null)) => config.remove(name),
-            Some((name, value)) => config.insert(name.to_owned(), value),
-            None => None,
-        };
+    let members = || call.body.as_object().into_iter().flatten();
+    let settings =
+        members().filter_map(|(name, value)| setting(name, value).transpose()).collect::<Outcome<Vec<_>>>()?;
+    // Newer clients may send members that they do not need, but a request with only such members is a mistake.
+    if let (true, Some((name, _))) = (settings.is_empty(), members().next()) {
+        let message = format!("Unknown setting {name:.100}: use one such as compatibility or normalize.");
+        return Err(Response::error(code::INVALID_CONFIG, message));
+    }
+    for (name, value) in settings {
+        if value.is_null() {
+            config.remove(name);
+        } else {
+            config.insert(name.to_owned(), value);
+        }
     }
     require_writable(state, &call.subject)?;
     let mut shown = config.clone();

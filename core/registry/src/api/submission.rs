@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
 use tidelog_schemas::limits::REFERENCES_MAX;
-use tidelog_schemas::{Reference, Schema, SchemaType};
+use tidelog_schemas::{Reference, SchemaType};
 
 use super::context::Context;
-use crate::annotations::{Metadata, has_rules};
+use crate::annotations::{Metadata, has_rules, merge_rules};
 use crate::call::Call;
-use crate::parsed::{self, schema_type};
+use crate::parsed::{Source, schema_type};
 use crate::record::{Content, Version, int, parse_references, qualify_references};
 use crate::response::{Outcome, invalid_schema};
 use crate::state::State;
 use crate::subject;
+use crate::work::{Form, fingerprint};
 
 /// A schema that a client has sent for a subject.
 pub(super) struct Submission<'a> {
@@ -32,6 +33,7 @@ pub(super) struct Submission<'a> {
 impl<'a> Submission<'a> {
     pub(super) fn read(state: &State, call: &Call, subject: &'a str) -> Outcome<Self> {
         let body = &call.body;
+        validate_members(state, body, subject)?;
         let number = |name: &str| match &body[name] {
             Json::Null => Ok(None),
             given => int(given).map(Some).ok_or_else(|| invalid_schema(format!("{name} must be a 32-bit integer"))),
@@ -51,6 +53,10 @@ impl<'a> Submission<'a> {
             },
             // This changes only the metadata.
             (Json::Null | Json::String(_), Some(latest)) if metadata.is_some() || rule_set.is_some() => {
+                let given = references(state, &body["references"], subject)?;
+                if !given.is_empty() && given != latest.content.references {
+                    return Err(invalid_schema("other references need the text of the schema"));
+                }
                 Content { metadata, rule_set, ..latest.content.clone() }
             }
             (Json::Null | Json::String(_), _) => return Err(invalid_schema("Empty schema: the body needs \"schema\"")),
@@ -68,10 +74,32 @@ impl<'a> Submission<'a> {
         })
     }
 
-    pub(super) fn parse(&self, cx: &mut Context<'_>, is_new: bool) -> Outcome<Arc<Schema>> {
+    pub(super) fn source(&self, state: &State, is_new: bool) -> Outcome<Source> {
         let references = qualify_references(&self.content.references, subject::context_of(self.subject));
         let is_validated = is_new && self.config.get("validateNewSchemas") != Some(&Json::Bool(false));
-        cx.parser.parse(cx.state, (self.schema_type, &self.content.text), &references, is_validated)
+        Source::new(state, (self.schema_type, &self.content.text), &references, is_validated)
+    }
+
+    /// Prints the schema, and fails if it is not valid as a new one.
+    pub(super) fn print_new(&self, cx: &mut Context<'_>, form: Form) -> Outcome<Arc<str>> {
+        cx.work.print(self.source(cx.state, true)?, form)
+    }
+
+    /// Prints any schema that a registry may have stored. It tries the strict way first, which a registration reuses.
+    pub(super) fn print(&self, cx: &mut Context<'_>, form: Form) -> Outcome<Arc<str>> {
+        self.print_new(cx, form).or_else(|_| {
+            cx.work.require_finished()?;
+            cx.work.print(self.source(cx.state, false)?, form)
+        })
+    }
+
+    /// Returns the rules of a new version: the latest version's, between the default and the override of a migrated
+    /// config. Clients would otherwise stop applying them, and write a field without its encryption.
+    pub(super) fn inherited_rules(&self, state: &State) -> Option<Json> {
+        let configured = |name: &str| self.config.get(name).filter(|rules| has_rules(rules)).cloned();
+        let latest = state.select(self.subject, None, false).and_then(|latest| latest.content.rule_set.clone());
+        let layers = [configured("defaultRuleSet"), latest, configured("overrideRuleSet")];
+        layers.into_iter().flatten().filter(Json::is_object).reduce(merge_rules)
     }
 
     fn configured(&self, name: &str) -> Option<Metadata> {
@@ -124,9 +152,11 @@ impl<'a> Submission<'a> {
             return Ok(Some(found));
         }
         // Java's generated classes have the types of their references inside their schema.
-        let schema = self.parse(cx, false)?;
-        let text = if by_normal_form && !others.is_empty() { schema.normalized() } else { schema.text().to_owned() };
-        Ok(others.into_iter().find(|it| cx.resolved(it, by_normal_form).is_some_and(|resolved| resolved == text)))
+        let is_normalized = by_normal_form && !others.is_empty();
+        let text = self.print(cx, if is_normalized { Form::Normalized } else { Form::Stored })?;
+        let form = if is_normalized { Form::ResolvedAndNormalized } else { Form::Resolved };
+        let found = others.into_iter().find(|it| cx.print(it, form).is_ok_and(|resolved| resolved == text));
+        cx.work.require_finished().map(|()| found)
     }
 
     fn find_by_text<'v>(
@@ -139,15 +169,19 @@ impl<'a> Submission<'a> {
         if let Some(found) = with_text(&self.content.text) {
             return Ok(Some(found));
         }
-        let schema = self.parse(cx, false)?;
-        if candidates.is_empty() || with_text(schema.text()).is_some() {
-            return Ok(with_text(schema.text()));
+        let text = self.print(cx, Form::Stored)?;
+        if candidates.is_empty() || with_text(&text).is_some() {
+            return Ok(with_text(&text));
         }
-        let (printed, normalized) = parsed::fingerprints(&schema);
-        let all: Vec<_> =
-            candidates.iter().filter_map(|it| Some((*it, cx.parser.fingerprints(cx.state, it)?))).collect();
+        let all: Vec<_> = candidates.iter().filter_map(|it| Some((*it, cx.fingerprints(it)?))).collect();
+        cx.work.require_finished()?;
+        let printed = fingerprint(&text);
         let exact = all.iter().find(|(_, known)| known.0 == printed);
-        Ok(exact.or_else(|| all.iter().find(|(_, known)| by_normal_form && known.1 == normalized)).map(|(it, _)| *it))
+        if exact.is_some() || !by_normal_form {
+            return Ok(exact.map(|(it, _)| *it));
+        }
+        let normalized = fingerprint(&self.print(cx, Form::Normalized)?);
+        Ok(all.iter().find(|(_, known)| known.1 == normalized).map(|(it, _)| *it))
     }
 
     /// Returns whether the references differ from `stored` only in files that are built in.
@@ -159,6 +193,26 @@ impl<'a> Submission<'a> {
         };
         self.schema_type == SchemaType::Protobuf && own(&self.content.references) == own(stored)
     }
+}
+
+/// Refuses the members that would otherwise have no effect. Clients send them empty.
+fn validate_members(state: &State, body: &Json, subject: &str) -> Outcome<()> {
+    for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
+        if !body[name].is_null() && body[name].as_array().is_none_or(|tags| !tags.is_empty()) {
+            return Err(invalid_schema(format!("{name} is not supported: put the tags into the schema's text")));
+        }
+    }
+    let has_tags = || state.select(subject, None, false).is_some_and(|latest| latest.content.has_inline_tags());
+    if body["propagateSchemaTags"] == true && has_tags() {
+        return Err(invalid_schema("propagateSchemaTags is not supported: put the tags into the schema's text"));
+    }
+    if !matches!(body["schemaType"], Json::Null | Json::String(_)) {
+        return Err(invalid_schema("schemaType must be AVRO, JSON or PROTOBUF"));
+    }
+    if !matches!(body["ruleSet"], Json::Null | Json::Object(_)) {
+        return Err(invalid_schema("ruleSet must be an object"));
+    }
+    Ok(())
 }
 
 pub(super) fn sorted(references: &[Reference]) -> Vec<Reference> {

@@ -86,7 +86,8 @@ impl Endpoint {
         run: impl FnOnce(Listener, Gate) -> F + Send + 'static,
     ) -> io::Result<oneshot::Receiver<()>> {
         let Self { listener, tls, guard, node } = self;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
         listener.set_nonblocking(true)?;
         let listener = {
             let _context = runtime.enter();
