@@ -99,6 +99,7 @@ impl Schemas {
         expiry.latest_ms = Some(1_000);
         expiry.version_ms = Some(1_000);
         expiry.refusal_ms = 0;
+        expiry.id_doubt_ms = Some(0);
         Self { client: Client::new(expiry), in_flight: BTreeMap::new(), unsent: Vec::new(), outage: None, last_id: 0 }
     }
 

@@ -9,6 +9,7 @@ use crate::json_schema::JsonSchema;
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::protobuf::{MessageType, ProtobufSchema};
 use crate::references::Dependency;
+use crate::rules::{Rules, Usage};
 use crate::value::Value;
 use crate::wire::{self, Frame, SchemaId};
 
@@ -66,6 +67,7 @@ pub enum Model {
 pub struct Schema {
     model: Model,
     text: String,
+    rules: Rules,
 }
 
 impl Schema {
@@ -108,7 +110,17 @@ impl Schema {
         if text.len() > SCHEMA_BYTES_MAX {
             return Err(SchemaError::TooLarge(text.len()));
         }
-        Ok(Self { model, text })
+        Ok(Self { model, text, rules: Rules::default() })
+    }
+
+    pub(crate) fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
+    }
+
+    /// Fails if the registry has returned the schema with a rule for this usage, such as one that encrypts a field. The
+    /// methods that encode and decode check this themselves. Code that uses the [model](Self::model) for that must too.
+    pub fn check_rules(&self, usage: Usage) -> Result<(), ValueError> {
+        self.rules.check(usage)
     }
 
     /// Returns the format.
@@ -152,6 +164,7 @@ impl Schema {
 
     /// Decodes a key or value that was written with this schema.
     pub fn decode(&self, frame: &Frame<'_>) -> Result<Value, ValueError> {
+        self.check_rules(Usage::Read)?;
         match &self.model {
             Model::Avro(schema) if schema.is_bytes() => Ok(Value::Bytes(frame.payload().to_vec())),
             Model::Avro(schema) => schema.decode(frame.payload()),
@@ -168,6 +181,7 @@ impl Schema {
 
     /// Decodes a key or value to a value that has only JSON's types, and so prints as JSON without loss.
     pub fn decode_json(&self, frame: &Frame<'_>, style: JsonStyle) -> Result<Value, ValueError> {
+        self.check_rules(Usage::Read)?;
         match &self.model {
             Model::Avro(schema) if schema.is_bytes() => Ok(schema.decode_bytes(frame.payload(), style)),
             Model::Avro(schema) => schema.decode_json(frame.payload(), style),
@@ -192,6 +206,7 @@ impl Schema {
         value: &Value,
         steps: &mut usize,
     ) -> Result<Vec<u8>, ValueError> {
+        self.check_rules(Usage::Write)?;
         let mut out = Vec::new();
         id.write(&mut out);
         match &self.model {
@@ -221,6 +236,7 @@ impl Schema {
         steps: &mut usize,
     ) -> Result<Vec<u8>, ValueError> {
         let Model::Protobuf(schema) = &self.model else { return self.encode_counting(id, message, json, steps) };
+        self.check_rules(Usage::Write)?;
         let mut out = Vec::new();
         id.write(&mut out);
         select(schema, message, &mut out)?.encode_json_counting(json, &mut out, steps)?;

@@ -1,9 +1,9 @@
 //! The client of a registry, against scripted responses.
 
 use serde_json::{Value as Json, json};
-use tidelog_schemas::client::{Client, Framed, Miss, Outage, Query, Request, Response, Submission};
+use tidelog_schemas::client::{Client, Expiry, Framed, Miss, Outage, Query, Request, Response, Submission};
 use tidelog_schemas::wire::SchemaId;
-use tidelog_schemas::{JsonStyle, SchemaType};
+use tidelog_schemas::{JsonStyle, SchemaType, Usage};
 
 fn request_of<T: std::fmt::Debug>(result: Result<T, Miss>) -> Request {
     match result {
@@ -47,8 +47,109 @@ fn registration_is_sent_once() {
     let request = request_of(client.get(&query, 0));
     assert_eq!((request.method(), request.path().as_str()), ("POST", "/subjects/t-value/versions?normalize=false"));
     assert_eq!(request.body(), r#"{"schema":"{}","schemaType":"JSON"}"#);
-    respond(&mut client, &request, 200, &json!({ "id": 9 })).unwrap();
+    respond(&mut client, &request, 200, &json!({ "id": 9, "schema": "{}" })).unwrap();
     assert_eq!(client.get(&query, u64::MAX).unwrap().id, SchemaId::Id(9));
+}
+
+#[test]
+fn registration_learns_the_rules_that_its_version_has_inherited() {
+    let rules = json!({ "domainRules": [{ "name": "hide", "type": "ENCRYPT", "mode": "WRITEREAD" }] });
+    let denied = json!({ "error_code": 40301 });
+    for (status, body) in [(200, json!({ "schema": "{}", "ruleSet": rules })), (403, denied)] {
+        let mut client = Client::default();
+        let query = Query::Register(Submission::new("t-value", SchemaType::Json, "{}"));
+        let request = request_of(client.get(&query, 0));
+        respond(&mut client, &request, 200, &json!({ "id": 9 })).unwrap();
+        let request = request_of(client.get(&query, 0));
+        assert_eq!(request.path(), "/schemas/ids/9?subject=t-value");
+        respond(&mut client, &request, status, &body).unwrap();
+        assert_eq!(client.get(&query, 0).unwrap().encode_json(None, &"a".into()).is_err(), status == 200);
+    }
+}
+
+#[test]
+fn schema_refuses_the_work_that_needs_a_rule() {
+    let rule = |list: &str, kind: &str, mode: &str, on_failure: &str| {
+        let rule = json!({ "name": "r", "type": "T", "kind": kind, "mode": mode, "onFailure": on_failure });
+        json!({ list: [rule] })
+    };
+    // Whether it can write, read and upgrade.
+    for (rules, expected) in [
+        (rule("domainRules", "TRANSFORM", "WRITEREAD", "ERROR,NONE"), [false, true, true]),
+        (rule("domainRules", "TRANSFORM", "WRITEREAD", "NONE"), [false, true, true]),
+        (rule("domainRules", "TRANSFORM", "WRITEREAD", ""), [false, false, true]),
+        (rule("domainRules", "TRANSFORM", "READ", "DLQ"), [true, false, true]),
+        (rule("domainRules", "CONDITION", "WRITE", "DLQ"), [false, true, true]),
+        (rule("domainRules", "CONDITION", "WRITE", "NONE"), [true, true, true]),
+        (rule("encodingRules", "TRANSFORM", "WRITEREAD", "ERROR,NONE"), [false, false, true]),
+        (rule("migrationRules", "TRANSFORM", "UPDOWN", ""), [true, true, false]),
+        (rule("migrationRules", "TRANSFORM", "DOWNGRADE", ""), [true, true, true]),
+        (json!({ "domainRules": [{ "mode": "WRITEREAD", "disabled": true }] }), [true, true, true]),
+        (json!({ "domainRules": [{ "mode": "WRITEREAD" }], "enableAt": "GATEWAY" }), [true, true, true]),
+    ] {
+        let mut client = Client::default();
+        let request = request_of(client.get(&by_id(1), 0));
+        respond(&mut client, &request, 200, &json!({ "schema": "\"string\"", "ruleSet": rules })).unwrap();
+        let registered = client.get(&by_id(1), 0).unwrap();
+        let can_write = registered.encode_json(None, &"a".into()).is_ok();
+        let can_read = client.decode(Framed { subject: "", data: &[0, 0, 0, 0, 1, 0], header: None }, 0).is_ok();
+        assert_eq!([can_write, can_read, registered.schema.check_rules(Usage::Upgrade).is_ok()], expected, "{rules}");
+    }
+}
+
+/// Responds with "not found" every 500 ms until the client believes it, and returns the time.
+fn refuse(client: &mut Client, query: &Query, mut now_ms: u64) -> u64 {
+    while let Err(Miss::Send(request)) = client.get(query, now_ms) {
+        let response = Response { status: 404, body: br#"{"error_code":40403}"#.to_vec() };
+        if let Err(outage) = client.receive(&request, Ok(response), now_ms) {
+            assert!(outage.is_doubt);
+            now_ms += 500;
+        }
+    }
+    now_ms
+}
+
+#[test]
+fn stale_not_found_is_no_refusal() {
+    for query in [by_id(7), Query::latest("s")] {
+        let mut client = Client::new(Expiry::doubting());
+        for _ in 0..5 {
+            let request = request_of(client.get(&query, 0));
+            _ = respond(&mut client, &request, 404, &json!({ "error_code": 40403 }));
+        }
+        let request = request_of(client.get(&query, 0));
+        respond(&mut client, &request, 200, &json!({ "schema": "\"int\"", "id": 7 })).unwrap();
+        client.get(&query, 0).unwrap();
+    }
+}
+
+#[test]
+fn many_unknown_ids_cost_little_time() {
+    let mut client = Client::new(Expiry::doubting());
+    let now_ms = (0..1_000).fold(0, |now_ms, id| refuse(&mut client, &by_id(id), now_ms));
+    assert_eq!(now_ms, 9_000);
+    assert_eq!(refuse(&mut client, &by_id(1), 100_000), 100_000);
+    assert_eq!(refuse(&mut client, &by_id(1_000), 100_000), 103_000);
+
+    let request = request_of(client.probe(&by_id(1_001), 0));
+    respond(&mut client, &request, 404, &json!({ "error_code": 40403 })).unwrap();
+    assert!(matches!(client.probe(&by_id(1_001), 0), Err(Miss::Refused(_))));
+}
+
+#[test]
+fn large_schema_is_parsed_by_the_host() {
+    let schema = json!({ "type": "string", "doc": "x".repeat(40_000) }).to_string();
+    for runs_locally in [true, false] {
+        let mut client = Client::default();
+        let request = request_of(client.get(&by_id(1), 0));
+        assert_eq!(request.run_locally(), None);
+        respond(&mut client, &request, 200, &json!({ "schema": schema })).unwrap();
+        let request = request_of(client.get(&by_id(1), 0));
+        assert_eq!(request_of(client.get(&by_id(1), 0)), request);
+        let result = if runs_locally { Ok(request.run_locally().unwrap()) } else { Err("refused".to_owned()) };
+        client.receive(&request, result, 0).unwrap();
+        client.get(&by_id(1), 0).unwrap();
+    }
 }
 
 #[test]

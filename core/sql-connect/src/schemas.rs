@@ -1,7 +1,7 @@
 //! The schemas that an engine needs. At most one request is in flight, and an outage is retried for ever.
 
 use tidelog_protocol::time::{Duration, Instant};
-use tidelog_schemas::client::{Client, Query, Request, Response};
+use tidelog_schemas::client::{Client, Expiry, Query, Request, Response};
 use tidelog_sql::format::{ClientRegistry, Lookup, Registry};
 
 /// The backoff doubles with each consecutive outage.
@@ -31,7 +31,7 @@ pub struct Schemas {
 impl Schemas {
     /// Creates an empty cache. Without a registry, every lookup is refused.
     pub fn new(has_registry: bool) -> Self {
-        let client = has_registry.then(Client::default);
+        let client = has_registry.then(|| Client::new(Expiry::doubting()));
         Self { client, phase: Phase::Idle, now: Instant(0), has_waited: false, backoff: BACKOFF_MIN, outage: None }
     }
 
@@ -56,8 +56,9 @@ impl Schemas {
     /// Takes the response to that request, or the reason that there is none.
     pub fn on_response(&mut self, now: Instant, result: Result<Response, String>) {
         let (Phase::Sent(request), Some(client)) = (&self.phase, &mut self.client) else { return };
-        self.outage = client.receive(request, result, millis(now)).err().map(|outage| outage.message);
-        if self.outage.is_some() {
+        let received = client.receive(request, result, millis(now));
+        self.outage = received.clone().err().filter(|outage| !outage.is_doubt).map(|outage| outage.message);
+        if received.is_err() {
             self.phase = Phase::Backoff(now + self.backoff);
             self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF_MAX);
         } else {

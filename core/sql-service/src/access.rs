@@ -143,7 +143,7 @@ fn right_for(request: &Request) -> Option<(&str, Right)> {
     let topic = topic_of(request.query().subject())?;
     match request.query() {
         Query::Register(_) => Some((topic, Right::Write)),
-        Query::Referenced { .. } => None,
+        Query::Referenced { .. } | Query::Rules { .. } => None,
         _ => Some((topic, Right::Describe)),
     }
 }

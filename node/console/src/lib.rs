@@ -60,7 +60,7 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
     let access = server.access();
     // The other half is for connections to brokers and to the Connect worker.
     let connections_max = server.console_fd_budget() / 2;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
     let (sender, mut requests) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("console".to_owned()).stack_size(STACK_BYTES).spawn(move || {
         let Settings { guard, is_read_only, worker, registry, sql, has_authorizer, target } = settings;

@@ -116,7 +116,11 @@ impl Schemas {
             if let Some((_, problem)) = self.last_outage.borrow().as_ref().filter(|it| it.0.elapsed() < OUTAGE_PAUSE) {
                 return Err(problem.clone());
             }
-            let response = (self.registry.0)(request.path()).await;
+            let own = request.clone();
+            let response = match run_blocking(move || own.run_locally()).await {
+                Some(response) => Ok(response),
+                None => (self.registry.0)(request.path()).await,
+            };
             if let Err(outage) = self.client.borrow_mut().receive(&request, response, self.now_ms()) {
                 self.last_outage.replace(Some((Instant::now(), unavailable(&outage))));
                 return Err(unavailable(outage));

@@ -3,9 +3,9 @@
 //! [`RegistryHttp`] only sends requests, for hosts whose state machine owns the cache. [`RegistryClient`] has a cache of
 //! its own, for commands and for threads that may block.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration as StdDuration, Instant};
 
 use percent_encoding::percent_decode_str;
 use tidelog_connect::builtin::{Request as HttpRequest, Secret};
@@ -26,6 +26,12 @@ pub const PREFIX: &str = "schema.registry.";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a registry waits for its brokers.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pauses before a request that has failed is repeated, unless `Retry-After` asks for longer ones.
+const RETRY_PAUSES_MS: [u64; 3] = [50, 200, 500];
+/// A request is not repeated later than this. Its caller decides about longer waits.
+const RETRY_WINDOW: StdDuration = StdDuration::from_secs(3);
+/// The longest `Retry-After` that counts.
+const RETRY_AFTER_MAX: StdDuration = StdDuration::from_secs(120);
 
 /// The reason that the settings for a registry cannot be used. It contains no secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -61,6 +67,8 @@ pub struct RegistryHttp {
     http: UreqClient,
     /// Whether requests ignore `HTTP_PROXY` and `HTTPS_PROXY`.
     bypasses_proxy: bool,
+    /// The last response with `Retry-After` for the configured login, and the end of its pause.
+    refusal: Mutex<Option<(Instant, Response)>>,
 }
 
 /// The name and the value of an HTTP header.
@@ -100,7 +108,7 @@ impl RegistryHttp {
         let needs_tls = servers.iter().any(|server| server.url.starts_with("https://"));
         let tls = if needs_tls { properties.load_tls().map_err(SettingsError::Tls)? } else { None };
         let http = UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, response_timeout);
-        Ok(Self { servers, current: AtomicUsize::new(0), http, bypasses_proxy: false })
+        Ok(Self { servers, current: AtomicUsize::new(0), http, bypasses_proxy: false, refusal: Mutex::default() })
     }
 
     /// Connects to the registry in this process. Its own trust applies unless `properties` has `ssl.*`.
@@ -122,16 +130,26 @@ impl RegistryHttp {
 
     /// Like [`Self::send`], with this `Authorization` header in place of the configured login.
     pub fn send_as(&self, request: &Request, authorization: Option<&Secret>) -> Result<Response, String> {
-        self.exchange(request.method(), &request.path(), request.body(), authorization)
+        let login = authorization.map(|login| ("Authorization".to_owned(), login.clone()));
+        self.send_with(request, login.as_slice())
     }
 
     /// Like [`Self::send`], with more headers. An `Authorization` among them replaces the configured login.
     pub fn send_with(&self, request: &Request, headers: &[Header]) -> Result<Response, String> {
-        self.exchange_with(request.method(), &request.path(), request.body(), headers)
+        if let Some(response) = request.run_locally() {
+            return Ok(response);
+        }
+        let mut headers = headers.to_vec();
+        // The response then has the schema's rules, which saves a request.
+        if let Query::Register(_) = request.query() {
+            headers.push(header("Confluent-Accept-Unknown-Properties", "true".to_owned()));
+        }
+        self.exchange_with(request.method(), &request.path(), &request.body(), &headers)
     }
 
     /// Sends any request of the REST API. It goes to the next server if one is unreachable or responds with 5xx, 408 or
-    /// 429, and the last result is returned. An error names the server, but no secret.
+    /// 429. If all fail, it is repeated for a few seconds, and then the last result is returned. An error names the
+    /// server, but no secret.
     pub fn exchange(
         &self,
         method: &'static str,
@@ -140,18 +158,66 @@ impl RegistryHttp {
         authorization: Option<&Secret>,
     ) -> Result<Response, String> {
         let login = authorization.map(|login| ("Authorization".to_owned(), login.clone()));
-        self.exchange_with(method, path, body, login.as_slice())
+        self.exchange_with(method, path, &body, login.as_slice())
+    }
+
+    /// Returns how long `Retry-After` still asks for a pause. Until then, requests fail without being sent.
+    pub fn pause(&self) -> StdDuration {
+        self.refusal().map(|(pause, _)| pause).unwrap_or_default()
+    }
+
+    fn refusal(&self) -> Option<(StdDuration, Response)> {
+        let (until, response) = self.refusal.lock().expect("the lock is not poisoned").clone()?;
+        Some((until.checked_duration_since(Instant::now())?, response))
     }
 
     fn exchange_with(
         &self,
         method: &'static str,
         path: &str,
-        body: String,
+        body: &str,
         headers: &[Header],
     ) -> Result<Response, String> {
+        // One caller's rate limit must not become another's.
+        let is_shared = headers.iter().all(|(name, _)| name != "Authorization");
+        match self.refusal() {
+            Some((pause, response)) if is_shared && pause > RETRY_WINDOW => return Ok(response),
+            Some((pause, _)) if is_shared => std::thread::sleep(pause),
+            _ => {}
+        }
+        let started = Instant::now();
+        let mut pauses = RETRY_PAUSES_MS.into_iter().map(StdDuration::from_millis);
+        loop {
+            let mut requested = StdDuration::ZERO;
+            let result = self.try_servers(method, path, body, headers, &mut requested);
+            match &result {
+                Ok(response) if !is_passing(response.status) => return result,
+                Ok(response) if is_shared && !requested.is_zero() => {
+                    let refusal = (Instant::now() + requested, response.clone());
+                    *self.refusal.lock().expect("the lock is not poisoned") = Some(refusal);
+                }
+                // No server runs there, and starting one takes longer.
+                Err(why) if why.contains("refused") => return result,
+                _ => {}
+            }
+            match pauses.next().map(|pause| pause.max(requested)) {
+                Some(pause) if started.elapsed() + pause <= RETRY_WINDOW => std::thread::sleep(pause),
+                _ => return result,
+            }
+        }
+    }
+
+    /// Sets `pause` to the `Retry-After` of the last response.
+    fn try_servers(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: &str,
+        headers: &[Header],
+        pause: &mut StdDuration,
+    ) -> Result<Response, String> {
         let has_login = headers.iter().any(|(name, _)| name == "Authorization");
-        let mut request = HttpRequest { method, url: String::new(), headers: Vec::new(), body: body.into() };
+        let mut request = HttpRequest { method, url: String::new(), headers: Vec::new(), body: body.to_owned().into() };
         let first = self.current.load(Ordering::Relaxed);
         let mut result = Err(String::new());
         for index in (first..self.servers.len()).chain(0..first) {
@@ -165,14 +231,21 @@ impl RegistryHttp {
                 request.headers.push(("Authorization".to_owned(), login.clone()));
             }
             let received = self.http.call_within(&request, self.bypasses_proxy, RESPONSE_BYTES_MAX as u64);
+            let requested = received.as_ref().ok().and_then(|response| response.pause);
+            *pause = StdDuration::from_micros(requested.map_or(0, |it| it.as_micros())).min(RETRY_AFTER_MAX);
             result = received.map(|response| Response { status: response.code, body: response.body.into() });
-            if result.as_ref().is_ok_and(|response| !matches!(response.status, 408 | 429 | 500..)) {
+            if result.as_ref().is_ok_and(|response| !is_passing(response.status)) {
                 self.current.store(index, Ordering::Relaxed);
                 break;
             }
         }
         result
     }
+}
+
+/// Returns whether an HTTP status tells of trouble that may pass by itself.
+pub fn is_passing(status: u16) -> bool {
+    matches!(status, 408 | 429 | 500 | 502..)
 }
 
 /// The reason that a [`RegistryClient`] has no result.
@@ -188,7 +261,7 @@ pub enum RegistryError {
     Invalid(#[from] ValueError),
 }
 
-/// A client whose calls block until the registry has responded. It does not retry after an outage.
+/// A client whose calls block until the registry has responded. It does not wait for the end of an outage.
 #[derive(Debug)]
 pub struct RegistryClient {
     http: Arc<RegistryHttp>,

@@ -66,7 +66,11 @@ struct Host {
 impl Host {
     fn run(mut self, attempt: Attempt) {
         let replies = attempt.replies.clone();
-        let failure = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        let failure = match tokio::runtime::Builder::new_current_thread()
+            .thread_stack_size(STACK_BYTES)
+            .enable_all()
+            .build()
+        {
             Ok(runtime) => {
                 let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(self.drive(attempt))));
                 // A request to the registry may still be waiting.

@@ -48,13 +48,24 @@ pub struct RegistryLink {
 
 impl RegistryLink {
     pub(super) fn new(latest_ms: Option<u64>, mutants: Mutants) -> Self {
-        let mut expiry = Expiry::default();
+        let mut expiry = Expiry::doubting();
         expiry.latest_ms = latest_ms;
         Self { client: Client::new(expiry), phase: Phase::Idle, backoff: BACKOFF_MIN, outage: None, mutants }
     }
 
     pub(super) fn get(&mut self, query: &Query, now: Instant) -> Result<Arc<Registered>, ConvertError> {
-        self.client.get(query, millis(now)).map_err(|miss| match miss {
+        let result = self.client.get(query, millis(now));
+        self.complete(result)
+    }
+
+    /// Like [`Self::get`], if "not found" is an ordinary result.
+    pub(super) fn probe(&mut self, query: &Query, now: Instant) -> Result<Arc<Registered>, ConvertError> {
+        let result = self.client.probe(query, millis(now));
+        self.complete(result)
+    }
+
+    fn complete(&mut self, result: Result<Arc<Registered>, Miss>) -> Result<Arc<Registered>, ConvertError> {
+        result.map_err(|miss| match miss {
             Miss::Send(request) => {
                 if let Some(why) = self.outage.take_if(|_| self.mutants.planted(Mutant::RegistryOutageSkipsRecord)) {
                     return MappingError::new(why).into();
@@ -80,8 +91,9 @@ impl RegistryLink {
     /// Handles the result of that request.
     pub fn on_response(&mut self, now: Instant, result: Result<Response, String>) {
         let Phase::Sent(request) = &self.phase else { return };
-        self.outage = self.client.receive(request, result, millis(now)).err().map(|outage| outage.message);
-        if self.outage.is_some() {
+        let received = self.client.receive(request, result, millis(now));
+        self.outage = received.clone().err().filter(|outage| !outage.is_doubt).map(|outage| outage.message);
+        if received.is_err() {
             self.phase = Phase::Backoff(now + self.backoff);
             self.backoff = Duration(self.backoff.0 * 2).min(BACKOFF_MAX);
         } else {
@@ -91,7 +103,7 @@ impl RegistryLink {
     }
 
     /// Ends the backoff if it is over.
-    pub(crate) fn advance(&mut self, now: Instant) {
+    pub fn advance(&mut self, now: Instant) {
         if self.deadline().is_some_and(|at| at <= now) {
             self.phase = Phase::Idle;
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tidelog_schemas::client::{Query, Registered};
 use tidelog_schemas::protobuf::MessageType;
 use tidelog_schemas::wire::{Frame, SchemaId};
-use tidelog_schemas::{Model, SchemaType, ValueError};
+use tidelog_schemas::{Model, SchemaType, Usage, ValueError};
 use tidelog_spi::avro::{Encoding, Input};
 use tidelog_spi::mapping::MappingError;
 use tidelog_spi::size::Budget;
@@ -21,6 +21,8 @@ use super::{avro, json_schema, protobuf};
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The least that a reader counts as.
 const READER_BYTES: usize = 4 * 1024;
+/// How many versions before the latest are searched for migration rules.
+const MIGRATIONS_MAX: usize = 100;
 
 type Lookup<'a> = dyn FnMut(&Query) -> Result<Arc<Registered>, ConvertError> + 'a;
 
@@ -53,6 +55,7 @@ impl Readers {
         if !is_current {
             let written = look_up(&Query::by_id(frame.id, &format.part.subject(topic)))?;
             format.check_type(&written)?;
+            written.schema.check_rules(Usage::Read).map_err(MappingError::new)?;
             let message = match written.schema.model() {
                 Model::Protobuf(file) => {
                     Some(frame.indexed_payload().and_then(|it| file.message_at(&it.0)).map_err(MappingError::new)?)
@@ -66,6 +69,7 @@ impl Readers {
                     Query::latest(format.subject(topic, name.or_else(|| written.schema.record_name()).as_deref())?);
                 let registered = look_up(&query)?;
                 format.check_type(&registered)?;
+                check_migrations(&written, &registered, query.subject(), look_up)?;
                 latest = Some((query, registered));
             }
             if self.bytes > BYTES_MAX {
@@ -80,6 +84,28 @@ impl Readers {
         }
         Ok(self.all.get_mut(&key).expect("the reader is known or has been added"))
     }
+}
+
+/// Fails if reading with the latest version needs one of its rules, or a migration rule of a version on the way there.
+fn check_migrations(
+    written: &Registered,
+    latest: &Arc<Registered>,
+    subject: &str,
+    look_up: &mut Lookup<'_>,
+) -> Result<(), ConvertError> {
+    latest.schema.check_rules(Usage::Read).map_err(MappingError::new)?;
+    let earlier = (2..latest.version.unwrap_or(0)).rev().take(MIGRATIONS_MAX);
+    let earlier = earlier.map(|version| look_up(&Query::Referenced { subject: subject.to_owned(), version }));
+    for found in [Ok(Arc::clone(latest))].into_iter().chain(earlier) {
+        match found {
+            Ok(version) if version.id == written.id => break,
+            Ok(version) => version.schema.check_rules(Usage::Upgrade).map_err(MappingError::new)?,
+            Err(ConvertError::Waiting) => return Err(ConvertError::Waiting),
+            // The version has been deleted.
+            Err(ConvertError::Invalid(_)) => {}
+        }
+    }
+    Ok(())
 }
 
 /// The Connect schema for a registered one, with what its format needs to read values.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidelog_schemas::client::{Query, Registered, Submission};
 use tidelog_schemas::protobuf::MessageType;
 use tidelog_schemas::wire::{self, SchemaId};
-use tidelog_schemas::{Model, Policy, Schema as Parsed, SchemaType, can_read};
+use tidelog_schemas::{Model, Policy, Schema as Parsed, SchemaType, Usage, can_read};
 use tidelog_spi::avro::{Encoding, Mapping};
 use tidelog_spi::mapping::MappingError;
 use tidelog_spi::size::Budget;
@@ -135,7 +135,7 @@ impl Writer {
         if self.target.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, selected)) {
             return Ok(());
         }
-        let latest = match link.get(&Query::latest(subject), now) {
+        let latest = match link.probe(&Query::latest(subject), now) {
             Err(ConvertError::Invalid(_)) => return Ok(()),
             result => result?,
         };
@@ -243,6 +243,7 @@ impl Target {
         registered: &Registered,
     ) -> Result<Self, MappingError> {
         format.check_type(registered)?;
+        registered.schema.check_rules(Usage::Write).map_err(MappingError::new)?;
         let is_own = matches!(format.selection, Selection::Register | Selection::LookUp);
         let parse =
             |own: &OwnSchema| Parsed::parse_stored(format.schema_type, &own.text, &[]).map_err(MappingError::new);

@@ -71,15 +71,20 @@ impl Fixture {
         &mut self,
         call: impl Fn(&mut SchemaConverter, &Arc<str>) -> Result<T, ConvertError>,
     ) -> Result<T, String> {
+        let mut now = Instant(0);
         loop {
             match call(&mut self.converter, &"t".into()) {
                 Ok(result) => return Ok(result),
                 Err(ConvertError::Invalid(why)) => return Err(why.to_string()),
                 Err(ConvertError::Waiting) => {
-                    let request = self.converter.link.take_request().unwrap();
+                    let Some(request) = self.converter.link.take_request() else {
+                        now = Instant(now.0 + 5_000_000);
+                        self.converter.link.advance(now);
+                        continue;
+                    };
                     let (status, body) = self.respond(request.query());
                     self.requests += 1;
-                    self.converter.link.on_response(Instant(0), Ok(Response { status, body: body.to_string().into() }));
+                    self.converter.link.on_response(now, Ok(Response { status, body: body.to_string().into() }));
                 }
             }
         }

@@ -48,6 +48,19 @@ impl Cache {
         Some(&entry.content)
     }
 
+    /// Returns an entry even if it has expired.
+    pub(super) fn last(&self, query: &Query) -> Option<&Content> {
+        self.entries.get(query).map(|entry| &entry.content)
+    }
+
+    /// Starts a new lifetime for an entry.
+    pub(super) fn renew(&mut self, query: &Query, now_ms: u64, lifetime_ms: Option<u64>) {
+        if let Some(entry) = self.entries.get_mut(query) {
+            entry.received_ms = now_ms;
+            entry.valid_until_ms = lifetime_ms.map(|lifetime| now_ms.saturating_add(lifetime));
+        }
+    }
+
     pub(super) fn received_ms(&self, query: &Query) -> Option<u64> {
         self.entries.get(query).map(|entry| entry.received_ms)
     }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 
+use super::parsing::Parsing;
 use super::{Outage, Query, Refusal, Submission};
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::references::Reference;
+use crate::rules::Rules;
 use crate::schema::SchemaType;
 use crate::wire::SchemaId;
 
@@ -26,37 +28,54 @@ pub fn encoded(subject: &str) -> String {
 
 /// A request to a registry. It is safe to repeat. The host adds the registry's URL, [`CONTENT_TYPE`] and the login.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Request(Arc<Query>);
+pub struct Request {
+    query: Arc<Query>,
+    pub(super) parsing: Option<Arc<Parsing>>,
+    /// Whether a refusal is believed at once.
+    pub(super) is_probe: bool,
+}
 
 impl Request {
     /// Fails for a query that no URL can express.
     pub(super) fn new(query: &Query) -> Result<Self, Refusal> {
+        let request = Self { query: Arc::new(query.clone()), parsing: None, is_probe: false };
         let (error_code, why) = match query {
             Query::ById { id: SchemaId::Id(..0), .. } => (40403, "ids are not negative"),
-            Query::ById { .. } => return Ok(Self(Arc::new(query.clone()))),
+            Query::ById { .. } => return Ok(request),
             _ if query.subject().is_empty() => (40401, "the subject is empty"),
-            _ => return Ok(Self(Arc::new(query.clone()))),
+            _ => return Ok(request),
         };
         Err(Refusal { status: 404, error_code, message: format!("cannot {query}: {why}") })
     }
 
+    pub(super) fn for_parsing(query: &Query, parsing: Parsing) -> Self {
+        Self { query: Arc::new(query.clone()), parsing: Some(Arc::new(parsing)), is_probe: false }
+    }
+
+    /// Returns the response to a request that only has a large schema parsed, which may take seconds. Call it on the
+    /// thread that sends requests. If the host sends this one instead, [`receive`](super::Client::receive) parses.
+    pub fn run_locally(&self) -> Option<Response> {
+        self.parsing.as_ref()?.result();
+        Some(Response { status: 204, body: Vec::new() })
+    }
+
     /// Returns what the request asks, which may be a reference of what the caller has asked.
     pub fn query(&self) -> &Query {
-        &self.0
+        &self.query
     }
 
     /// Returns `GET` or `POST`.
     pub fn method(&self) -> &'static str {
-        if self.0.submission().is_some() { "POST" } else { "GET" }
+        if self.query.submission().is_some() { "POST" } else { "GET" }
     }
 
     /// Returns the path with its query string. It starts with `/`.
     pub fn path(&self) -> String {
-        let subject = encoded(self.0.subject());
-        match &*self.0 {
+        let subject = encoded(self.query.subject());
+        match &*self.query {
             Query::ById { id: SchemaId::Guid(guid), .. } => format!("/schemas/guids/{guid}"),
             Query::ById { id, .. } if subject.is_empty() => format!("/schemas/ids/{id}"),
-            Query::ById { id, .. } => format!("/schemas/ids/{id}?subject={subject}"),
+            Query::ById { id, .. } | Query::Rules { id, .. } => format!("/schemas/ids/{id}?subject={subject}"),
             Query::Version { version: None, .. } => format!("/subjects/{subject}/versions/latest"),
             Query::Version { version: Some(version), .. } => format!("/subjects/{subject}/versions/{version}"),
             Query::Referenced { version, .. } => format!("/subjects/{subject}/versions/{version}?deleted=true"),
@@ -67,7 +86,9 @@ impl Request {
 
     /// Returns the body, which is empty for `GET`.
     pub fn body(&self) -> String {
-        let Some(Submission { schema_type, text, references, .. }) = self.0.submission() else { return String::new() };
+        let Some(Submission { schema_type, text, references, .. }) = self.query.submission() else {
+            return String::new();
+        };
         let mut body = json!({ "schema": &**text });
         // Registries that have only Avro reject these members.
         if *schema_type != SchemaType::Avro {
@@ -92,7 +113,7 @@ pub struct Response {
 }
 
 /// A schema as the registry has returned it.
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub(super) struct Stored {
     pub(super) id: SchemaId,
     pub(super) version: Option<i32>,
@@ -100,6 +121,8 @@ pub(super) struct Stored {
     pub(super) text: Arc<str>,
     /// Each subject names its context.
     pub(super) references: Vec<Reference>,
+    /// `None` if the response to a registration had only the id.
+    pub(super) rules: Option<Rules>,
 }
 
 impl Stored {
@@ -110,7 +133,7 @@ impl Stored {
 
 /// Returns the registry's verdict, if the result is one.
 pub(super) fn interpret(query: &Query, result: Result<Response, String>) -> Result<Result<Stored, Refusal>, Outage> {
-    let outage = |status, why: &str| Outage { status, message: format!("cannot {query}: {why}") };
+    let outage = |status, why: &str| Outage { status, is_doubt: false, message: format!("cannot {query}: {why}") };
     let Response { status, body } = result.map_err(|why| outage(None, &why))?;
     let body: Json = serde_json::from_slice(&body).unwrap_or_default();
     let reason: String = body["message"].as_str().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect();
@@ -125,8 +148,12 @@ pub(super) fn interpret(query: &Query, result: Result<Response, String>) -> Resu
             None => " without a schema: check the registry's URL",
         },
         (401, _) => "; check the user name and the password",
+        // A producer need not be able to read schemas.
+        (403 | 405 | 501, _) if matches!(query, Query::Rules { .. }) => {
+            return Ok(Err(refusal(status.into(), &returned)));
+        }
         (403, _) => "; check the user's rights",
-        (408 | 429 | 500.., _) => "",
+        (407 | 408 | 421 | 425 | 429 | 500.., _) => "",
         (413, code) => return Ok(Err(refusal(code.unwrap_or(413), &returned))),
         (404 | 405, Some(404 | 405)) if !is_for_guid => "; check the path of the registry's URL",
         (400.., Some(code)) if reason.is_empty() => return Ok(Err(refusal(code, &returned))),
@@ -141,14 +168,22 @@ pub(super) fn interpret(query: &Query, result: Result<Response, String>) -> Resu
 fn stored(query: &Query, body: &Json) -> Option<Result<Stored, Refusal>> {
     let integer = |json: &Json| i32::try_from(json.as_i64()?).ok();
     let id = match query {
-        Query::ById { id, .. } => *id,
+        Query::ById { id, .. } | Query::Rules { id, .. } => *id,
         _ => SchemaId::Id(integer(&body["id"])?),
     };
     let version = integer(&body["version"]).filter(|version| *version > 0);
     let parent = body["subject"].as_str().filter(|subject| subject.starts_with(":.")).unwrap_or(query.subject());
+    let rules = Some(Rules::parse(&body["ruleSet"]));
+    if let Query::Rules { .. } = query {
+        let stored =
+            Stored { id, version, schema_type: SchemaType::Avro, text: "".into(), references: Vec::new(), rules };
+        return (body.get("schema").or(body.get("id")).is_some()).then_some(Ok(stored));
+    }
     if let Some(Submission { schema_type, text, references, .. }) = query.submission() {
+        let is_whole = matches!(query, Query::LookUp(_)) || body["schema"].is_string() || body["ruleSet"].is_object();
+        let rules = if is_whole { rules } else { None };
         let references = references.iter().map(|it| qualified(it.clone(), parent)).collect();
-        return Some(Ok(Stored { id, version, schema_type: *schema_type, text: Arc::clone(text), references }));
+        return Some(Ok(Stored { id, version, schema_type: *schema_type, text: Arc::clone(text), references, rules }));
     }
     let text = body["schema"].as_str()?.into();
     let reference = |json: &Json| {
@@ -161,7 +196,7 @@ fn stored(query: &Query, body: &Json) -> Option<Result<Stored, Refusal>> {
         let message = format!("cannot {query}: its type is not AVRO, PROTOBUF or JSON");
         return Some(Err(Refusal { status: 422, error_code: 42201, message }));
     };
-    Some(Ok(Stored { id, version, schema_type, text, references }))
+    Some(Ok(Stored { id, version, schema_type, text, references, rules }))
 }
 
 /// A reference without a context is in the context of the subject that has it.

@@ -10,18 +10,23 @@
 //! several answers for one record is sure to get them all if it keeps passing the time of its first attempt.
 
 mod cache;
+mod doubts;
 mod http;
+mod parsing;
 mod query;
 
 use std::sync::Arc;
 
 use self::cache::{Cache, Content};
+use self::doubts::{Doubts, Verdict};
 use self::http::Stored;
 pub use self::http::{CONTENT_TYPE, RESPONSE_BYTES_MAX, Request, Response, encoded};
+use self::parsing::Parsing;
 pub use self::query::{Part, Query, Submission};
 use crate::error::ValueError;
 use crate::json::JsonStyle;
 use crate::references::{self, Reference, ReferenceError};
+use crate::rules::Rules;
 use crate::schema::Schema;
 use crate::value::Value;
 use crate::wire::{Frame, SchemaId};
@@ -29,6 +34,8 @@ use crate::wire::{Frame, SchemaId};
 /// How much older the answer for a reference may be than the schema that has it. After a permanent deletion, the same
 /// version can be another schema.
 const REFERENCE_MS: u64 = 1_000;
+/// A larger schema, with its references, is parsed by [`Request::run_locally`].
+const INLINE_BYTES_MAX: usize = 32 * 1024;
 
 /// How long answers that can change stay in the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,11 +48,23 @@ pub struct Expiry {
     pub version_ms: Option<u64>,
     /// For a refusal, so that a run of records with one unknown id does not cost a request each.
     pub refusal_ms: u64,
+    /// How long the registry must go on refusing an id or a reference before that counts as a refusal. Until then, it
+    /// is a [doubt](Outage::is_doubt). With 0, the second response counts, and with `None` the first.
+    pub id_doubt_ms: Option<u64>,
+    /// The same for a version of a subject, and for a lookup.
+    pub subject_doubt_ms: Option<u64>,
+}
+
+impl Expiry {
+    /// Returns the defaults for a caller that skips a record after a refusal, and so must not believe a stale one.
+    pub fn doubting() -> Self {
+        Self { id_doubt_ms: Some(3_000), subject_doubt_ms: Some(3_000), ..Self::default() }
+    }
 }
 
 impl Default for Expiry {
     fn default() -> Self {
-        Self { latest_ms: Some(60_000), version_ms: None, refusal_ms: 1_000 }
+        Self { latest_ms: Some(60_000), version_ms: None, refusal_ms: 1_000, id_doubt_ms: None, subject_doubt_ms: None }
     }
 }
 
@@ -100,6 +119,8 @@ pub struct Refusal {
 pub struct Outage {
     /// The HTTP status, if there was a response.
     pub status: Option<u16>,
+    /// Whether the registry has refused, but may only be behind. This ends within seconds, and needs no warning.
+    pub is_doubt: bool,
     /// The operation, and the cause of its failure.
     pub message: String,
 }
@@ -137,12 +158,13 @@ pub struct Framed<'a> {
 pub struct Client {
     expiry: Expiry,
     cache: Cache,
+    doubts: Doubts,
 }
 
 impl Client {
     /// Creates a client with an empty cache.
     pub fn new(expiry: Expiry) -> Self {
-        Self { expiry, cache: Cache::default() }
+        Self { expiry, ..Self::default() }
     }
 
     /// Answers a query from the cache. It returns the same request until that has been passed to [`Self::receive`], so
@@ -164,25 +186,90 @@ impl Client {
             (Err(ReferenceError::Missing(_)), Some(miss)) => return Err(miss),
             (Err(error), _) => return Err(self.reject(query, &error)),
         };
-        let schema = Schema::parse_stored(stored.schema_type, &stored.text, &dependencies)
-            .map_err(|error| self.reject(query, &error))?;
-        let references = stored.references.clone();
-        let registered = Arc::new(Registered { id: stored.id, version: stored.version, references, schema });
-        let extra_bytes = dependencies.iter().map(|dependency| dependency.text.len()).sum();
-        self.cache.replace(query, Content::Parsed(stored, Arc::clone(&registered)), extra_bytes);
-        Ok(registered)
+        let rules = self.rules(query, &stored, now_ms)?;
+        let parsing = Parsing::new(stored, dependencies, rules);
+        if parsing.stored.text.len() + parsing.dependency_bytes() > INLINE_BYTES_MAX {
+            return Err(Miss::Send(Request::for_parsing(query, parsing)));
+        }
+        self.keep(query, &parsing)
+    }
+
+    /// Like [`Self::get`], for a query that is often refused, and whose refusal loses nothing. It is never doubted.
+    pub fn probe(&mut self, query: &Query, now_ms: u64) -> Result<Arc<Registered>, Miss> {
+        let mut result = self.get(query, now_ms);
+        if let Err(Miss::Send(request)) = &mut result {
+            request.is_probe = request.query() == query;
+        }
+        result
+    }
+
+    /// A new version inherits rules, which the response to its registration need not show.
+    fn rules(&mut self, query: &Query, stored: &Stored, now_ms: u64) -> Result<Rules, Miss> {
+        if let Some(rules) = &stored.rules {
+            return Ok(rules.clone());
+        }
+        match self.stored(&Query::Rules { id: stored.id, subject: query.subject().to_owned() }, now_ms) {
+            Ok(found) => Ok(found.rules.clone().unwrap_or_default()),
+            Err(Miss::Refused(_)) => Ok(Rules::default()),
+            Err(miss) => Err(miss),
+        }
+    }
+
+    fn keep(&mut self, query: &Query, parsing: &Parsing) -> Result<Arc<Registered>, Miss> {
+        let registered = parsing.result().as_ref().map_err(|error| self.reject(query, error))?;
+        let content = Content::Parsed(Arc::clone(&parsing.stored), Arc::clone(registered));
+        self.cache.replace(query, content, parsing.dependency_bytes());
+        Ok(Arc::clone(registered))
     }
 
     /// Takes the response to a request, or the reason that there is none. After `Ok`, ask again. After an outage, ask
     /// again following a pause.
     pub fn receive(&mut self, request: &Request, result: Result<Response, String>, now_ms: u64) -> Result<(), Outage> {
         let query = request.query();
-        let (content, lifetime) = match http::interpret(query, result)? {
-            Ok(stored) => (Content::Stored(Arc::new(stored)), self.lifetime_ms(query)),
-            Err(refusal) => (Content::Refused(refusal), Some(self.expiry.refusal_ms)),
-        };
-        self.cache.insert(query.clone(), content, now_ms, lifetime);
+        if let Some(parsing) = &request.parsing {
+            if matches!(self.cache.last(query), Some(Content::Stored(known)) if *known == parsing.stored) {
+                _ = self.keep(query, parsing);
+            }
+            return Ok(());
+        }
+        match http::interpret(query, result)? {
+            Ok(stored) => {
+                self.doubts.on_found(query);
+                let lifetime = self.lifetime_ms(query);
+                match self.cache.last(query) {
+                    Some(Content::Parsed(known, _)) if **known == stored && known.references.is_empty() => {
+                        self.cache.renew(query, now_ms, lifetime)
+                    }
+                    _ => self.cache.insert(query.clone(), Content::Stored(Arc::new(stored)), now_ms, lifetime),
+                }
+            }
+            Err(refusal) => match self.assess(request, &refusal, now_ms) {
+                Verdict::AskAgain => {}
+                Verdict::AskLater => {
+                    return Err(Outage { status: Some(refusal.status), is_doubt: true, message: refusal.message });
+                }
+                Verdict::Believe => {
+                    self.cache.insert(query.clone(), Content::Refused(refusal), now_ms, Some(self.expiry.refusal_ms));
+                }
+            },
+        }
         Ok(())
+    }
+
+    fn assess(&mut self, request: &Request, refusal: &Refusal, now_ms: u64) -> Verdict {
+        let query = request.query();
+        let doubt_ms = match query {
+            _ if request.is_probe => None,
+            // A small binary number looks like a record with this id.
+            Query::ById { id: SchemaId::Id(0), .. } | Query::Register(_) => None,
+            Query::LookUp(_) | Query::Rules { .. } if refusal.status != 404 => None,
+            Query::ById { .. } | Query::Referenced { .. } | Query::Rules { .. } => self.expiry.id_doubt_ms,
+            Query::Version { .. } | Query::LookUp(_) => self.expiry.subject_doubt_ms,
+        };
+        match (doubt_ms, self.cache.last(query)) {
+            (None, _) | (_, Some(Content::Refused(_))) => Verdict::Believe,
+            (Some(doubt_ms), _) => self.doubts.on_refused(query, now_ms, doubt_ms),
+        }
     }
 
     /// Returns the schema with which a key or value was written, and the frame to decode with it.
@@ -212,7 +299,7 @@ impl Client {
 
     fn lifetime_ms(&self, query: &Query) -> Option<u64> {
         match query {
-            Query::ById { .. } => None,
+            Query::ById { .. } | Query::Rules { .. } => None,
             Query::Referenced { .. } => Some(REFERENCE_MS),
             Query::Version { version: None, .. } => self.expiry.latest_ms,
             Query::Version { .. } | Query::Register(_) | Query::LookUp(_) => self.expiry.version_ms,

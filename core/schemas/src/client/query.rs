@@ -92,6 +92,13 @@ pub enum Query {
     Register(Submission),
     /// Finds a schema among the versions of a subject.
     LookUp(Submission),
+    /// The rules of a schema whose registration has returned only its id. The client asks this by itself.
+    Rules {
+        /// The id.
+        id: SchemaId,
+        /// The subject of the registration.
+        subject: String,
+    },
 }
 
 impl Query {
@@ -111,6 +118,7 @@ impl Query {
     pub fn subject(&self) -> &str {
         match self {
             Self::ById { subject, .. } | Self::Version { subject, .. } | Self::Referenced { subject, .. } => subject,
+            Self::Rules { subject, .. } => subject,
             Self::Register(submission) | Self::LookUp(submission) => &submission.subject,
         }
     }
@@ -132,6 +140,7 @@ impl fmt::Display for Query {
             Self::Version { version: None, .. } => write!(f, "get the latest version of subject {subject}"),
             Self::Version { version: Some(version), .. } => write!(f, "get version {version} of subject {subject}"),
             Self::Referenced { version, .. } => write!(f, "get the referenced version {version} of subject {subject}"),
+            Self::Rules { id, .. } => write!(f, "get the rules of the schema with id {id}"),
             Self::Register(_) => write!(f, "register the schema under subject {subject}"),
             Self::LookUp(_) => write!(f, "find the schema in subject {subject}"),
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidelog_schemas::client::{Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
-use tidelog_schemas::{Model, Value as Datum};
+use tidelog_schemas::{Model, Usage, Value as Datum};
 
 use super::registry::{CodecError, Lookup, Registry, by_id, require, submission};
 use super::schema::{generate, latest_with, shape_of};
@@ -98,7 +98,10 @@ impl Decoder {
     ) -> Result<bool, CodecError> {
         if !self.json_shapes.contains_key(&frame.id) {
             let shape = match registry.get(&by_id(frame.id)) {
-                Lookup::Found(found) => shape_of(&found.schema, &self.format, None).ok(),
+                Lookup::Found(found) => {
+                    found.schema.check_rules(Usage::Read)?;
+                    shape_of(&found.schema, &self.format, None).ok()
+                }
                 Lookup::Refused(_) => None,
                 Lookup::Pending => return Err(CodecError::Pending),
             };
@@ -185,6 +188,7 @@ impl Decoder {
             Some(schema) => Arc::new(Registered::new(*id, schema)),
             None => require(registry, &by_id(*id))?,
         };
+        registered.schema.check_rules(Usage::Read)?;
         let shape = shape_of(&registered.schema, &self.format, Some(indexes))?;
         let members = if let Shape::Struct(members) = &shape { &members[..] } else { &[] };
         Ok(Writer {
@@ -252,6 +256,7 @@ impl Encoder {
         fields: Vec<Field>,
         schema: Option<Arc<Registered>>,
     ) -> Result<Self, DataError> {
+        schema.iter().try_for_each(|registered| registered.schema.check_rules(Usage::Write))?;
         let shape = schema.as_ref().map(|registered| shape_of(&registered.schema, format, None)).transpose()?;
         Ok(Self { format: format.clone(), fields, schema: schema.zip(shape) })
     }

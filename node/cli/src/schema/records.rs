@@ -9,7 +9,7 @@ use tidelog_core::client::{Consumed, Record};
 use tidelog_schemas::client::{Expiry, Part, Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, Model, Value};
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError};
+use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError, is_passing};
 use tidelog_service::warn;
 
 use super::file::SubjectVersion;
@@ -77,7 +77,10 @@ struct Registry {
 
 impl Registry {
     fn new(url: Option<&str>, args: &ClientArgs) -> Result<Self, String> {
-        let client = RegistryClient::new(connect(url, &args.properties()?, RESPONSE_TIMEOUT)?, Expiry::default());
+        let mut expiry = Expiry::doubting();
+        // A missing subject fails the command, which loses nothing.
+        expiry.subject_doubt_ms = None;
+        let client = RegistryClient::new(connect(url, &args.properties()?, RESPONSE_TIMEOUT)?, expiry);
         Ok(Self { client, timeout: Duration::from_secs(args.timeout.into()), has_responded: false })
     }
 
@@ -92,8 +95,8 @@ impl Registry {
                     return Ok(result);
                 }
             };
-            let is_temporary = outage.status.map_or(self.has_responded, |status| matches!(status, 408 | 429 | 500..));
-            if !is_temporary || started.elapsed() >= self.timeout {
+            let is_temporary = self.has_responded || outage.status.is_some_and(is_passing);
+            if !outage.is_doubt && (!is_temporary || started.elapsed() >= self.timeout) {
                 return Err(if outage.status.is_some() {
                     outage.message
                 } else {
