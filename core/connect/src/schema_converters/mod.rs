@@ -66,7 +66,7 @@ impl SchemaConverter {
     ) -> Result<(), ConvertError> {
         let writer = self.writers.get(&self.format, topic, datum)?;
         if let Some(former) = &writer.former {
-            match self.link.get(former, now) {
+            match self.link.probe(former, now) {
                 Ok(_) => writer.query = former.clone(),
                 Err(ConvertError::Waiting) => return Err(ConvertError::Waiting),
                 Err(ConvertError::Invalid(_)) => {}

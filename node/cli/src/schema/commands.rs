@@ -170,7 +170,8 @@ pub(super) fn register(args: &ConnectionArgs, file: &FileArgs, level: Option<&st
     }
     let id = result?["id"].take();
     let path = subject_path(subject, &format!("?normalize={normalize}"));
-    let version = client.call("look up the registered version", "POST", &path, Some(&body))?["version"].take();
+    let version =
+        client.call_existing("look up the registered version", ("POST", &path), Some(&body))?["version"].take();
     let text = format!("Subject {subject} has the schema as version {version}, with id {id}.");
     print_result(args.json, &json!({ "subject": subject, "version": version, "id": id }), &text)
 }

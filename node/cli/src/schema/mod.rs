@@ -87,7 +87,7 @@ enum SchemaCommand {
         #[command(flatten)]
         registry: ConnectionArgs,
     },
-    /// Copy all schemas and configs to another registry, with the same ids and versions
+    /// Copy all schemas, configs and modes to another registry, with the same ids and versions
     Copy {
         /// Read from the registry at this URL; for basic authentication, put USER:PASSWORD@ before the host
         #[arg(long, value_name = "URL", value_parser = url)]

@@ -1,15 +1,24 @@
 //! A blocking client for the REST API of a schema registry.
 
+use std::collections::BTreeSet;
+use std::time::{Duration as StdDuration, Instant};
+
 use serde_json::Value as Json;
 use tidelog_core::time::Duration;
 use tidelog_schemas::client::encoded;
-use tidelog_service::registry_client::RegistryHttp;
+use tidelog_service::registry_client::{RegistryHttp, is_passing};
+use tidelog_service::warn;
 
 use crate::client::PropertySource;
 use crate::error::CommandError;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
+/// How long a request is repeated: after 429, after another failure, and after a 404 that is probably stale.
+const RATE_LIMIT_TIMEOUT: StdDuration = StdDuration::from_secs(300);
+const OUTAGE_TIMEOUT: StdDuration = StdDuration::from_secs(15);
+const DOUBT_TIMEOUT: StdDuration = StdDuration::from_secs(3);
+const RETRY_PAUSE: StdDuration = StdDuration::from_millis(250);
 
 /// Selects the registry and the login for a command whose `--schema-registry` may be missing or without a value.
 pub(super) fn connect(given: Option<&str>, source: &PropertySource, timeout: Duration) -> Result<RegistryHttp, String> {
@@ -46,21 +55,68 @@ pub(crate) struct RegistryClient {
     /// Without credentials.
     pub(super) url: String,
     http: RegistryHttp,
+    /// Until then, a failure is more likely a wrong URL or password than an outage.
+    has_responded: bool,
 }
 
 impl RegistryClient {
     pub(crate) fn new(url: Option<&str>, source: &PropertySource) -> Result<Self, String> {
         let http = connect(url, source, RESPONSE_TIMEOUT)?;
-        Ok(Self { url: http.urls(), http })
+        Ok(Self { url: http.urls(), http, has_responded: false })
     }
 
-    fn send(&mut self, method: &'static str, path: &str, body: Option<&Json>) -> Result<(u16, Json), String> {
+    /// Repeats a request while its trouble may pass. With `must_exist`, that includes 404.
+    fn send(
+        &mut self,
+        (method, path): (&'static str, &str),
+        body: Option<&Json>,
+        must_exist: bool,
+    ) -> Result<(u16, Json), String> {
         let body = body.map(Json::to_string).unwrap_or_default();
-        let response = self.http.exchange(method, path, body, None).map_err(|why| explain_unreachable(&why))?;
-        let parsed = serde_json::from_slice(&response.body).map_err(|_| {
-            format!("{} returned HTTP {} without JSON: pass the URL of a schema registry", self.url, response.status)
-        })?;
-        Ok((response.status, parsed))
+        let started = Instant::now();
+        let mut has_warned = false;
+        let mut was_reachable = false;
+        loop {
+            let result = self.http.exchange(method, path, body.clone(), None);
+            let result = result.map(|it| (it.status, serde_json::from_slice::<Json>(&it.body).ok()));
+            let timeout = match &result {
+                Ok((429, _)) => RATE_LIMIT_TIMEOUT,
+                Ok((_, Some(json))) if has_lost_topic(json) => StdDuration::ZERO,
+                Ok((status, _)) if is_passing(*status) => OUTAGE_TIMEOUT,
+                // Either the registry lacks this path, or a gateway lacks the registry.
+                Ok((status @ (404 | 405 | 501), json))
+                    if self.has_responded && json.as_ref().is_none_or(|json| json["error_code"].is_null()) =>
+                {
+                    if was_reachable && !must_exist {
+                        return Ok((*status, json.clone().unwrap_or_default()));
+                    }
+                    let other = self.http.exchange("GET", "/subjects?limit=1", String::new(), None);
+                    was_reachable = other.is_ok_and(|response| response.status == 200);
+                    if started.elapsed() >= OUTAGE_TIMEOUT {
+                        return Err(format!("{} keeps returning HTTP {status}: try again later", self.url));
+                    }
+                    StdDuration::MAX
+                }
+                Ok((401, _) | (_, None)) | Err(_) if self.has_responded => OUTAGE_TIMEOUT,
+                Ok((404, _)) if must_exist => DOUBT_TIMEOUT,
+                _ => StdDuration::ZERO,
+            };
+            if started.elapsed() >= timeout {
+                let (status, json) = result.map_err(|why| explain_unreachable(&why))?;
+                let json = json.ok_or_else(|| {
+                    let hint = if is_passing(status) { "try again later" } else { "pass the URL of a schema registry" };
+                    format!("{} returned HTTP {status} without JSON: {hint}", self.url)
+                })?;
+                self.has_responded = true;
+                return Ok((status, json));
+            }
+            let pause = self.http.pause().max(RETRY_PAUSE);
+            if started.elapsed() + pause > DOUBT_TIMEOUT * 2 && !std::mem::replace(&mut has_warned, true) {
+                let why = result.map_or_else(|why| why, |(status, _)| format!("{} returned HTTP {status}", self.url));
+                warn!("{why}; will retry");
+            }
+            std::thread::sleep(pause);
+        }
     }
 
     /// Sends a request and returns the JSON body. A failure becomes the error "could not `action`".
@@ -71,10 +127,46 @@ impl RegistryClient {
         path: &str,
         body: Option<&Json>,
     ) -> Result<Json, String> {
-        match self.send(method, path, body)? {
-            (200..300, parsed) => Ok(parsed),
-            (code, parsed) => Err(rejection(action, code, &parsed)),
+        successful(action, self.send((method, path), body, false)?)
+    }
+
+    /// Like [`Self::call`], for what is known to exist. A server that is behind the others may not have it yet.
+    pub(crate) fn call_existing(
+        &mut self,
+        action: &str,
+        request: (&'static str, &str),
+        body: Option<&Json>,
+    ) -> Result<Json, CommandError> {
+        Ok(successful(action, self.send(request, body, true)?)?)
+    }
+
+    /// Returns the status and the body of a GET request that a registry need not support.
+    pub(super) fn probe(&mut self, action: &str, path: &str) -> Result<(u16, Json), CommandError> {
+        match self.send(("GET", path), None, false)? {
+            (code, parsed) if code == 401 || is_passing(code) && !has_lost_topic(&parsed) => {
+                Err(rejection(action, code, &parsed).into())
+            }
+            response => Ok(response),
         }
+    }
+
+    /// Adds the later pages to the first one of a list. A registry may limit them, and may ignore `offset`.
+    pub(super) fn all_pages(&mut self, action: &str, path: &str, first: Json) -> Result<Vec<Json>, String> {
+        let Json::Array(mut all) = first else { return Err(format!("could not {action}: the response is no list")) };
+        let mut seen: BTreeSet<String> = all.iter().map(Json::to_string).collect();
+        let separator = if path.contains('?') { '&' } else { '?' };
+        while all.len() > 1 {
+            let known = all.len();
+            match self.send(("GET", &format!("{path}{separator}offset={known}")), None, false)? {
+                (200..300, Json::Array(page)) => all.extend(page.into_iter().filter(|it| seen.insert(it.to_string()))),
+                (400 | 404 | 422, _) => {}
+                (code, parsed) => return Err(rejection(action, code, &parsed)),
+            }
+            if all.len() == known {
+                break;
+            }
+        }
+        Ok(all)
     }
 
     pub(crate) fn get(&mut self, action: &str, path: &str) -> Result<Json, String> {
@@ -94,7 +186,7 @@ impl RegistryClient {
         path: &str,
         body: Option<&Json>,
     ) -> Result<Option<Json>, String> {
-        match self.send(method, path, body)? {
+        match self.send((method, path), body, false)? {
             (200..300, parsed) => Ok(Some(parsed)),
             (404, _) => Ok(None),
             (code, parsed) => Err(rejection(action, code, &parsed)),
@@ -103,22 +195,35 @@ impl RegistryClient {
 
     /// Lists the subjects of all contexts.
     pub(super) fn subjects(&mut self, with_deleted: bool) -> Result<Vec<String>, CommandError> {
-        let listed = self.get("list the subjects", &format!("/subjects?deleted={with_deleted}"))?;
-        Ok(serde_json::from_value(listed).map_err(|_| format!("{} did not return a list of subjects", self.url))?)
+        let path = format!("/subjects?deleted={with_deleted}");
+        let first = self.get("list the subjects", &path)?;
+        let listed = self.all_pages("list the subjects", &path, first)?;
+        Ok(serde_json::from_value(listed.into())
+            .map_err(|_| format!("{} did not return a list of subjects", self.url))?)
     }
 
     /// Lists the versions of a subject, which need not exist.
     pub(crate) fn versions(&mut self, subject: &str, with_deleted: bool) -> Result<Vec<i64>, String> {
         let path = subject_path(subject, &format!("/versions?deleted={with_deleted}"));
-        let listed = self.find(&format!("list the versions of {subject}"), &path)?.unwrap_or_default();
-        Ok(listed.as_array().into_iter().flatten().filter_map(Json::as_i64).collect())
+        let action = format!("list the versions of {subject}");
+        let Some(first) = self.find(&action, &path)? else { return Ok(Vec::new()) };
+        Ok(self.all_pages(&action, &path, first)?.iter().filter_map(Json::as_i64).collect())
     }
 
     /// Reads a version, even if it has been soft-deleted.
     pub(crate) fn version(&mut self, subject: &str, version: i64) -> Result<Json, String> {
         let path = subject_path(subject, &format!("/versions/{version}?deleted=true"));
-        self.get(&format!("read version {version} of {subject}"), &path)
+        successful(&format!("read version {version} of {subject}"), self.send(("GET", &path), None, true)?)
     }
+}
+
+/// Such a registry of tidelog fails for good where it would respond with 404.
+fn has_lost_topic(error: &Json) -> bool {
+    error["error_code"] == 50001 && error["message"].as_str().is_some_and(|it| it.contains("cannot use its topic"))
+}
+
+fn successful(action: &str, (code, parsed): (u16, Json)) -> Result<Json, String> {
+    if (200..300).contains(&code) { Ok(parsed) } else { Err(rejection(action, code, &parsed)) }
 }
 
 fn rejection(action: &str, code: u16, response: &Json) -> String {
