@@ -208,3 +208,28 @@ def test_renamed_table_with_hidden_columns_fails_the_task_until_the_patterns_mat
     capture.create({"column.exclude.list": "public.(items|goods).name"})
     capture.wait_for_progress("the topics lack the earlier rows of public.goods")
     assert {str(value["after"]) for value in capture.values(1, "goods")} == {"{'id': 2}"}
+
+
+@pytest.mark.parametrize("via_root, table", [(True, "items"), (False, "low")])
+def test_partitions_get_the_configured_identity_of_their_table(capture, via_root, table):
+    capture.sql(*PARTITIONED)
+    capture.start({"replica.identity.autoset.values": "public.items:FULL", "publish.via.partition.root": via_root})
+    capture.sql("UPDATE items SET name = 'new'", "DELETE FROM items")
+    assert [value["before"]["name"] for value in capture.values(4, table)[1:3]] == ["private", "new"]
+    assert " WARN " not in capture.worker.log()
+
+
+def test_partitions_get_their_part_of_the_configured_identity_index(capture):
+    capture.sql(*PARTITIONED, "ALTER TABLE items ALTER name SET NOT NULL", "CREATE UNIQUE INDEX i ON items (id, name)")
+    capture.start({"replica.identity.autoset.values": "public.items:INDEX i"})
+    capture.sql("DELETE FROM items")
+    assert capture.values(3)[1]["before"] == {"id": 1, "name": "private"}
+
+
+@pytest.mark.parametrize("change", ["UPDATE low SET name = 'new'", "DELETE FROM low"])
+def test_partition_that_logs_less_than_its_table_is_reported(capture, change):
+    capture.sql(*PARTITIONED, "ALTER TABLE items REPLICA IDENTITY FULL")
+    capture.start({"table.include.list": "public.items"})
+    capture.wait_for_progress("the partitions public.low lack their table's replica identity")
+    capture.sql(f"{change}; ALTER TABLE low REPLICA IDENTITY FULL")
+    capture.wait_for_progress("some events of public.items lack the old row")

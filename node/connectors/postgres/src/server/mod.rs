@@ -11,6 +11,7 @@ mod link;
 mod monitor;
 mod origin;
 mod overlaps;
+mod partitions;
 mod plan;
 mod publication;
 mod reselect;

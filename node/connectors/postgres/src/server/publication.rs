@@ -10,14 +10,13 @@ use tidelog_postgres_client::{Connection, quote_identifier, quote_literal};
 use tidelog_sdk::{Error, Result};
 
 use super::session::execute;
-use super::tables::{self, COMMENT, Survey, TableRow};
+use super::tables::{self, COMMENT, FULL, Survey, TableRow};
 use crate::settings::{Patterns, PublicationMode, Settings};
 
 pub(super) const NO_TABLES: &str = "no table matches the filters: table.include.list takes SCHEMA.TABLE patterns";
 /// The first version that can publish generated columns, and that requires those of a replica identity.
 const GENERATED_VERSION: u32 = 18;
 const GENERATED_OPTION: &str = "publish_generated_columns = stored";
-const FULL: &str = "FULL";
 
 /// A statement that changes the database.
 pub(super) struct Repair {
@@ -161,28 +160,45 @@ fn publish_generated_columns(survey: &Survey, settings: &Settings) -> Result<Vec
 fn set_identities(survey: &Survey, settings: &Settings) -> Result<Vec<Repair>> {
     let mut repairs = Vec::new();
     for table in &survey.tables {
-        let name = table.qualified();
         let mut identity = None;
         if survey.lineage(table).any(|table| table.is_wanted(settings)) {
-            let rule = Patterns::select(&settings.publication.identities, &name).next().transpose()?;
-            identity = rule.map(String::as_str);
+            identity = configured_identity(survey, settings, table)?;
         }
         let is_broken = table.identity_columns.is_empty() && !table.is_partitioned && table.is_logged;
         if identity.is_none()
             && is_broken
             && may_extend(survey, settings)
             && survey.published_as(table).is_some()
-            && survey.lineage(table).any(|it| it.is_wanted(settings) && it.identity.as_deref() == Some(FULL))
+            && survey.lineage(table).any(|it| it.is_wanted(settings) && it.has_full_identity())
         {
-            identity = Some(FULL);
+            identity = Some(FULL.to_owned());
         }
-        if let Some(identity) = identity.filter(|identity| table.identity.as_deref() != Some(identity)) {
+        if let Some(identity) = identity.filter(|identity| table.identity.as_ref() != Some(identity)) {
             let statement = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", table.sql());
             let altered = format!("ONLY {}.{}", quote_identifier(&table.schema), quote_identifier(&table.name));
             repairs.push(Repair { statement, altered: Some(altered) });
         }
     }
     Ok(repairs)
+}
+
+/// Returns the identity that the settings give to a table, or else to its nearest ancestor, because the server logs by
+/// the identity of each partition. An ancestor's rule never makes a partition log less.
+fn configured_identity(survey: &Survey, settings: &Settings, table: &TableRow) -> Result<Option<String>> {
+    for holder in table.lineage.iter().filter_map(|oid| survey.table(*oid)) {
+        let name = holder.qualified();
+        let Some(rule) = Patterns::select(&settings.publication.identities, &name).next().transpose()? else {
+            continue;
+        };
+        let identity = match &table.inherited_identities {
+            _ if holder.oid == table.oid => Some(rule),
+            _ if !table.is_logged || table.has_full_identity() => None,
+            _ if rule == FULL => Some(rule),
+            identities => identities.as_ref().and_then(|it| it.get(rule)),
+        };
+        return Ok(identity.cloned());
+    }
+    Ok(None)
 }
 
 /// Each table has its own statement, so that one which the role does not own keeps no other table out.
@@ -208,7 +224,7 @@ fn set_tables(survey: &Survey, settings: &Settings) -> Result<Vec<Repair>> {
 fn lacks_identity(survey: &Survey, table: &TableRow, has_generated: bool) -> bool {
     let is_omitted = |column| table.omits_generated(column, has_generated);
     let is_partial = survey.server_version >= GENERATED_VERSION && table.identity_columns.iter().any(is_omitted);
-    is_partial || (table.identity_columns.is_empty() && table.identity.as_deref() != Some(FULL))
+    is_partial || (table.identity_columns.is_empty() && !table.has_full_identity())
 }
 
 /// Returns the tables on which the publication makes updates and deletes fail.

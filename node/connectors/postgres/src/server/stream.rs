@@ -13,6 +13,7 @@ use super::link::{Link, SILENCE_REPORTED};
 use super::monitor::Monitor;
 use super::origin::History;
 use super::overlaps::Overlaps;
+use super::partitions::Partitions;
 use super::reselect;
 use super::session::{self, execute, now_nanos, scalar};
 use super::signals::Signals;
@@ -58,6 +59,7 @@ pub(super) fn run(settings: &Settings, queue: &Queue, start: Start) -> Result<()
         decoder: Decoder::new(settings, offset, is_resuming),
         signals: Signals::default(),
         overlaps: Overlaps::default(),
+        partitions: Partitions::default(),
         visibility: Visibility::default(),
         state,
         saved: State::default(),
@@ -84,6 +86,7 @@ struct Stream<'a> {
     decoder: Decoder<'a>,
     signals: Signals,
     overlaps: Overlaps,
+    partitions: Partitions,
     visibility: Visibility,
     state: State,
     /// The state that the offsets have.
@@ -147,7 +150,9 @@ impl Stream<'_> {
                 self.overlaps.begin();
             }
             Message::Relation(relation) => return self.define(&relation),
+            Message::Truncate(_) => self.partitions.observe_truncation(),
             Message::Change(ref mut change) => {
+                self.partitions.observe(change, self.decoder.definition(change.oid));
                 self.signals.observe(change);
                 self.overlaps.observe(change);
                 if change.is_update && self.settings.reselects {
@@ -179,6 +184,7 @@ impl Stream<'_> {
         if self.settings.is_signal_table(&relation.schema, &relation.name) {
             self.signals.table = Some(relation.oid);
         }
+        self.partitions.define(relation);
         let mut definition = None;
         let previous = self.decoder.definition(relation.oid);
         if self.settings.captures(&relation.schema, &relation.name)? {

@@ -12,6 +12,7 @@ use crate::settings::{Settings, SnapshotMode};
 
 /// The comment on a publication that the connector has created.
 pub(super) const COMMENT: &str = "Managed by tidelog";
+pub(super) const FULL: &str = "FULL";
 
 #[derive(PartialEq, Deserialize)]
 pub(super) struct PublicationRow {
@@ -48,6 +49,8 @@ pub(super) struct TableRow {
     pub identity: Option<String>,
     /// The columns that the log has of an old row. Without any, a published table cannot be updated.
     pub identity_columns: Vec<String>,
+    /// For the identity on each unique index of an ancestor, that on this partition's part of the index.
+    pub inherited_identities: Option<BTreeMap<String, String>>,
     /// Whether the stream has changes under this table's name.
     pub is_published: bool,
     /// Whether the publication's definition names the table.
@@ -92,6 +95,10 @@ impl TableRow {
         } else {
             chosen.iter().map(|it| &self.columns[*it]).collect()
         })
+    }
+
+    pub(super) fn has_full_identity(&self) -> bool {
+        self.identity.as_deref() == Some(FULL)
     }
 
     /// Returns whether the table can be read in the order of its key.
@@ -212,6 +219,11 @@ fn tables_query(publication: &str, server_version: u32) -> String {
             attributes.*, coalesce(NOT k.indimmediate, false) AS is_key_deferrable,
             CASE relreplident WHEN 'd' THEN 'DEFAULT' WHEN 'f' THEN 'FULL' WHEN 'n' THEN 'NOTHING'
                 ELSE 'USING INDEX "' || (SELECT relname FROM pg_class WHERE oid = i.indexrelid) || '"' END AS identity,
+            (SELECT json_object_agg('USING INDEX "' || whole.relname || '"', 'USING INDEX "' || part.relname || '"')
+                FROM pg_index own JOIN pg_class part ON part.oid = own.indexrelid
+                CROSS JOIN pg_partition_ancestors(own.indexrelid) a JOIN pg_class whole ON whole.oid = a.relid
+                WHERE c.relispartition AND own.indrelid = c.oid AND own.indisunique
+            ) AS inherited_identities,
             p.pubname IS NOT NULL AS is_published, r.prrelid IS NOT NULL AS is_listed,
             (SELECT min(oid::int8) FROM (
                 SELECT oid FROM pg_publication_rel WHERE prpubid = publication.oid AND prrelid = ANY(lineage)

@@ -22,6 +22,7 @@ pub(super) fn findings(survey: &Survey, settings: &Settings) -> Result<Vec<Strin
         audit.check_missing_tables();
         audit.check_publication()?;
         audit.check_stream_keys()?;
+        audit.check_old_rows();
     }
     audit.check_related_tables()?;
     audit.check_topics();
@@ -188,6 +189,22 @@ impl Audit<'_> {
             )
         });
         Ok(())
+    }
+
+    fn check_old_rows(&mut self) {
+        let survey = self.survey;
+        let logs_less = |leaf: &TableRow, table: &TableRow| {
+            let lacks_column = table.identity_columns.iter().any(|column| !leaf.identity_columns.contains(column));
+            lacks_column || (table.has_full_identity() && !leaf.has_full_identity())
+        };
+        let leaves =
+            survey.published_leaves().filter(|it| survey.captured_as(it).is_some_and(|root| logs_less(it, root)));
+        self.warn(leaves.map(TableRow::qualified), |names| {
+            format!(
+                "the partitions {names} lack their table's replica identity, so their events lack old values: set it \
+                 on each, or list the table in replica.identity.autoset.values"
+            )
+        });
     }
 
     fn check_related_tables(&mut self) -> Result<()> {
