@@ -250,3 +250,11 @@ def test_debeziums_new_row_without_its_large_value_is_a_bad_record(db, broker, w
     broker.produce_records("t", [{"key": {"id": 1}, "value": event}])
     worker.create("out", db.sink() | SCHEMALESS | UPSERT | AUTOMATIC | DEAD_LETTERS)
     assert "REPLICA IDENTITY FULL" in reasons(broker, 1)[0]
+
+
+@on("sqlite")
+def test_update_of_a_missing_row_is_reported(db, broker, worker):
+    db("CREATE TABLE t (id int PRIMARY KEY, n int)")
+    broker.produce_records("t", keyed({"id": 1, "n": 1}))
+    worker.create("out", db.sink() | SCHEMALESS | {"insert.mode": "update", "pk.mode": "record_key"})
+    expect_warning(worker, "skipping records whose rows are not in table t")

@@ -4,9 +4,21 @@ import contextlib
 import json
 
 import pytest
-from harness import DEAD_LETTERS, wait_until
+from harness import DEAD_LETTERS, SCHEMALESS, wait_until
 from harness.process import as_text
-from sql_support import AUTOMATIC, DATABASES, SERVERS, Database, expect_warning, ids, on, payloads, reasons
+from sql_support import (
+    AUTOMATIC,
+    DATABASES,
+    SERVERS,
+    UPSERT,
+    Database,
+    expect_warning,
+    ids,
+    keyed,
+    on,
+    payloads,
+    reasons,
+)
 
 
 def restart_after_commit(worker, **offset):
@@ -220,3 +232,79 @@ def test_lossless_types_keep_microseconds(db, broker, worker):
     worker.create("in", db.source("incrementing") | {"table.whitelist": "t", "tidelog.lossless.types": True})
     worker.create("out", db.sink() | AUTOMATIC | {"table.name.format": "copy"})
     db.expect("SELECT id, n + 0, d, tm, at FROM copy", db("SELECT * FROM t"))
+
+
+def joined(db, query, column):
+    db("CREATE TABLE parcels (id int)", "CREATE TABLE events (id int, parcel int)")
+    db("INSERT INTO parcels VALUES (7)", "INSERT INTO events VALUES (1, 7)")
+    query += " FROM events e JOIN parcels p ON p.id = e.parcel"
+    return db.source("incrementing") | {"query": query, "incrementing.column.name": column, "topic.prefix": "q"}
+
+
+@on("postgres", "mariadb", "sqlite", quick="sqlite")
+def test_qualified_column_is_followed_under_its_name_in_the_result(db, broker, worker):
+    worker.create("in", joined(db, "SELECT e.id AS event, p.id", "e.id"))
+    broker.consume("q", 1)
+    db("INSERT INTO events VALUES (2, 7)")
+    assert payloads(broker.consume("q", 2)) == [{"event": 1, "id": 7}, {"event": 2, "id": 7}]
+    assert " WARN " not in worker.log()
+
+
+@on("sqlite")
+def test_query_that_can_miss_rows_is_reported(db, worker):
+    config = joined(db, "SELECT p.id", "e.id")
+    db("INSERT INTO events VALUES (2, 7)")
+    worker.create("in", config | {"query": config["query"] + " LIMIT 5"})
+    for text in "the query does not select e.id", "beyond the query's LIMIT", "several rows of the query have the same":
+        expect_warning(worker, text)
+
+
+@on("postgres")
+@pytest.mark.parametrize("column", ["int GENERATED ALWAYS AS IDENTITY (CACHE 20)", "int NOT NULL DEFAULT nextval('s')"])
+def test_sequence_with_a_cache_is_reported(db, worker, column):
+    db("CREATE SEQUENCE s CACHE 20", f"CREATE TABLE t (id {column})")
+    worker.create("in", db.source("incrementing"))
+    expect_warning(worker, 'the sequence of the column "id" of table public.t has a cache')
+
+
+@on("postgres")
+def test_row_level_security_is_reported(db, broker, worker):
+    db("CREATE TABLE t (id int PRIMARY KEY)", "ALTER TABLE t ENABLE ROW LEVEL SECURITY")
+    db(f"CREATE ROLE {db.name}_user", "GRANT ALL ON t TO PUBLIC")
+    role = {"connection.options": f"-c role={db.name}_user"}
+    worker.create("in", db.source("bulk") | role)
+    broker.produce_records("t", keyed(1))
+    worker.create("out", db.sink() | SCHEMALESS | UPSERT | role)
+    expect_warning(worker, "row-level security may hide rows of table public.t")
+    expect_warning(worker, "row-level security may keep deleted rows in table t")
+
+
+@on("postgres")
+def test_source_waits_for_a_writer_of_an_inheriting_table(db, broker, worker):
+    db(f"CREATE TABLE t (id {db.serial})", "CREATE TABLE child () INHERITS (t)")
+    with db.connect() as slow, slow.transaction():
+        slow.execute("INSERT INTO child DEFAULT VALUES")
+        db("INSERT INTO t DEFAULT VALUES")
+        worker.create("in", db.source("incrementing") | {"table.whitelist": "t"})
+        wait_until(lambda: "open transaction" in worker.task("in").get("progress", ""), "the wait")
+    assert ids(broker.consume("t", 2)) == [1, 2]
+
+
+@on("mariadb")
+def test_session_defaults_neither_cut_results_nor_change_empty_strings(db, broker, worker):
+    db("CREATE TABLE t (id int, s text)", "CREATE TABLE copy LIKE t", "INSERT INTO t VALUES (1, ''), (2, '')")
+    session = {"connection.sessionVariables": "sql_select_limit=1,sql_mode='EMPTY_STRING_IS_NULL'"}
+    worker.create("in", db.source("bulk") | session | {"table.whitelist": "t", "poll.interval.ms": 3_600_000})
+    worker.create("out", db.sink() | session | {"table.name.format": "copy"})
+    db.expect("SELECT * FROM copy ORDER BY id", [(1, ""), (2, "")])
+
+
+@on("mariadb")
+def test_replica_and_invisible_column_are_reported(db, worker):
+    db(f"CREATE TABLE t (id {db.serial}, note text INVISIBLE)", "INSERT INTO t VALUES (1)", "SET GLOBAL read_only = 1")
+    try:
+        worker.create("in", db.source("incrementing"))
+        expect_warning(worker, "the server is a replica")
+        expect_warning(worker, 'omitting the invisible column "note"')
+    finally:
+        db("SET GLOBAL read_only = 0")

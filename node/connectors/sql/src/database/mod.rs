@@ -80,6 +80,8 @@ pub(crate) struct Column {
     pub(crate) compared_as: Option<String>,
     /// Whether the type is a domain or an array of one.
     pub(crate) has_domain: bool,
+    /// Whether `SELECT *` omits it.
+    pub(crate) is_invisible: bool,
 }
 
 /// Finds a column by its exact name, or else without regard to case.
@@ -102,6 +104,8 @@ pub(crate) struct Table {
     pub(crate) supports_copy: bool,
     /// Whether a rollback leaves changes in place, as with MyISAM.
     pub(crate) ignores_rollback: bool,
+    /// Whether policies decide which rows the user can read, update and delete.
+    pub(crate) has_row_security: bool,
 }
 
 /// Groups rows of an index and a column, which are sorted by index.
@@ -155,6 +159,16 @@ pub(crate) trait Database: Send {
     /// Only Postgres shows them to every user.
     fn writers(&mut self, _table: Option<&TableName>) -> Result<Vec<String>> {
         Ok(Vec::new())
+    }
+
+    /// Returns whether another server takes the writes, so that this one does not show the open transactions.
+    fn is_replica(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Returns whether a column's sequence can give a row a lower value than it gave to an earlier row.
+    fn has_unordered_sequence(&mut self, _table: &TableName, _column: &str) -> Result<bool> {
+        Ok(false)
     }
 
     /// Returns by how many seconds the time zone of other sessions is east of UTC, if that is known.

@@ -137,11 +137,16 @@ impl Database for MySql {
             unique_keys: group_indexes(&select(self, INDEXES, &parameters)?),
             supports_copy: false,
             ignores_rollback: transactions == "NO",
+            has_row_security: false,
         }))
     }
 
     fn identity(&mut self, _: Option<&TableName>) -> Result<String> {
         Ok(self.identity.clone())
+    }
+
+    fn is_replica(&mut self) -> Result<bool> {
+        Ok(self.is_read_only)
     }
 
     fn default_utc_offset(&mut self) -> Result<Option<i32>> {
@@ -267,5 +272,14 @@ fn table_column([name, declaration, is_nullable, extra, has_no_default]: [String
         _ => Generation::Default,
     };
     let fraction_digits = matches!(word, "time" | "datetime" | "timestamp").then(|| size.unwrap_or(0));
-    Column { name, kind, is_not_null: is_nullable == "NO", generation, fraction_digits, ..Column::default() }
+    let is_invisible = extra.contains("INVISIBLE");
+    Column {
+        name,
+        kind,
+        is_not_null: is_nullable == "NO",
+        generation,
+        fraction_digits,
+        is_invisible,
+        ..Column::default()
+    }
 }

@@ -26,9 +26,12 @@ const IGNORED: &str = "useUnicode characterEncoding characterSetResults connecti
     useBatchMultiSend useBulkStmtsForInserts usePipelineAuth disableMariaDbDriver profileSQL logger logSlowQueries \
     dumpQueriesOnException charset";
 /// Without strict mode the server would cut values that do not fit, and it would replace a key of 0 with a new one. A
-/// source stops reading its result while the brokers are unavailable.
+/// source stops reading its result while the brokers are unavailable. The server's defaults could also cut every result
+/// short, and make MariaDB store an empty string as null.
 const SESSION: &str = "SET NAMES utf8mb4, time_zone = '+00:00', autocommit = 1, net_write_timeout = 3600, \
-    sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
+    sql_select_limit = 18446744073709551615, sql_mode = CONCAT_WS(',', \
+    NULLIF(REPLACE(@@sql_mode, 'EMPTY_STRING_IS_NULL', 'STRICT_ALL_TABLES'), ''), \
+    'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
 
 pub(crate) struct Options {
     /// The options for each of the servers.

@@ -177,6 +177,14 @@ impl Database for Postgres {
         postgres_catalog::writers(self, table)
     }
 
+    fn is_replica(&mut self) -> Result<bool> {
+        postgres_catalog::is_standby(self)
+    }
+
+    fn has_unordered_sequence(&mut self, table: &TableName, column: &str) -> Result<bool> {
+        postgres_catalog::has_unordered_sequence(self, table, column)
+    }
+
     fn default_utc_offset(&mut self) -> Result<Option<i32>> {
         postgres_catalog::default_utc_offset(self)
     }

@@ -7,8 +7,8 @@ use super::{Column, ColumnType, Database, Dialect, Generation, Table, TableKind,
 const TABLES: &str = "SELECT nspname, relname, relkind FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND nspname LIKE $1 AND nspname !~ '^(pg_|information_schema$)'";
 /// `COPY` bypasses rules, and refuses views and tables with row-level security.
-const TABLE: &str = "SELECT oid, relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity, relhasrules \
-    FROM pg_class WHERE oid = to_regclass($1)";
+const TABLE: &str = "SELECT oid, relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity, relhasrules, \
+    row_security_active(oid) FROM pg_class WHERE oid = to_regclass($1)";
 /// Follows domains and arrays to the type of their values.
 const COLUMNS: &str = "WITH RECURSIVE resolved (num, typ, modifier, is_array, has_domain, depth) AS ( \
       SELECT attnum, atttypid, atttypmod, false, false, 0 FROM pg_attribute \
@@ -33,13 +33,18 @@ const IDENTITY: &str = "SELECT concat_ws('/', system_identifier, current_databas
     FROM pg_control_system() \
     LEFT JOIN pg_class own ON own.oid = to_regclass(NULLIF($1, '')) AND own.relkind IN ('r', 'p')";
 /// A statement locks its table before it draws an id. The tables behind a view are not known.
-const WRITERS: &str = "WITH own AS (SELECT oid FROM pg_class WHERE oid = to_regclass(NULLIF($1, '')) \
-      AND relkind IN ('r', 'p')) \
+const WRITERS: &str = "WITH RECURSIVE own AS (SELECT oid FROM pg_class WHERE oid = to_regclass(NULLIF($1, '')) \
+    AND relkind IN ('r', 'p') UNION SELECT inhrelid FROM pg_inherits JOIN own ON inhparent = own.oid) \
     SELECT DISTINCT virtualtransaction FROM pg_locks JOIN pg_class c ON c.oid = relation \
     WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
       AND mode = 'RowExclusiveLock' AND relkind IN ('r', 'p') AND relpersistence <> 't' \
-      AND relnamespace <> 'pg_catalog'::regnamespace AND (NOT EXISTS (TABLE own) OR relation IN (TABLE own) \
-        OR relation IN (SELECT relid FROM own, pg_partition_tree(own.oid)))";
+      AND relnamespace <> 'pg_catalog'::regnamespace AND (NOT EXISTS (TABLE own) OR relation IN (TABLE own))";
+/// Each session takes its own range of values from a sequence with a cache.
+const UNORDERED_SEQUENCE: &str = "SELECT 1 FROM pg_sequence, pg_attribute \
+    WHERE attrelid = to_regclass($1) AND attname = $2 AND (seqcache > 1 OR seqincrement < 0) AND seqrelid IN ( \
+    SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND refobjid = attrelid AND refobjsubid = attnum \
+    UNION SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid \
+    WHERE adrelid = attrelid AND adnum = attnum)";
 /// The session's own setting hides the server's. That of the log is usually the same, unless the database has its own.
 const UTC_OFFSET: &str = "SELECT extract(epoch FROM timezone(COALESCE( \
       (SELECT substr(setting, 10) FROM pg_db_role_setting, unnest(setconfig) setting, pg_database d \
@@ -66,6 +71,14 @@ pub(super) fn writers(database: &mut dyn Database, table: Option<&TableName>) ->
     Ok(select(database, WRITERS, &[&quoted_or_empty(table)])?.into_iter().map(|[id]| id).collect())
 }
 
+pub(super) fn is_standby(database: &mut dyn Database) -> Result<bool> {
+    Ok(select(database, "SELECT pg_is_in_recovery()", &[])? == [["1"]])
+}
+
+pub(super) fn has_unordered_sequence(database: &mut dyn Database, table: &TableName, column: &str) -> Result<bool> {
+    Ok(!select::<1>(database, UNORDERED_SEQUENCE, &[&Dialect::Postgres.quote_table(table), column])?.is_empty())
+}
+
 pub(super) fn default_utc_offset(database: &mut dyn Database) -> Result<Option<i32>> {
     Ok(select(database, UTC_OFFSET, &[])?.first().and_then(|[seconds]| seconds.parse().ok()))
 }
@@ -86,12 +99,19 @@ pub(super) fn tables(database: &mut dyn Database, schema_pattern: &str) -> Resul
 
 pub(super) fn describe(database: &mut dyn Database, name: &TableName) -> Result<Option<Table>> {
     let found = select(database, TABLE, &[&Dialect::Postgres.quote_table(name)])?.pop();
-    let Some([oid, supports_copy, has_rules]) = found else { return Ok(None) };
+    let Some([oid, supports_copy, has_rules, has_row_security]) = found else { return Ok(None) };
     let columns = select(database, COLUMNS, &[&oid])?.into_iter().map(column).collect::<Result<_>>()?;
     // ON CONFLICT does not work on a table with rules.
     let unique_keys = if has_rules == "1" { Vec::new() } else { group_indexes(&select(database, INDEXES, &[&oid])?) };
     let supports_copy = supports_copy == "1";
-    Ok(Some(Table { name: name.clone(), columns, unique_keys, supports_copy, ignores_rollback: false }))
+    Ok(Some(Table {
+        name: name.clone(),
+        columns,
+        unique_keys,
+        supports_copy,
+        ignores_rollback: false,
+        has_row_security: has_row_security == "1",
+    }))
 }
 
 fn column(row: [String; 14]) -> Result<Column> {
@@ -122,7 +142,16 @@ fn column(row: [String; 14]) -> Result<Column> {
     };
     let kind = if is_array == "1" { ColumnType::Array(Box::new(kind)) } else { kind };
     let has_domain = has_domain == "1";
-    Ok(Column { name, kind, is_not_null: is_not_null == "1", generation, fraction_digits, compared_as, has_domain })
+    Ok(Column {
+        name,
+        kind,
+        is_not_null: is_not_null == "1",
+        generation,
+        fraction_digits,
+        compared_as,
+        has_domain,
+        is_invisible: false,
+    })
 }
 
 /// Maps the OID of a built-in type. The modifier is -1 if the declaration has no arguments.

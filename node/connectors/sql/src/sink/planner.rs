@@ -15,6 +15,7 @@ use super::settings::{Operation, Settings};
 use super::tables::Tables;
 use super::write::Row;
 use crate::database::{Database, Dialect};
+use crate::warning::warn_once;
 
 /// How many of the latest plans are tried for a record.
 const PLANS_MAX: usize = 16;
@@ -132,6 +133,9 @@ impl<'a> Planner<'a> {
         }
         let name = table_name()?;
         let Some(table) = self.tables.prepare(database, &name, change, converter)? else { return Ok(None) };
+        if table.has_row_security && matches!(change.operation, Operation::Delete | Operation::Truncate) {
+            warn_once(format!("row-level security may keep deleted rows in table {name}: give the user BYPASSRLS"));
+        }
         // An older plan would leave out a null whose column has just been added.
         self.plans.retain(|(_, plan)| plan.table.name != name || Rc::ptr_eq(&plan.table, &table));
         let plan = Rc::new(Plan::new(table, change, converter.dialect, self.tables).map_err(Error::data)?);

@@ -10,6 +10,7 @@ use tidelog_sdk::{ErrorClass, Result, SinkRecord};
 use super::plan::{Cells, Plan};
 use super::settings::Operation;
 use crate::database::{Cell, Database, Statement, has_row};
+use crate::warning::warn_once;
 
 /// SQLite has the lowest limits: 32,766 parameters, and 1,000 conditions.
 const PARAMETERS_MAX: usize = 32_000;
@@ -73,7 +74,7 @@ fn apply(database: &mut dyn Database, plan: &Plan, rows: &[Cells<'_>]) -> Result
         Operation::Upsert | Operation::PartialUpsert => {
             rows.iter().try_for_each(|row| update_or_insert(database, plan, row))
         }
-        Operation::Update => rows.iter().filter_map(|row| plan.update(row)).try_for_each(run),
+        Operation::Update => rows.iter().try_for_each(|row| update(database, plan, row)),
         Operation::Delete => rows.chunks(size).try_for_each(|rows| run(plan.delete(rows))),
         Operation::Truncate => database.run(&plan.delete_all()),
     }
@@ -109,6 +110,18 @@ fn last_per_key<'a>(rows: &[Cells<'a>], key_length: usize) -> Vec<Cells<'a>> {
     let mut kept: Vec<_> = rows.iter().rev().copied().filter(|&row| keys.insert(&row[..key_length])).collect();
     kept.reverse();
     kept
+}
+
+fn update(database: &mut dyn Database, plan: &Plan, row: Cells<'_>) -> Result<()> {
+    if let Some(statement) = plan.update(row)
+        && execute(database, &statement)? == 0
+    {
+        warn_once(format!(
+            "skipping records whose rows are not in table {}: insert.mode=upsert adds them",
+            plan.table.name
+        ));
+    }
+    Ok(())
 }
 
 fn update_or_insert(database: &mut dyn Database, plan: &Plan, row: Cells<'_>) -> Result<()> {

@@ -10,7 +10,7 @@ use super::chunk::Origin;
 use super::cursor::Cursor;
 use super::offset::Offset;
 use super::settings::Settings;
-use crate::database::{self, Database, Statement, has_row};
+use crate::database::{self, Database, Statement, TableName, has_row};
 use crate::settings::time_zone;
 use crate::time::{Nanos, SECOND};
 use crate::warning::warn_once;
@@ -52,11 +52,12 @@ impl Audit {
         Ok(self.clock_zone.clone().flatten())
     }
 
-    /// Looks for rows without a position and rows in the future, if that is due.
+    /// Looks for rows without a position, rows in the future and causes of rows in the past, if that is due.
     pub(super) fn run(
         &mut self,
         database: &mut dyn Database,
         cursor: &Cursor,
+        table: Option<&TableName>,
         relation: &str,
         origin: &Origin,
     ) -> Result<()> {
@@ -65,6 +66,21 @@ impl Audit {
         }
         let dialect = database.dialect();
         let label = &origin.label;
+        if database.is_replica()? {
+            warn_once(
+                "the server is a replica, which does not show the open transactions of its primary: rows are missed \
+                 if a transaction lasts longer than timestamp.delay.interval.ms"
+                    .to_owned(),
+            );
+        }
+        if let (Some(table), Some(column), None) = (table, cursor.id_column(), &cursor.timestamp)
+            && database.has_unordered_sequence(table, column)?
+        {
+            warn_once(format!(
+                "the sequence of the column {column:?} of {label} has a cache or counts down, so rows that get a \
+                 lower id than an earlier one are missed: give it CACHE 1 and a positive increment"
+            ));
+        }
         for expression in &cursor.nullable {
             let sql = format!("SELECT 1 FROM {relation} WHERE {expression} IS NULL LIMIT 1");
             if has_row(database, &Statement::new(dialect, sql))? {

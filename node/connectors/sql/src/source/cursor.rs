@@ -4,10 +4,12 @@ use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use super::offset::Offset;
+use super::query::Query;
 use super::selection::Names;
 use super::settings::Settings;
 use crate::database::{Cell, Column, ColumnType, Dialect, Generation, Statement, find_column};
 use crate::time::{self, Nanos, Parsed, SECOND};
+use crate::warning::warn_once;
 
 /// SQLite has no type for timestamps. An integer beyond this counts milliseconds, and a smaller one seconds.
 pub(super) const SQLITE_SECONDS_MAX: i64 = 100_000_000_000;
@@ -40,8 +42,7 @@ impl Cursor {
         columns: &[Column],
     ) -> Result<Self, String> {
         let find = |name: &String| {
-            // A config for a query may name the column with its table.
-            let index = find_column(columns, name).or_else(|| find_column(columns, name.rsplit_once('.')?.1));
+            let index = find_column(columns, name).or_else(|| find_qualified(settings, dialect, columns, name));
             index.map(|index| &columns[index]).ok_or_else(|| format!("the column {name:?} does not exist"))
         };
         let mut cursor = Self::without_columns(dialect, settings.database.zone.clone());
@@ -106,6 +107,10 @@ impl Cursor {
         }
         let offset = || self.zone.to_offset(Timestamp::UNIX_EPOCH).to_string();
         format!("{names} in {}", self.zone.iana_name().map_or_else(offset, str::to_owned))
+    }
+
+    pub(super) fn id_column(&self) -> Option<&String> {
+        self.id.as_ref().and(self.names.last())
     }
 
     /// Returns the timestamp that a row gets if it is written at this instant.
@@ -189,6 +194,28 @@ impl Cursor {
         }
         Some(offset)
     }
+}
+
+/// Finds a column that the settings name with its table. The query may rename it, and give its name to another column.
+fn find_qualified(settings: &Settings, dialect: Dialect, columns: &[Column], name: &str) -> Option<usize> {
+    let unquoted = name.replace(['"', '`'], "");
+    let mut parts = unquoted.rsplit('.');
+    let column = parts.next()?;
+    let namesake = find_column(columns, column);
+    let (Some(table), Some(query)) = (parts.next(), &settings.query) else { return namesake };
+    let names = Query::new(query, dialect).result_names(table, column);
+    let found: Vec<usize> = names.iter().filter_map(|name| find_column(columns, name)).collect();
+    // `*` cannot be told from a table that lacks the column, so it counts only if no item renames the column.
+    if let Some(index) = found.iter().find(|index| Some(**index) != namesake).or(found.first()) {
+        return Some(*index);
+    }
+    namesake.inspect(|_| {
+        warn_once(format!(
+            "the query does not select {name}, so its column {column:?} is followed instead, which misses rows if it \
+             has other values: select {name}, or name a column of the result in incrementing.column.name and \
+             timestamp.column.name"
+        ));
+    })
 }
 
 fn validate_not_null(settings: &Settings, columns: &[&Column]) -> Result<(), String> {

@@ -14,6 +14,7 @@ use super::chunk::{self, Chunk, Chunker, Origin, Row, Sender};
 use super::cursor::Cursor;
 use super::encode::Encoder;
 use super::offset::{self, Offset};
+use super::query::Query;
 use super::selection::Names;
 use super::settings::Settings;
 use super::writers::{PendingRead, count_committed_and_all};
@@ -62,6 +63,10 @@ impl<'a> Follower<'a> {
                 (format!("table {name}"), format!("{} t", dialect.quote_table(&name)), partitions)
             }
         };
+        let is_bulk = settings.timestamp.is_none() && settings.incrementing.is_none();
+        if !is_bulk && settings.query.as_ref().is_some_and(|query| Query::new(query, dialect).has_limit()) {
+            warn_once("rows beyond the query's LIMIT are never read: move it to query.suffix".to_owned());
+        }
         let stored = partitions.iter().find_map(|partition| offsets.get(partition));
         let offset = stored.map_or(Ok(Offset { id: settings.initial_id, ..Offset::default() }), Offset::from_json)?;
         let scope = stored.and_then(offset::scope).map(str::to_owned);
@@ -92,6 +97,9 @@ impl<'a> Follower<'a> {
     fn poll(&mut self, database: &mut dyn Database) -> Result<Duration> {
         let Settings { delay, poll_interval, .. } = *self.settings;
         let Some(table) = self.describe(database)? else { return Ok(poll_interval) };
+        if table.has_row_security {
+            warn_once(format!("row-level security may hide rows of {}: give the user BYPASSRLS", self.origin.label));
+        }
         let mut cursor =
             Cursor::new(self.settings, database.dialect(), &self.names, &table.columns).map_err(Error::config)?;
         if cursor.expressions().is_empty() {
@@ -102,7 +110,7 @@ impl<'a> Follower<'a> {
             cursor.clock_zone = self.audit.clock_zone(database, self.settings)?;
         }
         self.check_scope(database, &cursor)?;
-        self.audit.run(database, &cursor, &self.relation, &self.origin)?;
+        self.audit.run(database, &cursor, self.table.as_ref(), &self.relation, &self.origin)?;
         let Some(mut pending) = self.pending.take() else {
             let Some(end) = self.next_end(database, &cursor)? else { return Ok(poll_interval) };
             let mut pending = PendingRead::new(database, self.table.as_ref(), end)?;
@@ -246,6 +254,9 @@ impl<'a> Follower<'a> {
         statement.push("\n").push(&self.settings.suffix);
         let (mut chunker, mut encoder) = (Chunker::new(self.sender, &self.origin, self.settings.batch_rows), None);
         let mut last = self.offset;
+        // With timestamps, a later row has a later offset, and only a limit can separate rows with equal ones.
+        let needs_unique_ids = cursor.id.is_some() && (cursor.timestamp.is_none() || !self.settings.suffix.is_empty());
+        let mut has_equal_ids = false;
         database.query(&statement.sql, &statement.parameters, &mut |output| match (output, &encoder) {
             (Output::Columns(columns), _) => {
                 encoder = Some(self.encoder(table, columns.get(width..).unwrap_or_default())?);
@@ -254,16 +265,28 @@ impl<'a> Follower<'a> {
             (Output::Row(cells), Some(encoder)) if cells.len() >= width => {
                 let (values, cells) = cells.split_at(width);
                 let offset = cursor.offset(values);
+                has_equal_ids |= offset == Some(last);
                 last = offset.unwrap_or(last);
                 chunker.push(convert(encoder, table, cells, offset))
             }
             _ => Err(Error::retriable("the database sent a row that does not match the query")),
         })?;
+        if needs_unique_ids && has_equal_ids {
+            warn_once(format!(
+                "several rows of {} have the same {}, and further ones are missed: use a unique incrementing column",
+                self.origin.label,
+                cursor.describe()
+            ));
+        }
         self.offset = last;
         chunker.finish()
     }
 
     fn encoder(&self, table: &Table, columns: &[Column]) -> Result<Encoder<'a>> {
+        for column in table.columns.iter().filter(|column| column.is_invisible) {
+            let label = &self.origin.label;
+            warn_once(format!("omitting the invisible column {:?} of {label}: select it in a query", column.name));
+        }
         let with_constraint = |column: &Column| Column {
             is_not_null: table.columns.iter().any(|declared| declared.name == column.name && declared.is_not_null)
                 && !self.settings.database.endpoint.may_read_as_null(&column.kind),

@@ -7,6 +7,7 @@ mod cursor;
 mod encode;
 mod follower;
 mod offset;
+mod query;
 mod reader;
 mod representation;
 mod selection;
