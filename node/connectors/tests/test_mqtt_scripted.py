@@ -68,3 +68,19 @@ def test_source_falls_back_to_mqtt_3_and_resumes_a_session_before_its_suback(ser
 def test_stalled_server_causes_no_fallback_to_mqtt_3(server, worker):
     worker.create("source", mqtt_source(server, {"mqtt.connect.timeout.seconds": 1}))
     assert [server.accept(), server.accept()] == [5, 5]
+
+
+def test_source_uses_an_ordinary_filter_on_a_server_without_shared_subscriptions(server, worker):
+    worker.create("source", mqtt_source(server, {"mqtt.topics": "$share/g/a/#"}))
+    server.accept()
+    server.send(b"\x20\x0a\0\0\x07\x2a\0\x11\0\0\0\0")  # CONNACK: no shared subscriptions, and no sessions
+    assert server.receive()[5:-1] == b"\0\x03a/#"
+    wait_for_progress(worker, "source", "has no shared subscriptions")
+    wait_for_progress(worker, "source", "keeps no sessions")
+
+
+def test_source_sends_no_wildcard_to_a_server_without_them(server, worker):
+    worker.create("source", mqtt_source(server))
+    server.accept()
+    server.send(b"\x20\x05\0\0\x02\x28\0")  # CONNACK: no wildcards
+    worker.wait_for_trace("source", 'does not support the wildcards of "a/#"')

@@ -77,3 +77,9 @@ def test_missing_server_feature_names_the_setting(mosquitto, broker, worker, lin
     broker.produce("out", ["x"])
     worker.create("sink", mqtt_sink(mosquitto))
     assert hint in worker.wait_for_state("sink", "FAILED")["trace"]
+
+
+def test_message_that_is_neither_retained_nor_delivered_is_reported(mosquitto, broker, worker):
+    broker.produce("out", ["a"])
+    worker.create("sink", mqtt_sink(mosquitto, {"mqtt.retained.enabled": False}))
+    wait_for_progress(worker, "sink", "they had no subscriber")

@@ -164,3 +164,23 @@ def test_downgrade_to_qos_0_fails_the_task(mosquitto, worker):
     mosquitto.configure("max_qos 0")
     worker.create("source", mqtt_source(mosquitto))
     assert "got only QoS 0" in worker.wait_for_state("source", "FAILED")["trace"]
+
+
+def test_shared_filter_has_a_warning_with_mqtt_3_until_a_message_arrives(mosquitto, worker):
+    start(mosquitto, worker, {"mqtt.protocol.version": "3.1.1", "mqtt.topics": "$share/g/a"})
+    wait_for_progress(worker, "source", "no message has arrived for $share/g/a")
+    mosquitto.publish("a", [b"shared"])
+    wait_until(lambda: worker.task("source").get("progress") == "subscribed to $share/g/a")
+
+
+def test_session_of_a_removed_task_is_reported(mosquitto, worker):
+    start(mosquitto, worker, {"mqtt.topics": "$share/g/a", "tasks.max": 2})
+    wait_until(lambda: len(worker.offsets("source")) == 2)
+    start(mosquitto, worker, {"mqtt.topics": "$share/g/a"})
+    wait_for_progress(worker, "source", "no task reads the sessions of tidelog-source-task1")
+
+
+def test_publisher_with_qos_0_is_reported(mosquitto, worker):
+    start(mosquitto, worker)
+    mosquitto.publish("a", [b"unprotected"], qos=0)
+    wait_for_progress(worker, "source", "published with QoS 0")

@@ -16,6 +16,7 @@ pub(crate) enum Fault {
 }
 
 impl Reason {
+    pub(crate) const NO_SUBSCRIBERS: Self = Self(0x10);
     pub(crate) const UNSUPPORTED_VERSION: Self = Self(0x84);
 
     /// Translates the return codes of MQTT 3.1.1, which an older server also sends to an MQTT 5 client.

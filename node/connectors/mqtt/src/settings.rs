@@ -255,9 +255,9 @@ fn client_id(config: &Reader<'_>, task: u32) -> String {
     }
 }
 
-/// Removes the suffix that [`client_id`] adds.
-pub(crate) fn first_task_id(id: &str) -> &str {
-    id.rsplit_once("-task").filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(id, |(first, _)| first)
+/// Returns the id of the first task, and the number that [`client_id`] has added to it.
+pub(crate) fn split_client_id(id: &str) -> (&str, u32) {
+    id.rsplit_once("-task").and_then(|(first, number)| Some((first, number.parse().ok()?))).unwrap_or((id, 0))
 }
 
 fn login(config: &Reader<'_>) -> Option<(String, String)> {

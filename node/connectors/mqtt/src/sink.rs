@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use rumqttc::{Publish, QoS};
 use tidelog_connectors_common::duplex::wait_before_retry;
 use tidelog_connectors_common::settings::{errors, invalid};
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Config, ConfigError, Descriptor, Error, Result, Sink, SinkRecord, Value};
 
 use crate::connection::Connection;
@@ -68,7 +69,8 @@ impl Sink for MqttSink {
             attempt += 1;
         }
         if attempt > 0 {
-            tidelog_sdk::progress("");
+            // Only the warnings remain in the status.
+            status::restart_call_timeout();
         }
         Ok(())
     }
@@ -96,7 +98,16 @@ impl MqttSink {
                 // QoS 0 has no acknowledgements that would limit the queue of writes.
                 return duplex.wait_until_written(timeout).map(|()| refusal);
             }
-            let (id, reason) = match duplex.response(timeout)? {
+            let response = duplex.response(timeout)?;
+            if !self.settings.retains
+                && matches!(
+                    response,
+                    Packet::PubRec(_, Reason::NO_SUBSCRIBERS) | Packet::Completed(_, Reason::NO_SUBSCRIBERS)
+                )
+            {
+                status::report(format!("{} has dropped messages, because they had no subscriber", duplex.server()));
+            }
+            let (id, reason) = match response {
                 Packet::PubRec(id, reason) if reason.is_success() => {
                     duplex.send(Ack::Release.encode(id));
                     continue;

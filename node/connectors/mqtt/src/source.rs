@@ -4,15 +4,16 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use rumqttc::QoS;
-use tidelog_connectors_common::schema;
 use tidelog_connectors_common::settings::{errors, invalid};
-use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, Json, Offsets, Record, Result, Source, json};
+use tidelog_connectors_common::{schema, status};
+use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, Error, Json, Offsets, Record, Result, Source, json};
 
 use crate::connection::Connection;
 use crate::incoming::{Message, Packet};
+use crate::names::unshared;
 use crate::outgoing::Ack;
-use crate::settings::{SourceSettings, first_task_id};
-use crate::subscriptions::Subscriptions;
+use crate::settings::{SourceSettings, Version, split_client_id};
+use crate::subscriptions::{Sharing, Subscriptions};
 
 pub(crate) struct MqttSource {
     settings: SourceSettings,
@@ -23,8 +24,8 @@ pub(crate) struct MqttSource {
     stored: Option<Json>,
     /// Whether the offset and the status must be brought up to date.
     is_report_due: bool,
-    /// The loss of the session, which stays in the status.
-    warning: Option<String>,
+    /// Whether a message has arrived without the configured guarantee.
+    has_had_qos_0: bool,
     last_received: Instant,
     /// The record number and the acknowledgement of each message. MQTT requires them in the order of arrival.
     unacknowledged: VecDeque<(u64, [u8; 4])>,
@@ -44,9 +45,13 @@ impl Source for MqttSource {
         let connection = Connection::open(&settings.server, &settings.session)?;
         let partition = json!({"client.id": settings.server.client_id});
         let stored = offsets.get(&partition);
-        let warning = session_warning(&settings, &connection, offsets, stored.is_some());
-        warning.iter().for_each(tidelog_sdk::warn);
-        let subscriptions = Subscriptions::new(&settings.filters, settings.server.qos, config.task().index, stored);
+        let sharing = check_server(&settings, &connection)?;
+        session_warning(&settings, &connection, offsets, stored.is_some()).into_iter().for_each(status::report);
+        if sharing != Sharing::Unsupported && !settings.session.is_clean {
+            report_removed_tasks(&settings, offsets, config.task().count);
+        }
+        let subscriptions =
+            Subscriptions::new(&settings.filters, settings.server.qos, config.task().index, stored, sharing);
         connection.duplex.send(subscriptions.requests(connection.version)?);
         let (last_received, unacknowledged) = (Instant::now(), VecDeque::new());
         Ok(Self {
@@ -56,7 +61,7 @@ impl Source for MqttSource {
             partition,
             stored: stored.cloned(),
             is_report_due: true,
-            warning,
+            has_had_qos_0: false,
             last_received,
             unacknowledged,
         })
@@ -100,6 +105,47 @@ impl Source for MqttSource {
     }
 }
 
+/// Compares the settings with what the server has announced in its CONNACK.
+fn check_server(settings: &SourceSettings, connection: &Connection) -> Result<Sharing> {
+    let server = connection.duplex.server();
+    let wildcard = settings.filters.iter().find(|filter| filter.contains(['#', '+']));
+    if let (Some(filter), Some(0)) = (wildcard, connection.property(|it| it.wildcard_subscription_available)) {
+        return Err(Error::config(format!("{server} does not support the wildcards of {filter:?}: list each topic")));
+    }
+    let expiry_seconds = connection.property(|it| it.session_expiry_interval);
+    if expiry_seconds == Some(0) && !settings.session.is_clean && settings.session.expiry_seconds > 0 {
+        status::report(format!("{server} keeps no sessions, so messages are lost whenever the task is disconnected"));
+    }
+    if connection.version == Version::V3 {
+        return Ok(Sharing::Unknown);
+    }
+    if connection.property(|it| it.shared_subscription_available) != Some(0) {
+        return Ok(Sharing::Supported);
+    }
+    if settings.filters.iter().any(|filter| unshared(filter).is_some()) {
+        status::report(format!("{server} has no shared subscriptions, so the first task receives all their messages"));
+    }
+    Ok(Sharing::Unsupported)
+}
+
+/// Warns of the sessions of tasks that no longer exist. They keep getting their part of a shared subscription.
+fn report_removed_tasks(settings: &SourceSettings, offsets: &Offsets, tasks: u32) {
+    let is_removed = |id: &&str| {
+        let (first, task) = split_client_id(id);
+        first == settings.server.client_id && task >= tasks
+    };
+    let shared =
+        offsets.iter().filter(|(_, offset)| offset["filters"].as_str().is_some_and(|it| it.contains("$share/")));
+    let ids = shared.filter_map(|(partition, _)| partition["client.id"].as_str()).filter(is_removed);
+    let ids = status::list(ids.map(str::to_owned));
+    if !ids.is_empty() {
+        status::report(format!(
+            "no task reads the sessions of {ids}, which may still get shared messages: raise tasks.max, or end those \
+             sessions and delete their offsets"
+        ));
+    }
+}
+
 /// Returns a warning if messages have been queued for a session that this connection does not continue.
 fn session_warning(
     settings: &SourceSettings,
@@ -116,7 +162,7 @@ fn session_warning(
         return Some(format!("{server} no longer has the session of {id:?}: its queued messages are lost"));
     }
     let mut earlier = offsets.iter().filter_map(|(partition, _)| partition["client.id"].as_str());
-    let other = earlier.find(|other| first_task_id(other) != first_task_id(id))?;
+    let other = earlier.find(|other| split_client_id(other).0 != split_client_id(id).0)?;
     Some(format!("the client id has changed from {other:?} to {id:?}: messages queued for the old id are not read"))
 }
 
@@ -130,8 +176,8 @@ impl MqttSource {
                 self.stored = Some(offset);
             }
             if !self.subscriptions.is_waiting() {
-                let warning = self.warning.as_ref().map(|text| format!("; warning: {text}")).unwrap_or_default();
-                tidelog_sdk::progress(self.subscriptions.status() + &warning);
+                status::set_warnings(Vec::from_iter(self.subscriptions.warning()));
+                status::set_activity(self.subscriptions.status());
             }
         }
         Ok(())
@@ -139,12 +185,23 @@ impl MqttSource {
 
     fn push(&mut self, message: &Message, batch: &mut Batch) -> Result<()> {
         let publish = &message.publish;
+        if self.subscriptions.on_message(&publish.topic) {
+            status::set_warnings(Vec::new());
+        }
         let number = match publish.retain && self.settings.skips_retained {
             true => batch.push_offset(&json!({}), json!({}))?,
             false => push_record(&self.settings.topic, message, batch)?,
         };
         match publish.qos {
-            QoS::AtMostOnce => {}
+            QoS::AtMostOnce if self.has_had_qos_0 || publish.retain || self.settings.server.qos == QoS::AtMostOnce => {}
+            QoS::AtMostOnce => {
+                self.has_had_qos_0 = true;
+                status::report(format!(
+                    "messages such as those of {:?} are published with QoS 0, and can be lost: publish them with \
+                     QoS 1, or set mqtt.qos=0 to accept that",
+                    publish.topic
+                ));
+            }
             QoS::AtLeastOnce => self.unacknowledged.push_back((number, Ack::Acknowledge.encode(publish.pkid))),
             QoS::ExactlyOnce => self.unacknowledged.push_back((number, Ack::Received.encode(publish.pkid))),
         }
