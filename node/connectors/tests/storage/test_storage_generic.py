@@ -112,3 +112,43 @@ def test_status_shows_what_is_not_read(lake, settings, warning):
     lake.source(GENERIC | settings)
     assert sorted(restored(lake, 2)) == [b"1", b"2"]
     lake.wait_for_warning("source", warning)
+
+
+@on("azure", "gcs")
+def test_names_with_two_slashes_and_other_odd_text_are_read(lake):
+    write(lake, {"/a.json": b"1", "b///c.json": b"2", "d/ <&%41+é> /e ": b"3"})
+    lake.source(ALL_OBJECTS)
+    assert restored(lake, 3) == [b"1", b"2", b"3"]
+
+
+@on("gcs")
+def test_name_that_cannot_be_requested_is_reported_and_stops_no_other(lake):
+    write(lake, {"a\tb.json": b"1", "c.json": b"2"})
+    lake.source(ALL_OBJECTS)
+    assert restored(lake, 1) == [b"2"]
+    lake.wait_for_warning("source", "a\\tb.json")
+
+
+@on("gcs")
+def test_archived_object_is_a_bad_record(lake, broker):
+    write(lake, {"archived.json": b"1", "b.json": b"2"})
+    refusal = 403, {}, b"<Error><Code>InvalidObjectState</Code></Error>"
+    lake.store.intercept = lambda request: refusal if "archived" in request.path else None
+    lake.source(ALL_OBJECTS | DEAD_LETTERS)
+    assert restored(lake, 1) == [b"2"]
+    assert len(broker.consume("dead", 1)) == 1
+
+
+@on("gcs")
+def test_incomplete_listing_without_a_next_page_is_an_error(lake, worker):
+    page = b"<ListBucketResult><IsTruncated>true</IsTruncated><NextMarker>a</NextMarker></ListBucketResult>"
+    lake.store.intercept = lambda _: (200, {}, page)
+    lake.source(ALL_OBJECTS)
+    worker.wait_for_trace("source", "the listing is incomplete")
+
+
+def test_topic_and_partition_field_may_start_with_an_underscore(lake, broker):
+    write(lake, {"_t/__op=c/_t+0+0.json": b"1", "_t/_SUCCESS": b"x", "_temporary/t/t+0+0.json": b"2"})
+    lake.source(GENERIC)
+    assert [it.value() for it in broker.consume("restored-_t", 1)] == [b"1"]
+    assert not lake.worker.task("source").get("progress")

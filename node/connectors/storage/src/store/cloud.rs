@@ -1,13 +1,14 @@
 //! A store in S3, GCS or Azure. Each object is one PUT, because `object_store` has no conditional multipart upload.
 
 use bytes::Bytes;
-use object_store::path::Path;
+use object_store::path::{Path, PathPart};
 use object_store::{Error as StoreError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
 use tidelog_sdk::{Error, Result};
 use tokio::runtime::Runtime;
 
 use super::azure_delete::AzureDelete;
-use super::{Entry, NewObject, Store, xml_text};
+use super::{Entry, NewObject, Store, listing, xml_text};
+use crate::names;
 
 /// Errors with status 400 or 403 that can end without a change of the config.
 const TRANSIENT_CODES: [&str; 8] = [
@@ -55,6 +56,7 @@ impl Cloud {
         let status = cause.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
         match (status, xml_text(cause, "Code")) {
             (_, Some(code)) if TRANSIENT_CODES.contains(&code) => Error::retriable(message),
+            (_, Some("InvalidObjectState" | "BlobArchived")) if action == "read" => Error::data(message),
             (Some("501"), _) if action == "write" && self.is_conditional => Error::config(format!(
                 "{message}. If this S3 server lacks If-None-Match, see enable.conditional.writes"
             )),
@@ -65,8 +67,10 @@ impl Cloud {
     }
 }
 
+/// Unlike `Path::parse`, this keeps empty segments, except at the start.
 fn path(name: &str) -> Result<Path> {
-    Path::parse(name).map_err(Error::config)
+    name.split('/')
+        .try_fold(Path::ROOT, |path, segment| Ok(path.join(PathPart::parse(segment).map_err(Error::config)?)))
 }
 
 fn version(object: &ObjectMeta) -> String {
@@ -122,12 +126,25 @@ impl Store for Cloud {
         let listing = listing.map_err(|error| self.error("list", directory, &error))?;
         let objects = listing.objects.iter().map(|object| (&object.location, Some(object)));
         let paths = objects.chain(listing.common_prefixes.iter().map(|path| (path, None)));
-        let entry = |(path, object): (&Path, Option<&ObjectMeta>)| {
-            let name = path.filename()?.to_owned();
-            Some(Entry { name, size: object.map(|it| it.size), version: object.map(version).unwrap_or_default() })
-        };
-        // Some tools create an empty object with the name of the directory itself.
-        Ok(paths.filter(|(path, _)| path.as_ref() != directory).filter_map(entry).collect())
+        let prefix = names::join(directory, "");
+        let mut entries = Vec::new();
+        for (path, object) in paths {
+            let name = listing::decode(path)?;
+            // Some tools create an empty object with the name of the directory itself.
+            if name != prefix && name != directory {
+                let name = name.strip_suffix('/').unwrap_or(&name).rsplit('/').next().unwrap_or_default().to_owned();
+                entries.push(Entry {
+                    name,
+                    size: object.map(|it| it.size),
+                    version: object.map(version).unwrap_or_default(),
+                });
+            }
+        }
+        Ok(entries)
+    }
+
+    fn accepts(&self, name: &str) -> bool {
+        !name.is_empty() && path(name).is_ok()
     }
 
     fn delete(&self, name: &str) -> Result<()> {

@@ -111,6 +111,11 @@ impl Store for Folder {
         Ok(self.report("list", directory, if_found(entries))?.unwrap_or_default())
     }
 
+    /// A listing replaces the bytes of a name that are not UTF-8.
+    fn accepts(&self, name: &str) -> bool {
+        !name.contains(char::REPLACEMENT_CHARACTER) || self.root.join(name).exists()
+    }
+
     fn delete(&self, name: &str) -> Result<()> {
         self.report("delete", name, if_found(fs::remove_file(self.root.join(name)))).map(drop)
     }

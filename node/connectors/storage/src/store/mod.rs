@@ -3,6 +3,7 @@
 pub(crate) mod azure_delete;
 pub(crate) mod cloud;
 pub(crate) mod folder;
+mod listing;
 pub(crate) mod transport;
 pub(crate) mod webhdfs;
 
@@ -25,7 +26,7 @@ pub(crate) struct NewObject<'a> {
 
 /// An object or a directory in a listing.
 pub(crate) struct Entry {
-    /// The last segment of its name.
+    /// The last segment of its name. It is empty for the directory between two slashes in a row.
     pub(crate) name: String,
     /// `None` for a directory.
     pub(crate) size: Option<u64>,
@@ -42,15 +43,21 @@ pub(crate) trait Store: Send + Sync {
     /// Fails if the store cannot do that.
     fn create_from(&self, source: &str, object: &NewObject<'_>) -> Result<bool>;
 
-    /// Returns `None` only if the store itself reports that the object does not exist.
+    /// Returns `None` only if the store itself reports that the object does not exist. The error has the class `Data`
+    /// if the object is archived.
     fn get(&self, name: &str) -> Result<Option<Bytes>>;
+
+    /// Returns whether a listed name can be read or listed in turn.
+    fn accepts(&self, _name: &str) -> bool {
+        true
+    }
 
     /// Lists a directory, in any order. One that does not exist is empty.
     fn entries(&self, directory: &str) -> Result<Vec<Entry>>;
 
     /// Returns only the names of the entries.
     fn list(&self, directory: &str) -> Result<Vec<String>> {
-        Ok(self.entries(directory)?.into_iter().map(|entry| entry.name).collect())
+        Ok(self.entries(directory)?.into_iter().map(|entry| entry.name).filter(|name| !name.is_empty()).collect())
     }
 
     /// Deletes an object, if it exists.

@@ -13,7 +13,7 @@ use tidelog_connectors_common::status;
 use tidelog_http::http::{Request, Response};
 use tidelog_http::{Client, Proxies, Tls};
 
-use super::OBJECT_BYTES_MAX;
+use super::{OBJECT_BYTES_MAX, listing};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +49,12 @@ impl HttpService for Transport {
         // Any other plain request fetches the machine's own credentials, which a proxy must not see.
         let is_for_store = head.uri.host().zip(self.host.as_ref()).is_some_and(|(host, store)| host == store);
         let bypass_proxy = head.uri.scheme_str() == Some("http") && !is_for_store;
+        let is_listing = head.uri.query().is_some_and(listing::is_requested);
         match self.send(Request::from_parts(head, &body[..]), bypass_proxy) {
+            Ok(response) if is_listing && response.status().is_success() => {
+                let page = listing::encode(response.body()).map_err(|it| HttpError::new(HttpErrorKind::Decode, it))?;
+                Ok(response.map(|_| page.into()))
+            }
             Ok(response) => Ok(response.map(Into::into)),
             // This kind is always retried. The commit log allows any request to be repeated.
             Err(cause) => Err(HttpError::new_boxed(HttpErrorKind::Request, cause.into())),

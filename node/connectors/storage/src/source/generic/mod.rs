@@ -9,8 +9,8 @@ use bytes::Bytes;
 pub(super) use progress::Progress;
 pub(super) use selection::Selection;
 use selection::{Matches, Route};
-use tidelog_connectors_common::schema;
-use tidelog_sdk::{Batch, Error, Offsets, Record, Result, Value, json};
+use tidelog_connectors_common::{schema, status};
+use tidelog_sdk::{Batch, Error, ErrorClass, Offsets, Record, Result, Value, json};
 
 use super::{Mode, Settings};
 use crate::format::lines;
@@ -34,7 +34,10 @@ impl Object {
         if self.size > BYTES_MAX {
             return Ok(Err(format!("it has more than {BYTES_MAX} bytes")));
         }
-        let content = store.get(&self.name)?.ok_or_else(|| "it was deleted before it could be read".to_owned());
+        let content = match store.get(&self.name) {
+            Err(error) if error.class() == ErrorClass::Data => Err(error.to_string()),
+            content => content?.ok_or_else(|| "it was deleted before it could be read".to_owned()),
+        };
         Ok(content.and_then(|content| lines::decompress(content, self.name.ends_with(".gz"), BYTES_MAX)))
     }
 }
@@ -107,16 +110,27 @@ impl Mode for Task {
         let mut directories = vec![topics_dir.clone()];
         let mut matches = Matches::default();
         let mut topics = BTreeSet::new();
+        let mut unreadable = BTreeSet::new();
         while let Some(directory) = directories.pop() {
-            // As in Hadoop, these prefixes mark metadata and files that are still being written.
-            for entry in self.store.entries(&directory)?.into_iter().filter(|it| !it.name.starts_with(['.', '_'])) {
+            for entry in self.store.entries(&directory)? {
                 let name = names::join(&directory, &entry.name);
+                if self.selection.is_hidden(&topics_dir, &name, entry.size.is_none()) {
+                    continue;
+                }
                 let Some(size) = entry.size else {
-                    directories.push(name);
+                    if self.store.accepts(&name) {
+                        directories.push(name);
+                    } else {
+                        unreadable.insert(name + "/");
+                    }
                     continue;
                 };
                 let route = self.selection.route(&topics_dir, &name, &mut matches).map_err(Error::config)?;
                 let Some(route) = route.filter(|it| self.settings.selects(&it.topic)) else { continue };
+                if !self.store.accepts(&name) {
+                    unreadable.insert(name);
+                    continue;
+                }
                 topics.insert(route.topic.clone());
                 let (key, partition) = route.partition.map_or((&name, 0), |partition| (&route.topic, partition));
                 if size > 0 && self.settings.owns(key, partition) {
@@ -124,11 +138,19 @@ impl Mode for Task {
                 }
             }
         }
-        if topics.is_empty() {
+        if topics.is_empty() && unreadable.is_empty() {
             let message = format!("the directory {topics_dir:?} has no matching objects yet: check topic.regex.list");
             return if self.progress.is_empty() { Err(Error::retriable(message)) } else { Ok(vec![message]) };
         }
-        Ok([self.selection.warnings(&matches), self.settings.missing_topics(&topics)].concat())
+        let mut warnings = [self.selection.warnings(&matches), self.settings.missing_topics(&topics)].concat();
+        if !unreadable.is_empty() {
+            warnings.push(format!(
+                "cannot read {}: rename objects whose names start with a slash, have a control character or are not \
+                 UTF-8",
+                status::list(unreadable.iter().map(|name| format!("{name:?}")))
+            ));
+        }
+        Ok(warnings)
     }
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {

@@ -80,6 +80,19 @@ impl Selection {
         Some(Self { format, separator, patterns, name_ending: config.ok_at("file.delim", name_ending)? })
     }
 
+    /// As in Hadoop, `.` and `_` mark metadata and files that are still being written. The name of a partition's field
+    /// or of a topic may start with `_` too.
+    pub(super) fn is_hidden(&self, topics_dir: &str, name: &str, is_directory: bool) -> bool {
+        let last = name.rsplit('/').next().unwrap_or_default();
+        let is_data = || match (is_directory, self.patterns.is_empty()) {
+            (true, true) => last.contains('=') || (relative(topics_dir, name) == last && last != "_tidelog"),
+            (true, false) => last.contains('='),
+            (false, true) => self.route_by_name(topics_dir, name).is_some_and(|route| route.topic.starts_with('_')),
+            (false, false) => false,
+        };
+        last.starts_with('.') || (last.starts_with('_') && !is_data())
+    }
+
     /// Returns `None` for an object that is not selected.
     pub(super) fn route(
         &self,
@@ -99,14 +112,15 @@ impl Selection {
         let route = self.route_by_name(topics_dir, name);
         let has_other_part =
             [Part::Key, Part::Headers, Part::Timestamp].iter().any(|part| name.contains(part.suffix()));
-        if route.is_none() && !has_other_part && matches.unknown_name.as_deref().is_none_or(|first| name < first) {
+        let is_known = route.is_some() || has_other_part || relative(topics_dir, name).starts_with('_');
+        if !is_known && matches.unknown_name.as_deref().is_none_or(|first| name < first) {
             matches.unknown_name = Some(name.to_owned());
         }
         Ok(route)
     }
 
     fn route_by_name(&self, topics_dir: &str, name: &str) -> Option<Route> {
-        let (topic, path) = name.strip_prefix(topics_dir)?.trim_start_matches('/').split_once('/')?;
+        let (topic, path) = relative(topics_dir, name).split_once('/')?;
         let numbers = self.name_ending.captures(path.rsplit('/').next()?.strip_prefix(topic)?)?;
         let (partition, first_offset) = (Some(numbers[1].parse().ok()?), numbers[2].parse().ok()?);
         let generation = numbers.get(3).map_or(Some(0), |digits| digits.as_str().parse().ok())?;
@@ -138,4 +152,9 @@ impl Selection {
             },
         })
     }
+}
+
+/// Returns the part of a name below `topics.dir`. Confluent's sinks write two slashes if that ends with one.
+fn relative<'a>(topics_dir: &str, name: &'a str) -> &'a str {
+    name.strip_prefix(topics_dir).unwrap_or(name).trim_start_matches('/')
 }
