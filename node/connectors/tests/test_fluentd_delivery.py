@@ -13,6 +13,7 @@ from fluent.sender import FluentSender
 from fluentd_sender import SOURCE, connect, exchange, responses, start_source, values
 from harness import LARGE_ROWS, TIMEOUT
 from msgpack import packb
+from queues import wait_for_progress
 from servers.fluentd import go_sender, node_command
 
 HANDSHAKE = {"fluentd.shared.key": "key-secret", "fluentd.users": "other:x,app:user-secret"}
@@ -23,6 +24,7 @@ def test_python_client_without_acknowledgements(broker, worker):
         assert all(sender.emit("web", {"n": n, "text": "é"}) for n in range(5000))
     broker.consume("app.web", 5000)
     assert values(broker, "app.web") == [{"n": n, "text": "é"} for n in range(5000)]
+    wait_for_progress(worker, "in", 'the sender of tag "app.web" requests no acknowledgements')
 
 
 def test_node_client_in_all_modes_with_tls_and_a_password(broker, worker, certificates):

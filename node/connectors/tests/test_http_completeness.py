@@ -103,3 +103,19 @@ def test_offset_of_release_0_2_0_resumes_and_then_applies_only_to_its_url(broker
         alter(stored)
         start("/other")
         assert ids(broker, 2) == [2, 3]
+
+
+def test_link_header_with_text_other_than_ascii_is_followed(broker, worker):
+    first = Response(rows(1), headers={"Link": '</more>; rel="next"; title="Nächste"'})
+    with Api(lambda request: Response(rows(1, 2)) if request.path == "/more" else first) as api:
+        worker.create("in", castorm(api.url) | TIMESTAMPS | {"http.next.page.link.header": True})
+        assert ids(broker, 2) == [0, 1]
+
+
+@pytest.mark.parametrize(("body", "headers", "name"), [
+    ({"nextRecordsUrl": "/more"}, {}, "nextRecordsUrl"), ({}, {"Link": '</more>; rel="next"'}, "Link"),
+])
+def test_further_page_that_is_never_requested_is_reported(worker, body, headers, name):
+    with Api(lambda _: Response({"items": rows(2)} | body, headers=headers)) as api:
+        worker.create("in", castorm(api.url) | TIMESTAMPS | {"http.response.list.pointer": "/items"})
+        wait_for_progress(worker, "in", f'announces a further page in "{name}"')

@@ -144,3 +144,13 @@ def test_body_has_the_schema_of_bytes(rabbitmq, broker, worker):
     start(rabbitmq, worker, queue, {"value.converter": "JsonConverter"})
     rabbitmq.publish(queue, [b"on"])
     assert json.loads(broker.consume("in", 1)[0].value()) == ON_AS_JSON
+
+
+def test_message_that_nears_the_delivery_limit_is_reported(rabbitmq, worker):
+    queue = rabbitmq.declare({"x-queue-type": "quorum", "x-delivery-limit": 20})
+    rabbitmq.publish(queue, [b"again"])
+    with rabbitmq.channel() as channel:
+        for _ in range(10):
+            channel.basic_reject(wait_until(lambda: channel.basic_get(queue)[0]).delivery_tag)
+    start(rabbitmq, worker, queue)
+    wait_for_progress(worker, "source", "drops them at its delivery-limit")

@@ -17,6 +17,18 @@ use crate::time::{TimeParser, to_iso};
 const ROWS_MAX: usize = 100_000;
 /// The limit on a value that becomes part of an offset or of a request.
 const VARIABLE_BYTES_MAX: usize = 16 * 1024;
+/// The fields in which common APIs announce a further page.
+const NEXT_FIELDS: [&str; 9] = [
+    "@odata.nextLink",
+    "hasMore",
+    "has_more",
+    "next",
+    "nextLink",
+    "nextPageToken",
+    "nextRecordsUrl",
+    "next_cursor",
+    "next_page",
+];
 
 /// Where a response has its rows, and where a row has its parts.
 #[derive(Default)]
@@ -49,6 +61,8 @@ pub(crate) struct Page {
     pub(crate) rows: Vec<Row>,
     /// The link or the cursor of the next page.
     pub(crate) next: Option<String>,
+    /// The field or the header that announces a further page, whatever the settings follow.
+    pub(crate) announcement: Option<&'static str>,
     pub(crate) shape: Shape,
 }
 
@@ -63,6 +77,12 @@ impl Page {
 fn fields_with_values(object: &RawValue) -> Fields {
     let has_value = |value: &RawValue| !matches!(&compact(value)[..], "null" | "false" | "0" | "\"\"" | "[]" | "{}");
     fields(object).into_iter().filter(|(_, value)| has_value(value)).map(|(name, _)| name).collect()
+}
+
+fn announcement(root: &RawValue) -> Option<&'static str> {
+    let fields = fields(root);
+    let is_set = |json: &str| json == "true" || (json.starts_with('"') && !matches!(json, "\"\"" | "\"false\""));
+    NEXT_FIELDS.into_iter().find(|name| fields.get(*name).is_some_and(|value| is_set(value.get())))
 }
 
 fn shape(root: &RawValue, list: Option<&RawValue>, first_row: Option<&RawValue>) -> Shape {
@@ -119,7 +139,9 @@ impl Layout {
         if next.as_ref().is_some_and(|next| next.len() > VARIABLE_BYTES_MAX) {
             return Err(Error::config(format!("the next page's link or cursor exceeds {VARIABLE_BYTES_MAX} bytes")));
         }
-        Ok(Page { rows, next, shape })
+        let announcement =
+            if next.is_none() && matches!(shape, Shape::Array { .. }) { announcement(root) } else { None };
+        Ok(Page { rows, next, announcement, shape })
     }
 
     fn row(&self, item: &RawValue, now: Timestamp) -> Row {

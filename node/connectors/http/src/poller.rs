@@ -127,8 +127,10 @@ impl Poller {
             if response.status() == 204 {
                 page.shape = Shape::Missing(Default::default());
             }
-            if polling.follows_link_header {
-                page.next = next_link(response.headers());
+            match next_link(response.headers()) {
+                link if polling.follows_link_header => page.next = link,
+                Some(_) => page.announcement = Some("Link"),
+                None => {}
             }
             return Ok((request, page));
         }
@@ -159,6 +161,14 @@ impl Poller {
     ) -> Result<Duration> {
         let lacks_list = page.lacks_list();
         self.inspect_rows(&page);
+        if let Some(name) = page.announcement
+            && self.scanner.skips_pages_after(&page, |variable| self.endpoint.request.uses(variable))
+        {
+            self.warn(&format!(
+                "a response announces a further page in {name:?}, which is not read: set http.next.page.json.pointer \
+                 or http.next.page.link.header"
+            ));
+        }
         let can_resume = |variables: &_| self.endpoint.request.render(variables).map(drop);
         let step = self.scanner.accept(page, (sent, Instant::now()), &can_resume).map_err(Error::config)?;
         if self.scanner.progress().is_none()

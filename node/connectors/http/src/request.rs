@@ -91,8 +91,10 @@ pub(crate) fn next_link(headers: &HeaderMap) -> Option<String> {
         name.trim().eq_ignore_ascii_case("rel")
             && value.split([' ', '"', ',']).any(|it| it.eq_ignore_ascii_case("next"))
     };
-    let values = headers.get_all(header::LINK).iter().filter_map(|value| value.to_str().ok());
-    let mut links = values.flat_map(|value| value.split('<')).filter_map(|link| link.split_once('>'));
+    // Servers put text other than ASCII into links and titles.
+    let values: Vec<_> =
+        headers.get_all(header::LINK).iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
+    let mut links = values.iter().flat_map(|value| value.split('<')).filter_map(|link| link.split_once('>'));
     let next = links.find(|(_, parameters)| parameters.split(';').filter_map(|it| it.split_once('=')).any(is_next));
     next.map(|(target, _)| target.to_owned())
 }

@@ -66,7 +66,16 @@ impl Properties {
     }
 
     pub(crate) fn message_id(&self) -> Option<&[u8]> {
-        self.headers.iter().find(|(name, _)| name == MESSAGE_ID)?.1.as_deref()
+        self.get(MESSAGE_ID)
+    }
+
+    /// Returns how often a quorum queue has delivered the message before.
+    pub(crate) fn delivery_count(&self) -> Option<u64> {
+        str::from_utf8(self.get("rabbitmq.header.x-delivery-count")?).ok()?.parse().ok()
+    }
+
+    fn get(&self, header: &str) -> Option<&[u8]> {
+        self.headers.iter().find(|(name, _)| name == header)?.1.as_deref()
     }
 }
 

@@ -21,6 +21,8 @@ use crate::settings::SourceSettings;
 
 /// The pause between two checks of the missing queues.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Half of a quorum queue's default `delivery-limit`. AMQP does not reveal the limit itself.
+const DELIVERIES_REPORTED: u64 = 10;
 
 pub(crate) struct RabbitSource {
     settings: SourceSettings,
@@ -157,6 +159,12 @@ impl RabbitSource {
             _ => None,
         };
         let properties = properties.unwrap_or_default();
+        if delivery.is_redelivered && properties.delivery_count() >= Some(DELIVERIES_REPORTED) {
+            status::report(format!(
+                "queue {queue:?} has delivered messages more than {DELIVERIES_REPORTED} times, and drops them at its \
+                 delivery-limit: raise that, or give the queue a dead letter exchange"
+            ));
+        }
         let id = properties.message_id().map(String::from_utf8_lossy);
         let describe = || match &id {
             Some(id) => format!("message {id:?} of queue {queue:?}"),

@@ -12,7 +12,7 @@ mod value;
 use std::collections::VecDeque;
 
 use tidelog_connectors_common::settings::{errors, invalid};
-use tidelog_connectors_common::tls;
+use tidelog_connectors_common::{status, tls};
 use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, Error, Offsets, Result, Source, json};
 
 use crate::msgpack::Reader;
@@ -32,6 +32,8 @@ pub(crate) struct FluentdSource {
     responses: VecDeque<(u64, Responder, Response)>,
     pushed: u64,
     committed: u64,
+    /// Whether events have arrived that their sender would not repeat.
+    has_had_unacknowledged: bool,
 }
 
 impl Source for FluentdSource {
@@ -56,6 +58,7 @@ impl Source for FluentdSource {
             responses: VecDeque::new(),
             pushed: 0,
             committed: 0,
+            has_had_unacknowledged: false,
         })
     }
 
@@ -118,6 +121,14 @@ impl FluentdSource {
                 false => self.mapping.push(&chunk, Reader(&chunk.entries[position..end]), batch)?,
             };
             (self.pushed, position) = (number + 1, end);
+        }
+        if chunk.ack.is_none() && !chunk.entries.is_empty() && !self.has_had_unacknowledged {
+            self.has_had_unacknowledged = true;
+            status::report(format!(
+                "the sender of tag {:?} requests no acknowledgements, so its events can be lost when the task stops: \
+                 set require_ack_response or its equivalent",
+                chunk.tag
+            ));
         }
         self.responses.extend(chunk.ack.map(|ack| (self.pushed, responder, Ok(ack))));
         Ok(())

@@ -162,6 +162,25 @@ impl Scanner {
             && !(order == Order::Ascending && self.scan.is_ascending)
     }
 
+    /// Returns whether the rows of further pages would never be requested, if the API had any. `uses` returns whether
+    /// the request has a variable.
+    pub(crate) fn skips_pages_after(&self, page: &Page, uses: impl Fn(&str) -> bool) -> bool {
+        let Rules { tracking, paging, order } = self.rules;
+        let is_last = page.next.is_none() && !matches!(paging, Paging::Numbers | Paging::LastRow);
+        let is_newest_first = page.rows.first().map(|row| row.time) > page.rows.last().map(|row| row.time);
+        let resumes_there = match tracking {
+            Tracking::Count => true,
+            Tracking::Cursor => false,
+            // The next request starts at the newest row.
+            Tracking::Timestamp { .. } | Tracking::LastRow => {
+                order != Order::Descending
+                    && !is_newest_first
+                    && page.rows.iter().flat_map(|row| row.offset.keys()).any(|name| uses(name))
+            }
+        };
+        is_last && !page.rows.is_empty() && !resumes_there
+    }
+
     /// Returns whether the scan has had this page before, so that it would end.
     pub(crate) fn is_repeated(&self, page: &Page) -> bool {
         self.scan.pages.contains(&page_hash(page))
