@@ -327,6 +327,16 @@ fn lookup_ignores_entry_types_unless_a_record_could_name_a_sibling() {
 }
 
 #[test]
+fn lookup_ignores_the_options_that_generated_code_lacks() {
+    let with = |option: &str| {
+        let definition =
+            "extend google.protobuf.FileOptions { optional int32 o = 5000 [retention = RETENTION_SOURCE]; }";
+        parse(Protobuf, &format!("import 'google/protobuf/descriptor.proto'; {definition} {option}"))
+    };
+    assert_eq!(file(&with("option (o) = 1;")).lookup_form(), Some(with("").normalized()));
+}
+
+#[test]
 fn index_of_an_entry_type_names_the_only_message_that_it_can_mean() {
     assert_eq!(name_at(&message(&format!("{MAP} message A {{}}")), &[0, 1]).unwrap(), "A");
     assert_eq!(name_at(&message(&format!("{ENTRY} message A {{}}")), &[0, 0]).unwrap(), "A");
@@ -363,7 +373,9 @@ fn all_spellings_of_an_option_have_one_normal_form() {
         message Rules { Text text = 1; repeated Text any = 2; }
         extend google.protobuf.FieldOptions { Rules check = 50001; repeated string tag = 50002; }";
     let with = |options: &str, references: &[(&str, &str)]| {
-        let text = format!("import 'rules.proto'; message M {{ optional string a = 1 [{options}]; }}");
+        let text = format!(
+            "import 'rules.proto'; import 'confluent/meta.proto'; message M {{ optional string a = 1 [{options}]; }}"
+        );
         try_parse(Protobuf, &text, references).unwrap()
     };
     let known = [("rules.proto", rules)];
@@ -376,6 +388,10 @@ fn all_spellings_of_an_option_have_one_normal_form() {
         ][..],
         &["(check).text.in = 'b', (check).text.in = 'a'", "(check).text = { in: ['b', 'a'] }"],
         &["(check).any = { low: 1 }, (check).any = { low: 2 }", "(check) = { any: [{ low: 1 }, { low: 2 }] }"],
+        &[
+            "(confluent.field_meta) = { params: [{ key: 'a' }, { key: 'b' }] }",
+            "(confluent.field_meta) = { params: [{ key: 'b' }, { key: 'a' }] }",
+        ],
         &["(tag) = 'b', (tag) = 'a'", "(tag) = ['b', 'a']"],
     ] {
         let first = with(spellings[0], &known);

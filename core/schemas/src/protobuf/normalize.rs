@@ -1,6 +1,8 @@
 //! Removes the differences between files that define the same types with the same indexes: it qualifies names, sorts by
 //! number, writes maps in their short form, and gives each option one spelling. The printer sorts imports and options.
 
+use std::collections::BTreeSet;
+
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{
@@ -46,6 +48,14 @@ pub(super) fn file(source: &FileDescriptorProto, pool: &DescriptorPool, keeps_in
     file
 }
 
+/// Returns the full names of the options that `protoc` leaves out of generated code.
+pub(super) fn source_options(pool: &DescriptorPool) -> BTreeSet<String> {
+    const RETENTION_SOURCE: Value = Value::EnumNumber(2);
+    let all = pool.all_extensions();
+    let omitted = all.filter(|it| it.options().get_field_by_name("retention").as_deref() == Some(&RETENTION_SOURCE));
+    omitted.map(|it| it.full_name().to_owned()).collect()
+}
+
 fn keep_indexes(message: &mut DescriptorProto) {
     let last = message.nested_type.iter().rposition(|it| !is_map_entry(it)).unwrap_or(0);
     write_out_entries(&mut message.nested_type[..last]);
@@ -69,6 +79,12 @@ fn normal_options(options: &[UninterpretedOption], pool: &DescriptorPool) -> Vec
                 {
                     value = convert(&Value::Message(parsed), &Kind::Message(message.clone()));
                 }
+            }
+            // The parameters are a map, which each client writes in its own order.
+            if let (OptionValue::Message(fields), true) = (&mut value, name.starts_with("(confluent."))
+                && let Some((_, OptionValue::List(entries))) = fields.iter_mut().find(|(name, _)| name == "params")
+            {
+                entries.sort_by_cached_key(OptionValue::print);
             }
             // The printer prints an identifier as it is.
             let identifier_value = Some(value.normalized().print());

@@ -88,13 +88,22 @@ impl ProtobufSchema {
         print::file(&file, false)
     }
 
-    /// Returns the normal form with every map as `map<K, V>`, if the file writes out entry types that shift the indexes
-    /// of nested messages, and no record would be misread because of it. A lookup may match by this form.
+    /// Returns the text by which a lookup may match the file, if that is not the normal form. It lacks the options that
+    /// generated code does not have, and has every map as `map<K, V>` unless records would be misread because of it.
     pub fn lookup_form(&self) -> Option<String> {
-        let mut own = self.file.parent_pool().all_messages().filter(|it| it.parent_file() == self.file);
+        let pool = self.file.parent_pool();
+        let mut own = pool.all_messages().filter(|it| it.parent_file() == self.file);
         let has_shifts = own.any(|it| !it.child_messages().is_sorted_by_key(|child| child.is_map_entry()));
-        (has_shifts && !indexes::are_ambiguous(&self.file))
-            .then(|| print::file(&normalize::file(&self.source, self.file.parent_pool(), false), true))
+        let shortens = has_shifts && !indexes::are_ambiguous(&self.file);
+        let omitted = normalize::source_options(pool);
+        if !shortens && omitted.is_empty() {
+            return None;
+        }
+        let mut file = normalize::file(&self.source, pool, !shortens);
+        source::for_each_option_list(&mut file, &mut |_, options| {
+            options.retain(|it| !it.name.iter().any(|part| part.is_extension && omitted.contains(&part.name_part)));
+        });
+        Some(print::file(&file, true))
     }
 
     /// Returns the file descriptor in base64, which clients request with `format=serialized`.
