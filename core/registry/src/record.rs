@@ -132,8 +132,8 @@ pub(crate) fn parse_references(json: &Json) -> Option<Vec<Reference>> {
     json.as_array()?.iter().map(reference).collect()
 }
 
-/// The hashes of a schema as this registry would print it, and of its normal form.
-pub(crate) type Fingerprints = (Guid, Guid);
+/// The hashes of a schema as this registry would print it, of its normal form, and of its form for lookups.
+pub(crate) type Fingerprints = (Guid, Guid, Guid);
 
 /// One version of a subject.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use tidelog_schemas::{Guid, Model};
+use tidelog_schemas::{Guid, Model, Schema};
 
 use crate::parsed::{Parser, Source};
 use crate::record::Fingerprints;
@@ -19,6 +19,10 @@ use crate::response::{Outcome, Response, invalid_schema};
 pub(crate) enum Form {
     Stored,
     Normalized,
+    /// The normal form without the differences that only a lookup ignores.
+    ForLookup,
+    /// A Protobuf text with every map as `map<K, V>`.
+    ShortMaps,
     /// A Protobuf file descriptor in base64.
     Serialized,
     /// An Avro schema with the types of its references inside it.
@@ -99,6 +103,8 @@ impl Work {
             let schema = parser.parse(&source)?;
             Ok(match (form, schema.model()) {
                 (Form::Normalized, _) => schema.normalized().into(),
+                (Form::ForLookup, _) => lookup_form(&schema).unwrap_or_else(|| schema.normalized()).into(),
+                (Form::ShortMaps, Model::Protobuf(file)) => file.with_short_maps().into(),
                 (Form::Serialized, Model::Protobuf(file)) => file.serialized().into(),
                 (Form::Resolved | Form::ResolvedAndNormalized, Model::Avro(avro)) => {
                     let text = avro.resolved(form == Form::ResolvedAndNormalized);
@@ -113,7 +119,8 @@ impl Work {
     pub(crate) fn fingerprints(&mut self, source: Source) -> Outcome<Option<Fingerprints>> {
         get((&mut self.fingerprints, &mut self.tasks), source.clone(), source.bytes(), move |parser| {
             let schema = parser.parse(&source).ok()?;
-            Some((fingerprint(schema.text()), fingerprint(&schema.normalized())))
+            let normal = fingerprint(&schema.normalized());
+            Some((fingerprint(schema.text()), normal, lookup_form(&schema).map_or(normal, |text| fingerprint(&text))))
         })
     }
 
@@ -134,6 +141,10 @@ impl Work {
     ) -> Outcome<Response> {
         get((&mut self.listing, &mut self.tasks), (), bytes, |_| write())
     }
+}
+
+fn lookup_form(schema: &Schema) -> Option<String> {
+    if let Model::Protobuf(file) = schema.model() { file.lookup_form() } else { None }
 }
 
 pub(crate) fn fingerprint(text: &str) -> Guid {

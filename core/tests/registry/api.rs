@@ -274,3 +274,23 @@ fn new_version_gets_the_rules_of_a_migrated_config() {
     it.register(0, "s", &avro(&[]));
     assert_eq!(it.get(0, "/schemas?ruleType=ENCRYPT")[0]["ruleSet"], rules);
 }
+
+#[test]
+fn protobuf_file_whose_maps_shift_the_message_indexes_has_its_own_id() {
+    let mut it = Fixture::new(1);
+    let entry = "repeated E e = 1; message E { option map_entry = true; string key = 1; string value = 2; }";
+    let entry = entry.replace('E', "EEntry");
+    for (subject, fields, is_found) in [("records", "", false), ("parts", "A a = 2; B b = 3;", true)] {
+        let [short, written_out] = ["map<string, string> e = 1;", &entry].map(|map| {
+            let text = format!("syntax = 'proto3'; message M {{ {map} {fields} message A {{}} message B {{}} }}");
+            json!({ "schemaType": "PROTOBUF", "schema": text })
+        });
+        let id = it.register(0, subject, &short);
+        let (_, found) = it.call(0, &format!("POST /subjects/{subject}"), &written_out);
+        assert_eq!(found["id"] == id, is_found, "{found}");
+        assert_ne!(it.register(0, subject, &written_out), id);
+        for path in ["", "/versions"] {
+            assert_eq!(it.ok(0, &format!("POST /subjects/{subject}{path}?normalize=true"), &written_out)["id"], id);
+        }
+    }
+}

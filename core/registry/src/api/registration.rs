@@ -20,7 +20,8 @@ use crate::work::Form;
 pub(super) fn look_up(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outcome<Response> {
     let state = cx.state;
     for name in in_all_contexts(state, subject).iter().filter(|it| *it == subject || state.has_subject(it, true)) {
-        let submission = Submission::read(state, call, name)?;
+        let mut submission = Submission { is_lookup: true, ..Submission::read(state, call, name)? };
+        submission.shorten_maps(cx, call)?;
         // A live version is preferred to a deleted one.
         for with_deleted in [false].into_iter().chain(call.flag("deleted").then_some(true)) {
             if let Some(found) = submission.find(cx, state.versions(name, with_deleted), true)? {
@@ -64,13 +65,14 @@ fn not_permitted(message: String) -> Response {
 
 pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outcome<Decision> {
     let state = cx.state;
-    let submission = Submission::read(state, call, subject)?;
+    let mut submission = Submission::read(state, call, subject)?;
     if let Some(id) = submission.id
         && call.may_add
         && state.mode(subject) == IMPORT
     {
         return import(cx, call, &submission, id);
     }
+    submission.shorten_maps(cx, call)?;
     // Each client prints a Protobuf schema in its own way.
     let by_normal_form = submission.normalizes || submission.schema_type == SchemaType::Protobuf;
     let latest = state.select(subject, None, false);

@@ -28,6 +28,7 @@ pub(super) struct Submission<'a> {
     /// -1 requests the next version, unless the latest one is equal.
     pub(super) version: Option<i32>,
     pub(super) normalizes: bool,
+    pub(super) is_lookup: bool,
 }
 
 impl<'a> Submission<'a> {
@@ -70,8 +71,19 @@ impl<'a> Submission<'a> {
             id: number("id")?.filter(|id| *id >= 0),
             version: number("version")?.filter(|version| *version != 0),
             normalizes: call.flag("normalize") || config.get("normalize") == Some(&Json::Bool(true)),
+            is_lookup: false,
             config,
         })
+    }
+
+    /// Java's serializer sends the entry types of maps as text, and leaves them out of its message indexes if it asks
+    /// for the normal form. Clients that send a descriptor always count them.
+    pub(super) fn shorten_maps(&mut self, cx: &mut Context<'_>, call: &Call) -> Outcome<()> {
+        if self.schema_type == SchemaType::Protobuf && call.flag("normalize") && self.content.text.contains("map_entry")
+        {
+            self.content.text = self.print(cx, Form::ShortMaps)?;
+        }
+        Ok(())
     }
 
     pub(super) fn source(&self, state: &State, is_new: bool) -> Outcome<Source> {
@@ -181,7 +193,12 @@ impl<'a> Submission<'a> {
             return Ok(exact.map(|(it, _)| *it));
         }
         let normalized = fingerprint(&self.print(cx, Form::Normalized)?);
-        Ok(all.iter().find(|(_, known)| known.1 == normalized).map(|(it, _)| *it))
+        let mut found = all.iter().find(|(_, known)| known.1 == normalized);
+        if found.is_none() && self.is_lookup && self.schema_type == SchemaType::Protobuf {
+            let loose = fingerprint(&self.print(cx, Form::ForLookup)?);
+            found = all.iter().find(|(_, known)| known.2 == loose);
+        }
+        Ok(found.map(|(it, _)| *it))
     }
 
     /// Returns whether the references differ from `stored` only in files that are built in.
