@@ -109,15 +109,17 @@ fn json_schema_gives_all_declared_properties_with_their_meaning() {
     let text = r##"{"allOf":[{"$ref":"#base"},{"properties":{"to":{"properties":{"zip":{"minLength":5}}}}}],
         "properties":{"price":{"type":"string","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
             "connect.parameters":{"scale":"2"}}},
-        "if":{},"then":{"properties":{"n":{"type":"integer"}}},
+        "if":{},"then":{"properties":{"n":{"type":["integer","array"]}}},
         "definitions":{"base":{"$id":"#base","properties":{
             "to":{"properties":{"zip":{"type":"string"},"city":{"type":"string"}}}}}}}"##;
     let script = "CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON_SR');
         CREATE STREAM o WITH (VALUE_FORMAT='JSON') AS SELECT * FROM s";
     let mut task = Task::on(server_with(SchemaType::Json, text), script, 1, Settings::default());
-    task.engine
-        .push(0, record(0, "", "\0\0\0\0\x07{\"to\":{\"zip\":\"10115\",\"city\":\"B\"},\"price\":\"1234\",\"n\":1}"));
-    let expected = r#"{"TO":{"ZIP":"10115","CITY":"B"},"PRICE":-26588.24,"N":1}"#;
+    task.engine.push(
+        0,
+        record(0, "", "\0\0\0\0\x07{\"to\":{\"zip\":\"10115\",\"city\":\"B\"},\"price\":\"1234\",\"n\":[\"a\"]}"),
+    );
+    let expected = r#"{"TO":{"ZIP":"10115","CITY":"B"},"PRICE":-26588.24,"N":"[\"a\"]"}"#;
     assert_eq!(str::from_utf8(task.step().records[0].value.as_deref().unwrap()).unwrap(), expected);
 }
 
@@ -127,7 +129,7 @@ fn inserted_values_keep_their_meaning_in_the_schema_of_a_producer() {
         (SchemaType::Avro, format!(r#"{{"type":"record","name":"R","fields":[{{"name":"x","type":{ty}}}]}}"#))
     };
     let json = |ty: &str| (SchemaType::Json, format!(r#"{{"properties":{{"x":{ty}}}}}"#));
-    let cases: [(_, _, _, Option<&[u8]>); 6] = [
+    let cases: [(_, _, _, Option<&[u8]>); 7] = [
         (
             avro(r#"{"type":"bytes","logicalType":"decimal","precision":18,"scale":2}"#),
             "STRING",
@@ -138,6 +140,7 @@ fn inserted_values_keep_their_meaning_in_the_schema_of_a_producer() {
         (avro(r#"{"type":"int","logicalType":"date"}"#), "TIMESTAMP", "'1970-01-02T00:00:00'", Some(&[2])),
         (avro(r#"{"type":"int","logicalType":"date"}"#), "TIMESTAMP", "'1970-01-01T00:00:01'", None),
         (json(r#"{"type":"object"}"#), "STRING", "'{}'", Some(br#"{"x":{}}"#)),
+        (json(r#"{"type":["array","boolean"]}"#), "STRING", "'false'", Some(br#"{"x":false}"#)),
         (json(r#"{"type":"integer","minimum":2}"#), "INT", "1", None),
     ];
     for ((schema_type, text), ty, value, expected) in cases {
@@ -169,4 +172,19 @@ fn json_object_inside_itself_is_a_string_that_is_written_as_json() {
         r#"CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON_SR'); INSERT INTO s VALUES ('{"next":{}}')"#;
     let Ok(Action::Insert(inserted)) = server_with(SchemaType::Json, text).execute(script) else { panic!("no row") };
     assert_eq!(&inserted.value.unwrap()[5..], br#"{"next":{"next":{}}}"#);
+}
+
+#[test]
+fn avro_record_inside_itself_is_a_string_with_its_json() {
+    let text = r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]},
+        {"name":"n","type":{"type":"bytes","logicalType":"decimal","precision":3,"scale":1}}]}"#;
+    let create = "CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO')";
+    let payload = "\0\0\0\0\x07\x02\x00\x02\x05\x02\x0a";
+    let insert = format!(r#"{create}; INSERT INTO s VALUES ('{{"next":null,"n":0.5}}', 1)"#);
+    let Ok(Action::Insert(inserted)) = server_with(SchemaType::Avro, text).execute(&insert) else { panic!("no row") };
+    assert_eq!(inserted.value.unwrap(), payload.as_bytes());
+    let script = format!("{create}; CREATE STREAM o WITH (VALUE_FORMAT='JSON') AS SELECT * FROM s");
+    let mut task = Task::on(server_with(SchemaType::Avro, text), &script, 1, Settings::default());
+    task.engine.push(0, record(0, "", payload));
+    assert_eq!(task.step().records[0].value.as_deref().unwrap(), br#"{"NEXT":"{\"next\":null,\"n\":0.5}","N":1.0}"#);
 }

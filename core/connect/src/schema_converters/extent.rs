@@ -62,7 +62,7 @@ impl<T: Clone> Latest<T> {
         if let Some((_, derived)) = self.0.as_ref().filter(|(known, _)| *known == extent) {
             return Ok(derived.clone());
         }
-        let mut budget = Budget::record();
+        let mut budget = Budget::schema();
         let derived = derive(&extent, &mut budget)?;
         self.0 = (budget.used() <= KEPT_BYTES_MAX).then(|| (extent, derived.clone()));
         Ok(derived)

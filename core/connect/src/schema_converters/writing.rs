@@ -147,7 +147,7 @@ impl Writer {
         }
         let mut submission = Submission::new(subject, selected.schema.schema_type(), selected.schema.text());
         submission.references.clone_from(&selected.references);
-        match link.get(&Query::LookUp(submission), now) {
+        match link.probe(&Query::LookUp(submission), now) {
             Err(ConvertError::Invalid(_)) => Err(MappingError::new(format!(
                 "the schema with id {} is not a version of subject {subject}, nor fully compatible with its latest: \
                  register it there",

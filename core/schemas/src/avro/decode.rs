@@ -20,6 +20,13 @@ impl AvroSchema {
         self.decode_type(self.root, payload, Some(style))
     }
 
+    /// Converts a decoded value of one of the schema's types to [plain](JsonStyle::Plain) JSON.
+    pub fn to_json(&self, id: TypeId, value: &Value) -> Result<Value, ValueError> {
+        let mut bytes = Vec::new();
+        self.encode_type(id, value, &mut bytes)?;
+        self.decode_type(id, &bytes, Some(JsonStyle::Plain))
+    }
+
     /// Like [`Self::decode_json`], for a schema that [is only `bytes`](Self::is_bytes).
     pub(crate) fn decode_bytes(&self, payload: &[u8], style: JsonStyle) -> Value {
         bytes_to_json(self.get(self.root), payload, style)

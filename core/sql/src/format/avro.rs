@@ -1,7 +1,10 @@
 //! Reads and generates Avro schemas, with the conventions of Kafka Connect's converter.
 
+use std::sync::Arc;
+
 use serde_json::{Value as Json, json};
 use tidelog_schemas::avro::{AvroSchema, Kind, Type, TypeId};
+use tidelog_schemas::{Model, Schema, SchemaType};
 
 use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape, schema_name};
 use crate::limits::PRECISION_MAX;
@@ -10,22 +13,37 @@ use crate::types::{Field, SqlType};
 /// The name that ksqlDB gives to a generated record, which Java consumers may depend on.
 const DEFAULT_NAME: &str = "io.confluent.ksql.avro_schemas.KsqlDataSourceSchema";
 
-pub(super) fn shape(schema: &AvroSchema, id: TypeId, budget: &mut Budget) -> Shape {
+pub(super) fn root_shape(schema: &AvroSchema) -> Shape {
+    let plain = shape(schema, None, schema.root(), &mut Budget::default());
+    let copy = || Schema::parse_stored(SchemaType::Avro, &schema.resolved(false)?, &[]).ok().map(Arc::new);
+    if plain.sql_type(true).is_err()
+        && let Some(own) = copy()
+        && let Model::Avro(schema) = own.model()
+    {
+        return shape(schema, Some(&own), schema.root(), &mut Budget::default());
+    }
+    plain
+}
+
+/// `own` owns `schema`, for the shapes of recursive records.
+fn shape(schema: &AvroSchema, own: Option<&Arc<Schema>>, id: TypeId, budget: &mut Budget) -> Shape {
     let ty = schema.get(id);
-    budget.enter(ty.kind.name().map_or("", |name| &name.full_name), |budget| match &ty.kind {
-        Kind::Array(item) => match shape(schema, *item, budget) {
+    let name = ty.kind.name().map_or("", |name| &name.full_name);
+    let owner = if !name.is_empty() && budget.encloses(name) { own } else { None };
+    let levels = budget.enter(name, |budget| match &ty.kind {
+        Kind::Array(item) => match shape(schema, own, *item, budget) {
             Shape::Struct(members) if members.len() == 2 && is_map_entry(schema.get(*item)) => {
                 Shape::Entries(Box::new([members[0].shape.clone(), members[1].shape.clone()]))
             }
             item => Shape::Array(Box::new(item)),
         },
-        Kind::Map(value) => Shape::Map(Box::new([Shape::Plain(SqlType::String), shape(schema, *value, budget)])),
+        Kind::Map(value) => Shape::Map(Box::new([Shape::Plain(SqlType::String), shape(schema, own, *value, budget)])),
         Kind::Union(branches) => {
             let present = branches.iter().enumerate().filter(|(_, id)| !matches!(schema.get(**id).kind, Kind::Null));
             let member = |(index, id): (usize, &TypeId)| {
                 let kind = &schema.get(*id).kind;
                 let name = kind.name().map_or(kind.keyword(), |name| name.split().1);
-                Member { name: name.into(), index: Some(index), shape: shape(schema, *id, budget) }
+                Member { name: name.into(), index: Some(index), shape: shape(schema, own, *id, budget) }
             };
             let mut members: Vec<Member> = present.map(member).collect();
             if members.len() == 1 { members.remove(0).shape } else { Shape::Union(members) }
@@ -35,14 +53,18 @@ pub(super) fn shape(schema: &AvroSchema, id: TypeId, budget: &mut Budget) -> Sha
                 name: field.name.clone(),
                 index: Some(index),
                 shape: match (&schema.get(field.type_id).kind, &field.default) {
-                    (Kind::Union(_), _) | (_, None) => shape(schema, field.type_id, budget),
-                    _ => Shape::Defaulted(Box::new(shape(schema, field.type_id, budget))),
+                    (Kind::Union(_), _) | (_, None) => shape(schema, own, field.type_id, budget),
+                    _ => Shape::Defaulted(Box::new(shape(schema, own, field.type_id, budget))),
                 },
             });
             Shape::Struct(members.collect())
         }
         _ => scalar(ty),
-    })
+    });
+    match owner {
+        Some(own) => Shape::RecursiveRecord(Arc::clone(own), id, Box::new(levels)),
+        None => levels,
+    }
 }
 
 fn is_map_entry(ty: &Type) -> bool {

@@ -1,8 +1,8 @@
 //! Converts between SQL's values and those of the Avro and Protobuf codecs. Fields match by name.
 
 use bigdecimal::Signed as _;
-use tidelog_schemas::Value as Datum;
 use tidelog_schemas::protobuf::{from_json, to_json};
+use tidelog_schemas::{Model, Value as Datum};
 
 use super::shape::{Member, Shape, find};
 use crate::error::{DataError, excerpt};
@@ -29,6 +29,10 @@ pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, 
             Ok(Value::structure(values))
         }
         (Datum::Branch(_, inner), ..) => read(inner, shape, ty),
+        (_, Shape::RecursiveRecord(schema, id, levels), _) => match (schema.model(), ty) {
+            (Model::Avro(schema), SqlType::String) => Ok(Value::string(schema.to_json(*id, datum)?.to_string())),
+            _ => read(datum, levels, ty),
+        },
         (_, Shape::Wrapper(inner), SqlType::Struct(_)) => {
             let member = Member { name: "value".into(), index: Some(0), shape: Shape::clone(inner) };
             read(datum, &Shape::Struct(vec![member]), ty)
@@ -185,6 +189,8 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
             let own = SqlType::Decimal(*precision, *scale);
             write(&Value::decimal(decimal::parse(text).ok_or_else(|| cast::not_a(text, &own))?), &own, shape)?
         }
+        (Value::String(text), _, Shape::RecursiveRecord(..)) => Datum::from_json(text)?,
+        (_, _, Shape::RecursiveRecord(.., levels)) => write(value, ty, levels)?,
         (Value::String(text), _, Shape::Recursive(message, _)) => from_json(message, &Datum::from_json(text)?, &mut 0)?,
         (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner) | Shape::Recursive(_, inner)) => write(value, ty, inner)?,
         (_, _, Shape::Wrapper(inner)) => Datum::Object(vec![("value".into(), write(value, ty, inner)?)]),

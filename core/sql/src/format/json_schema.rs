@@ -28,14 +28,15 @@ fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shap
     let Part { form, keywords, .. } = &layout.parts[id];
     let string = || Shape::Plain(SqlType::String);
     if matches!(form, Form::Object(_)) && !unrolls && budget.encloses(&id.to_string()) {
-        return Shape::Json;
+        return Shape::Json { has_arrays: false };
     }
     budget.enter(&id.to_string(), |budget| match form {
         Form::Scalar(name) => match scalar(name, keywords) {
             SqlType::Decimal(precision, scale) if *name == "string" => Shape::Decimal(precision, scale, None),
             ty => Shape::Plain(ty),
         },
-        Form::AnyObject => Shape::Json,
+        Form::AnyObject => Shape::Json { has_arrays: false },
+        Form::Any if is_never_text(&layout.parts[id]) => Shape::Json { has_arrays: false },
         Form::AnyArray => Shape::Array(Box::new(string())),
         Form::Array(items) => match part(layout, *items, unrolls, budget) {
             Shape::Struct(entry) if entry.len() == 2 && text(keywords, "connect.type") == "map" => {
@@ -56,9 +57,9 @@ fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shap
             Shape::Struct(members.collect())
         }
         Form::OneOf(only) | Form::AnyOf(only) if only.len() == 1 => part(layout, only[0], unrolls, budget),
-        Form::OneOf(all) | Form::AnyOf(all) if all.iter().all(|id| is_never_text(&layout.parts[*id].form)) => {
-            Shape::Json
-        }
+        Form::OneOf(all) | Form::AnyOf(all) if all.iter().all(|id| is_never_text(&layout.parts[*id])) => Shape::Json {
+            has_arrays: all.iter().any(|id| matches!(layout.parts[*id].form, Form::Array(_) | Form::AnyArray)),
+        },
         Form::Either(all) => {
             let mut shapes: Vec<Shape> = all.iter().map(|id| part(layout, *id, unrolls, budget)).collect();
             let agree = shapes.windows(2).all(|pair| pair[0].sql_type(true).ok() == pair[1].sql_type(true).ok());
@@ -68,15 +69,21 @@ fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shap
     })
 }
 
-fn is_never_text(form: &Form) -> bool {
-    matches!(form, Form::Object(_) | Form::AnyObject | Form::Map(_) | Form::Scalar("boolean" | "integer" | "number"))
+fn is_never_text(part: &Part) -> bool {
+    match (&part.form, part.keywords.get("enum")) {
+        (_, Some(Node::Array(values))) => values.iter().all(|value| value.as_str().is_none()),
+        (form, _) => {
+            !matches!(form, Form::Any | Form::Scalar("string") | Form::OneOf(_) | Form::AnyOf(_) | Form::Either(_))
+        }
+    }
 }
 
-/// Returns whether a column has parts that only the schema explains: decimals in base64, or maps as arrays.
+/// Returns whether a column has parts that only the schema explains: decimals in base64, maps as arrays, or arrays
+/// in a STRING, which would otherwise lose their quotes.
 pub(super) fn needs_schema(shape: &Shape, ty: &SqlType) -> bool {
     match (shape, ty) {
         (Shape::Decimal(..), _) => ty.is_number(),
-        (Shape::Entries(_), SqlType::Map(..)) => true,
+        (Shape::Entries(_), SqlType::Map(..)) | (Shape::Json { has_arrays: true }, SqlType::String) => true,
         (Shape::Defaulted(inner), _) => needs_schema(inner, ty),
         (Shape::Array(inner), SqlType::Array(ty)) => needs_schema(inner, ty),
         (Shape::Map(entry), SqlType::Map(_, ty)) => needs_schema(&entry[1], ty),
@@ -87,7 +94,7 @@ pub(super) fn needs_schema(shape: &Shape, ty: &SqlType) -> bool {
     }
 }
 
-/// Turns those parts into numbers and objects.
+/// Turns those parts into numbers, objects and strings.
 pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(), DataError> {
     match (&mut *node, shape, ty) {
         (_, Shape::Defaulted(inner), _) => to_plain(node, inner, ty)?,
@@ -96,6 +103,7 @@ pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(
                 *node = Node::Number(decimal::from_bytes(&bytes, (*scale).into())?.to_plain_string().into());
             }
         }
+        (Node::Array(_), Shape::Json { .. }, SqlType::String) => *node = Node::String(node.to_string()),
         (Node::Array(items), Shape::Array(shape), SqlType::Array(ty)) => {
             items.iter_mut().try_for_each(|item| to_plain(item, shape, ty))?;
         }
@@ -109,7 +117,7 @@ pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(
             entries.iter_mut().try_for_each(|(_, value)| to_plain(value, &shapes[1], ty))?;
         }
         (Node::Object(given), Shape::Struct(members), SqlType::Struct(fields)) => {
-            for field in fields.iter().filter(|field| field.ty.is_number() || field.ty.is_nested()) {
+            for field in fields {
                 let Some(member) = member_of(members, field).map(|at| &members[at]) else { continue };
                 if let Some((_, value)) = given.iter_mut().find(|(name, _)| *name == member.name) {
                     to_plain(value, &member.shape, &field.ty).map_err(|error| error.within(&field.name))?;
@@ -173,7 +181,7 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8
                 Err(_) => crate::json::write(value, ty, Style::Record, out),
             }
         }
-        (Value::String(text), _, Shape::Json | Shape::Struct(_)) if Node::from_json(text).is_ok() => {
+        (Value::String(text), _, Shape::Json { .. } | Shape::Struct(_)) if Node::from_json(text).is_ok() => {
             out.extend_from_slice(text.as_bytes());
         }
         (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() && !value.is_null() => {

@@ -33,7 +33,7 @@ pub(super) fn shape_of(schema: &Schema, format: &Format, indexes: Option<&[usize
         )));
     }
     Ok(match schema.model() {
-        Model::Avro(schema) => avro::shape(schema, schema.root(), &mut Budget::default()),
+        Model::Avro(schema) => avro::root_shape(schema),
         Model::Json(schema) => json_schema::shape(schema, true),
         Model::Protobuf(schema) => {
             let missing = |name| DataError::new(format!("the schema has no message {}", excerpt(name)));

@@ -1,7 +1,10 @@
 //! The structure of an Avro, Protobuf or JSON schema, in the terms that SQL needs.
 
-use tidelog_schemas::Name;
+use std::sync::Arc;
+
+use tidelog_schemas::avro::TypeId;
 use tidelog_schemas::protobuf::prost_reflect::MessageDescriptor;
+use tidelog_schemas::{Name, Schema};
 
 use crate::error::DataError;
 use crate::limits::{TYPE_DEPTH_MAX, TYPE_PARTS_MAX};
@@ -34,9 +37,13 @@ pub(super) enum Shape {
     /// An Avro union of several types besides `null`. It is a struct with one field for each.
     Union(Vec<Member>),
     /// JSON of several shapes, none of which is a string. A STRING holds its text.
-    Json,
+    Json {
+        has_arrays: bool,
+    },
     /// A recursive Protobuf message, and its first levels. A STRING holds its JSON.
     Recursive(MessageDescriptor, Box<Shape>),
+    /// The same for an Avro record.
+    RecursiveRecord(Arc<Schema>, TypeId, Box<Shape>),
     /// A recursive or very large type.
     Unsupported,
 }
@@ -65,7 +72,7 @@ impl Shape {
                 };
                 SqlType::Struct(members.iter().map(field).collect::<Result<_, DataError>>()?)
             }
-            Self::Json | Self::Recursive(..) => SqlType::String,
+            Self::Json { .. } | Self::Recursive(..) | Self::RecursiveRecord(..) => SqlType::String,
             Self::Unsupported => return Err(DataError::new("the type is recursive or too large")),
         })
     }
