@@ -346,6 +346,12 @@ fn index_of_an_entry_type_names_the_only_message_that_it_can_mean() {
 }
 
 #[test]
+fn single_extension_number_may_have_options() {
+    let schema = parse(Protobuf, "message M { extensions 5 [verification = UNVERIFIED]; }");
+    assert!(schema.text().contains("extensions 5 [verification = UNVERIFIED];"));
+}
+
+#[test]
 fn groups_keep_their_indexes() {
     let text = "message M { message A {} optional group C = 9 {} optional group B = 2 {}
         oneof o { group D = 1 {} } message E {} extensions 50; } extend M { optional group F = 50 {} } message G {}";

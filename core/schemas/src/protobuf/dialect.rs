@@ -1,7 +1,7 @@
 //! Rewrites the syntax that Confluent's parser accepts and `protoc` does not, so that `protox-parse` can read it.
 //!
 //! That is a list as the value of an option, a default in proto3, and an import such as `../common.proto`. The
-//! rewritten text has the same lines as the original.
+//! parser also needs `extensions 5 [OPTIONS]` as a range. The rewritten text has the same lines as the original.
 
 use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
 
@@ -64,6 +64,10 @@ impl Rewritten {
                 ([_, "="], "[") => {
                     brackets.push(true);
                     text.extend(["{", LIST_FIELD, ":["]);
+                }
+                (["extensions" | ",", number], "[") if brackets.is_empty() && number.parse::<u32>().is_ok() => {
+                    brackets.push(false);
+                    text.extend([" to ", number, "["]);
                 }
                 (_, "[") => {
                     brackets.push(false);
