@@ -1,10 +1,11 @@
 //! Passes the requests of converters and proxies to a random registry, as a load balancer does, and has outages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::rng::Rng;
 use tidelog_registry::{Call, Request};
-use tidelog_schemas::client::Response;
+use tidelog_schemas::client::{Query, Response};
+use tidelog_schemas::wire::SchemaId;
 
 use super::REGISTRIES;
 use super::server::Server;
@@ -25,6 +26,8 @@ pub(super) struct Gateway {
     outages: u64,
     faults_end: u64,
     outage_until: u64,
+    /// The ids for which a stale response has been sent.
+    stale_ids: BTreeSet<SchemaId>,
     next_number: u64,
     /// The registry and the sender of each pending request, by its number.
     pending: BTreeMap<u64, (usize, Ticket)>,
@@ -33,7 +36,15 @@ pub(super) struct Gateway {
 impl Gateway {
     pub(super) fn new(spec: RegistrySpec, faults_end: u64, rng: Rng) -> Self {
         let pending = BTreeMap::new();
-        Self { rng, outages: spec.outages, faults_end, outage_until: 0, next_number: FIRST_NUMBER, pending }
+        Self {
+            rng,
+            outages: spec.outages,
+            faults_end,
+            outage_until: 0,
+            stale_ids: BTreeSet::new(),
+            next_number: FIRST_NUMBER,
+            pending,
+        }
     }
 
     /// Draws a failure that is no verdict on the request.
@@ -54,6 +65,16 @@ impl Gateway {
                 self.outage_until = (cx.now + self.rng.between(1_000, OUTAGE_MAX)).min(self.faults_end);
                 let text = format!("the registries are unreachable for {} ms", (self.outage_until - cx.now) / 1_000);
                 cx.shared.servers.lines.push((Some("registry_outage"), text));
+            }
+            if let Query::ById { id, .. } = request.query()
+                && self.outages > 0
+                && cx.now < self.faults_end
+                && self.stale_ids.insert(*id)
+            {
+                cx.shared.servers.lines.push((Some("registry_outage"), format!("a registry has not read id {id} yet")));
+                let body = r#"{"error_code":40403,"message":"Schema not found"}"#.into();
+                cx.shared.servers.registry.results.insert(ticket, Ok(Response { status: 404, body }));
+                continue;
             }
             let target = request.path();
             let body = request.body();
