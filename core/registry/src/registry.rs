@@ -27,6 +27,9 @@ pub const DEFAULT_TOPIC: &str = "_schemas";
 const PENDING_MAX: usize = 4_096;
 /// A write takes no further requests once it has this many bytes.
 const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How many bytes of schemas a write compares by itself. Concurrent registrations under one subject must each be
+/// compared with the one before, and would otherwise need a write each.
+const WRITE_WORK_BYTES_MAX: usize = 128 * 1024;
 
 /// The settings of a registry.
 #[derive(Clone, Debug)]
@@ -219,15 +222,18 @@ impl Registry {
         self.jobs.start(now.mono)
     }
 
-    /// Returns the decision on a request, or the tasks that the host must run first.
-    fn decide(&mut self, Pending { call, work, .. }: &mut Pending) -> Result<Decision, Tasks> {
+    /// Returns the decision on a request, or the tasks that the host must run first because they exceed `budget`.
+    fn decide(&mut self, Pending { call, work, .. }: &mut Pending, budget: &mut usize) -> Result<Decision, Tasks> {
         let default_level = self.settings.compatibility;
         loop {
             let decision = api::decide(&mut Context { state: &self.state, work, default_level }, call);
             match work.take_tasks() {
                 None => return Ok(decision),
-                Some(tasks) if self.settings.has_jobs => return Err(tasks),
-                Some(tasks) => tasks.run(&mut self.jobs.parser),
+                Some(tasks) if self.settings.has_jobs && tasks.bytes >= *budget => return Err(tasks),
+                Some(tasks) => {
+                    *budget = budget.saturating_sub(tasks.bytes);
+                    tasks.run(&mut self.jobs.parser);
+                }
             }
         }
     }
@@ -238,7 +244,7 @@ impl Registry {
         let call = &request.call;
         if call.is_lookup_by_id() && (accepts_miss || self.status.is_loaded && api::has_exact_match(&self.state, call))
         {
-            match self.decide(&mut request) {
+            match self.decide(&mut request, &mut 0) {
                 Ok(Decision { response, .. }) if response.status == 200 || accepts_miss => return Some(response),
                 Ok(_) => {}
                 Err(tasks) => {
@@ -308,7 +314,7 @@ impl Registry {
 
     /// Responds to a request, or queues it for a write. The state is current, unless the table has stopped.
     fn serve(&mut self, mut request: Pending, out: &mut Vec<Effect>) {
-        let Decision { response, edits } = match self.decide(&mut request) {
+        let Decision { response, edits } = match self.decide(&mut request, &mut 0) {
             Ok(decision) => decision,
             Err(tasks) => return self.jobs.add(request, tasks),
         };
@@ -332,10 +338,11 @@ impl Registry {
         let mut updates = self.replay.cleanup(&self.store.table);
         let mut undo = Vec::new();
         let mut bytes = 0;
+        let mut budget = WRITE_WORK_BYTES_MAX;
         while bytes < WRITE_BYTES_MAX
             && let Some(mut request) = self.queued.pop_front()
         {
-            let Decision { response, edits } = match self.decide(&mut request) {
+            let Decision { response, edits } = match self.decide(&mut request, &mut budget) {
                 Ok(decision) => decision,
                 Err(tasks) => {
                     self.jobs.add(request, tasks);

@@ -294,3 +294,11 @@ fn protobuf_file_whose_maps_shift_the_message_indexes_has_its_own_id() {
         }
     }
 }
+
+#[test]
+fn concurrent_registrations_under_one_subject_share_a_write() {
+    let mut it = Fixture::new(1);
+    let sent = Vec::from_iter((0..20).map(|n| it.send(0, "POST /subjects/s/versions", &avro(&[&format!("f{n}")]))));
+    assert!(sent.into_iter().all(|id| it.receive(0, id).0 == 200));
+    assert!(it.processes[0].registry.status().committed_writes <= 3);
+}
