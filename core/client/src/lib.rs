@@ -207,6 +207,13 @@ impl Client {
         self.out_of_range_reset = Some(reset);
     }
 
+    /// Sets the metadata that the group member's next [`Operation::Commit`] stores with the offsets of these partitions.
+    pub fn set_commit_metadata(&mut self, metadata: BTreeMap<(String, i32), String>) {
+        if let Some(group) = &mut self.group {
+            group.next_metadata = metadata;
+        }
+    }
+
     /// Returns the positions that the group member has given up since the last call, because they were out of range.
     pub fn take_abandoned_positions(&mut self) -> BTreeMap<(String, i32), Offset> {
         self.group.as_mut().map(|group| std::mem::take(&mut group.abandoned_positions)).unwrap_or_default()

@@ -164,7 +164,7 @@ fn action(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<A
         ("POST", ["positions", "end"]) => request::seek_to(body, OffsetSpec::Latest)?,
         ("GET", ["records"]) => request::fetch(request.target.split_once('?').unwrap_or_default().1, request.accept)?,
         ("POST", ["offsets"]) => request::commit(body)?,
-        ("GET", ["offsets"]) => Action::GetOffsets(request::partitions(body)?),
+        ("GET", ["offsets"]) => Action::GetOffsets(request::queried_partitions(body)?),
         _ => return Ok(None),
     }))
 }

@@ -1,5 +1,7 @@
 //! The resources that a session or a consumer instance may use while it advances.
 
+use std::task::Poll;
+
 use tidelog_protocol::time::{Instant, Now};
 
 use crate::effect::{Effect, Status};
@@ -22,6 +24,12 @@ pub(crate) struct Context<'a> {
 impl Context<'_> {
     pub(crate) fn wake_at(&mut self, at: Instant) {
         self.wake = Some(self.wake.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Ends a turn of long work, which continues after the host has passed on the inputs that wait.
+    pub(crate) fn pause<T>(&mut self) -> Poll<T> {
+        self.wake_at(Instant(self.now.mono.0 + 1));
+        Poll::Pending
     }
 
     /// Returns whether `at` has come. If not, the caller advances again then.

@@ -9,6 +9,9 @@ use tidelog_text::json::{self, Expected, SyntaxError};
 
 use crate::response::{Error, code, quote};
 
+/// More than the known fields of any object.
+const FIELDS_MAX: usize = 12;
+
 /// The text of one valid JSON value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw<'a>(&'a str);
@@ -126,13 +129,24 @@ impl<'a> Reader<'a> {
         Ok(Raw(&rest[..values.byte_offset()]))
     }
 
-    /// Calls `field` to read the value of each field of an object. A field that is null counts as missing.
+    /// Calls `field` to read the value of each field of an object. A field that is null counts as missing, and
+    /// one that is repeated is an error.
     pub(crate) fn object(&mut self, mut field: impl FnMut(&mut Self, &str) -> Result<(), Error>) -> Result<(), Error> {
         let mut is_first = true;
+        let mut names = [""; FIELDS_MAX];
         while self.next_item(*b"{}", "an object", std::mem::take(&mut is_first))? {
-            let name = self.raw()?.string()?;
+            let quoted = self.raw()?;
+            let name = quoted.string()?;
             self.0.colon().map_err(|error| self.syntax_error(error))?;
-            if self.peek() == Some(b'n') { self.raw().map(drop) } else { field(self, &name) }?;
+            if self.peek() == Some(b'n') {
+                self.raw()?;
+                continue;
+            }
+            match names.iter_mut().find(|known| known.is_empty() || **known == quoted.0) {
+                Some(free) if free.is_empty() => *free = quoted.0,
+                _ => return Err(Error::invalid(format!("The field {} is repeated: send it once.", quote(&name)))),
+            }
+            field(self, &name)?;
         }
         Ok(())
     }

@@ -12,16 +12,91 @@ use tidelog_schemas::wire::SchemaId;
 use tidelog_schemas::{JsonStyle, Schema, SchemaType, Value};
 
 use crate::effect::Effect;
-use crate::response::{Error, code};
+use crate::response::{Error, code, quote};
+
+/// A larger text is validated only by the registry, because all callers share the proxy's thread.
+const VALIDATED_BYTES_MAX: usize = 32 * 1024;
+const ADMITTED_MAX: usize = 4_096;
+/// How long the proxy relies on the registry's response that a subject has an id, and that a subject does not exist.
+const LISTED_MS: u64 = 60_000;
+const MISSING_SUBJECT_MS: u64 = 1_000;
+/// Error codes of the registry.
+const SUBJECT_NOT_FOUND: i64 = 40401;
+const INVALID_SCHEMA: i64 = 42201;
 
 /// How a produce request names a schema.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Choice {
     pub(crate) part: Part,
     pub(crate) naming: Naming,
     pub(crate) source: Source,
     /// The type that the schema must have. A text has it.
     pub(crate) schema_type: Option<SchemaType>,
+    /// The name of the record in a text, if the naming needs it.
+    record_name: Option<String>,
+    /// The normal form of a text that the request has beside the id.
+    normalized: Option<String>,
+}
+
+impl Choice {
+    pub(crate) fn new(part: Part, naming: Naming, source: Source, schema_type: Option<SchemaType>) -> Self {
+        Self { part, naming, source, schema_type, record_name: None, normalized: None }
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        (self.part, &self.naming, &self.source, self.schema_type)
+            == (other.part, &other.naming, &other.source, other.schema_type)
+    }
+
+    /// Parses a text if the subject depends on it. That happens with the request, which the host may parse on another
+    /// thread.
+    pub(crate) fn with_record_name(mut self) -> Result<Self, Error> {
+        if let (Naming::Record | Naming::TopicRecord, Source::Text(text)) = (&self.naming, &self.source) {
+            self.record_name = parse(self.schema_type.unwrap_or_default(), text)?.record_name();
+        }
+        Ok(self)
+    }
+
+    /// Requires the schema with the id to be the one in `text`.
+    pub(crate) fn with_text(mut self, text: &str) -> Result<Self, Error> {
+        self.normalized = Some(parse(self.schema_type.unwrap_or_default(), text)?.normalized());
+        Ok(self)
+    }
+
+    fn check(&self, Registered { id, schema, .. }: &Registered) -> Result<(), Error> {
+        let actual = schema.schema_type();
+        let name = self.part.name();
+        let why = match (self.schema_type, &self.normalized) {
+            (Some(expected), _) if expected != actual => format!("schema {id} has the type {actual}, not {expected}"),
+            (_, Some(text)) if *text != schema.normalized() => {
+                format!("{name}_schema is not the schema with {name}_schema_id {id}: send only one of them")
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(code::INVALID_SCHEMA, format!("Invalid schema: {why}.")))
+    }
+
+    fn subject(&self, topic: &str, record_name: Option<String>) -> Result<String, Error> {
+        let unnamed = || Error::invalid("This subject_name_strategy needs the schema or schema_id of a named record.");
+        Ok(match &self.naming {
+            Naming::Subject(subject) => subject.clone(),
+            Naming::Topic => self.part.subject(topic),
+            Naming::Record => record_name.ok_or_else(unnamed)?,
+            Naming::TopicRecord => format!("{topic}-{}", record_name.ok_or_else(unnamed)?),
+        })
+    }
+
+    fn first_query(&self, topic: &str) -> Result<Query, Error> {
+        let subject = self.subject(topic, self.record_name.clone());
+        Ok(match &self.source {
+            // The subject only selects the context.
+            Source::Id(id) => Query::by_id(SchemaId::Id(*id), &subject.unwrap_or_default()),
+            Source::Version(version) => Query::Version { subject: subject?, version: *version },
+            Source::Text(text) => {
+                Query::LookUp(Submission::new(subject?, self.schema_type.unwrap_or_default(), Arc::clone(text)))
+            }
+        })
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,6 +118,7 @@ pub(crate) enum Source {
 #[derive(Debug)]
 pub(crate) struct Resolved {
     pub(crate) subject: String,
+    pub(crate) version: Option<i32>,
     pub(crate) registered: Arc<Registered>,
 }
 
@@ -57,8 +133,7 @@ impl Resolved {
 pub(crate) struct Search {
     /// The query that is running, and the time of its first attempt.
     current: Option<(Query, u64)>,
-    subject: String,
-    /// The result of the registration, while its version is looked up.
+    /// The result of a registration or of a query by id, while its version is looked up.
     registered: Option<Arc<Registered>>,
     may_register: bool,
 }
@@ -86,6 +161,8 @@ pub(crate) struct Schemas {
     /// The request that has failed in this step.
     outage: Option<((u64, Request), Outage)>,
     last_id: u64,
+    /// The ids that records of a subject may have, and until when. Most produce requests thus need no registry.
+    admitted: BTreeMap<(String, SchemaId), u64>,
 }
 
 fn millis(at: Instant) -> u64 {
@@ -100,7 +177,14 @@ impl Schemas {
         expiry.version_ms = Some(1_000);
         expiry.refusal_ms = 0;
         expiry.id_doubt_ms = Some(0);
-        Self { client: Client::new(expiry), in_flight: BTreeMap::new(), unsent: Vec::new(), outage: None, last_id: 0 }
+        Self {
+            client: Client::new(expiry),
+            in_flight: BTreeMap::new(),
+            unsent: Vec::new(),
+            outage: None,
+            last_id: 0,
+            admitted: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn receive(&mut self, now: Now, id: u64, result: Result<Response, String>) {
@@ -142,9 +226,11 @@ impl Schemas {
         self.complete(login, code::UNDECODABLE, result.map(|(_, value)| value))
     }
 
-    /// Finds a schema, and registers a text that its subject does not have. With `needs_version`, a schema that is
-    /// given by id must be in the subject. It stays pending while the search has an
+    /// Finds a schema, and registers a text that its subject does not have. It stays pending while the search has an
     /// [unauthorized subject](Search::unauthorized_subject).
+    ///
+    /// A schema that is given by id must be in the subject, or else it would evade the subject's compatibility. Without
+    /// `needs_version`, the subject may also not exist.
     pub(crate) fn resolve(
         &mut self,
         (now, login): (Now, u64),
@@ -155,77 +241,95 @@ impl Schemas {
     ) -> Poll<Result<Resolved, Error>> {
         let now_ms = millis(now.mono);
         if search.current.is_none() {
-            search.current = Some((first_query(topic, choice)?, now_ms));
+            search.current = Some((choice.first_query(topic)?, now_ms));
         }
-        let registered = loop {
+        loop {
             if search.unauthorized_subject().is_some() {
                 return Poll::Pending;
             }
             let (query, since) = search.current.as_ref().expect("a query is running");
             let result = self.client.get(query, *since);
+            let refusal = if let Err(Miss::Refused(refusal)) = &result { Some(refusal.error_code) } else { None };
             let result = ready!(self.complete(login, code::REJECTED_BY_REGISTRY, result));
-            query.subject().clone_into(&mut search.subject);
-            search.current = Some(match (query, result, search.registered.take()) {
-                (_, result, Some(registered)) => break result.unwrap_or(registered),
-                (Query::LookUp(submission), Err(error), None)
-                    if error.code == code::REJECTED_BY_REGISTRY && matches!(choice.source, Source::Text(_)) =>
-                {
-                    parse(submission.schema_type, &submission.text)?;
-                    (Query::Register(submission.clone()), now_ms)
+            let mut subject = query.subject().to_owned();
+            let (registered, version) = match (query, result, search.registered.take()) {
+                (_, Ok(listed), Some(registered)) => {
+                    self.admit(&subject, registered.id, now_ms + LISTED_MS);
+                    (registered, listed.version)
                 }
-                (Query::Register(submission), Ok(registered), None)
-                    if needs_version && registered.version.is_none() =>
-                {
-                    search.registered = Some(registered);
+                (_, Err(error), Some(registered)) if matches!(choice.source, Source::Id(_)) => {
+                    let was_admitted = self.admitted.remove(&(subject.clone(), registered.id)).is_some();
+                    match refusal {
+                        Some(SUBJECT_NOT_FOUND) if !needs_version => {
+                            self.admit(&subject, registered.id, now_ms + MISSING_SUBJECT_MS);
+                        }
+                        Some(_) => return Poll::Ready(Err(not_in_subject(registered.id, &subject, &error))),
+                        // The id was checked before, so an outage of the registry need not stop its producers.
+                        None if was_admitted && !needs_version => {
+                            self.admit(&subject, registered.id, now_ms + LISTED_MS)
+                        }
+                        None => return Poll::Ready(Err(error)),
+                    }
+                    (registered, None)
+                }
+                (_, Err(_), Some(registered)) => (registered, None),
+                (Query::LookUp(submission), Err(_), None) if refusal.is_some() => {
+                    if submission.text.len() <= VALIDATED_BYTES_MAX {
+                        parse(submission.schema_type, &submission.text)?;
+                    }
+                    search.current = Some((Query::Register(submission.clone()), now_ms));
+                    continue;
+                }
+                (Query::Register(_), Err(error), None) if refusal == Some(INVALID_SCHEMA) => {
+                    return Poll::Ready(Err(Error::new(code::INVALID_SCHEMA, error.message)));
+                }
+                (Query::Register(submission), Ok(found), None) if needs_version && found.version.is_none() => {
                     // The cache must not answer with the refusal from before the registration.
-                    (Query::LookUp(submission.clone()), now_ms + 1)
+                    search.current = Some((Query::LookUp(submission.clone()), now_ms + 1));
+                    search.registered = Some(found);
+                    continue;
                 }
-                (Query::ById { .. }, Ok(found), None) if needs_version => {
-                    let subject = subject(topic, choice, || Ok(found.schema.record_name()))?;
-                    let mut submission = Submission::new(subject, found.schema.schema_type(), found.schema.text());
-                    submission.references.clone_from(&found.references);
-                    (Query::LookUp(submission), now_ms)
+                (Query::ById { .. }, Ok(found), None) => {
+                    choice.check(&found)?;
+                    subject = choice.subject(topic, found.schema.record_name())?;
+                    let until = self.admitted.get(&(subject.clone(), found.id));
+                    if needs_version || until.is_none_or(|until| *until < now_ms) {
+                        let mut submission = Submission::new(subject, found.schema.schema_type(), found.schema.text());
+                        submission.references.clone_from(&found.references);
+                        search.current = Some((Query::LookUp(submission), now_ms));
+                        search.registered = Some(found);
+                        continue;
+                    }
+                    (found, None)
                 }
-                (_, result, None) => break result?,
-            });
-        };
-        let actual = registered.schema.schema_type();
-        if let Some(expected) = choice.schema_type.filter(|expected| *expected != actual) {
-            let message = format!("Invalid schema: schema {} has the type {actual}, not {expected}.", registered.id);
-            return Poll::Ready(Err(Error::new(code::INVALID_SCHEMA, message)));
+                (_, result, None) => {
+                    let found = result?;
+                    choice.check(&found)?;
+                    (Arc::clone(&found), found.version)
+                }
+            };
+            return Poll::Ready(Ok(Resolved { subject, version, registered }));
         }
-        Poll::Ready(Ok(Resolved { subject: std::mem::take(&mut search.subject), registered }))
+    }
+
+    fn admit(&mut self, subject: &str, id: SchemaId, until_ms: u64) {
+        if self.admitted.len() == ADMITTED_MAX {
+            self.admitted.clear();
+        }
+        self.admitted.insert((subject.to_owned(), id), until_ms);
     }
 }
 
-fn first_query(topic: &str, choice: &Choice) -> Result<Query, Error> {
-    Ok(match &choice.source {
-        // The subject only selects the context.
-        Source::Id(id) => Query::by_id(SchemaId::Id(*id), &subject(topic, choice, || Ok(None)).unwrap_or_default()),
-        Source::Version(version) => Query::Version { subject: subject(topic, choice, || Ok(None))?, version: *version },
-        Source::Text(text) => {
-            let schema_type = choice.schema_type.unwrap_or_default();
-            let subject = subject(topic, choice, || Ok(parse(schema_type, text)?.record_name()))?;
-            Query::LookUp(Submission::new(subject, schema_type, Arc::clone(text)))
-        }
-    })
+fn not_in_subject(id: SchemaId, subject: &str, cause: &Error) -> Error {
+    let message = format!(
+        "Schema {id} is not a version of subject {}: register it there, which checks its compatibility ({}).",
+        quote(subject),
+        cause.message
+    );
+    Error::new(code::REJECTED_BY_REGISTRY, message)
 }
 
 fn parse(schema_type: SchemaType, text: &str) -> Result<Schema, Error> {
     Schema::parse(schema_type, text, &[])
         .map_err(|error| Error::new(code::INVALID_SCHEMA, format!("Invalid schema: {error}")))
-}
-
-fn subject(
-    topic: &str,
-    choice: &Choice,
-    record_name: impl FnOnce() -> Result<Option<String>, Error>,
-) -> Result<String, Error> {
-    let unnamed = || Error::invalid("This subject_name_strategy needs the schema or schema_id of a named record.");
-    Ok(match &choice.naming {
-        Naming::Subject(subject) => subject.clone(),
-        Naming::Topic => choice.part.subject(topic),
-        Naming::Record => record_name()?.ok_or_else(unnamed)?,
-        Naming::TopicRecord => format!("{topic}-{}", record_name()?.ok_or_else(unnamed)?),
-    })
 }

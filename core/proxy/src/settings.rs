@@ -8,6 +8,8 @@ use tidelog_protocol::time::Duration;
 pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The number of records in a request that is not a stream.
 pub(crate) const RECORDS_MAX: usize = 50_000;
+/// The bytes and steps that a request encodes or decodes before the others get a turn. They take a few milliseconds.
+pub(crate) const TURN_WORK: usize = 256 * 1024;
 /// The longest time that a caller may let a fetch wait.
 pub(crate) const FETCH_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 

@@ -242,3 +242,28 @@ fn fetch_that_a_later_one_overlaps_returns_no_records() {
     assert_eq!(it.receive(second).1[0]["value"], 1);
     assert!(!it.committed().contains(&1));
 }
+
+#[test]
+fn member_commits_the_metadata_of_an_offset() {
+    let mut it = Fixture::new(1, |_| {});
+    let path = it.subscribed("a", false);
+    for metadata in [Some("batch 7"), None] {
+        let offsets = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 0, "metadata": metadata }] });
+        it.ok(&format!("POST {path}/offsets"), offsets);
+        let committed = it.ok(&format!("GET {path}/offsets"), partitions(&[0]));
+        assert_eq!(committed["offsets"][0]["metadata"], metadata.unwrap_or_default());
+    }
+}
+
+#[test]
+fn offset_or_timestamp_that_would_have_no_effect_is_refused() {
+    let mut it = Fixture::new(1, |_| {});
+    let path = it.instance("a", false);
+    let mut item = json!({ "topic": "t", "partition": 0, "offset": 5 });
+    for route in ["assignments", "positions/beginning", "positions/end"] {
+        it.fails(&format!("POST {path}/{route}"), json!({ "partitions": [item] }), 422);
+    }
+    it.ok(&format!("GET {path}/offsets"), json!({ "partitions": [item] }));
+    item["timestamp"] = "2020-01-01T00:00:00Z".into();
+    it.fails(&format!("POST {path}/offsets"), json!({ "offsets": [item] }), 422);
+}

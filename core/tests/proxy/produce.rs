@@ -216,6 +216,67 @@ fn schema_is_registered_again_after_a_permanent_deletion() {
 }
 
 #[test]
+fn schema_id_must_be_a_version_of_the_subject_if_that_exists() {
+    let mut it = Fixture::new(1, |_| {});
+    it.format = "avro";
+    it.ok("POST /topics/other", json!({ "value_schema": "\"int\"", "records": [{ "value": 1 }] }));
+    let foreign = json!({ "value_schema_id": 1, "records": [{ "value": 1 }] });
+    it.ok("POST /topics/t", &foreign);
+    it.ok("POST /topics/t", json!({ "value_schema": AVRO, "records": [{ "value": {} }] }));
+    it.pass(1_100);
+    assert!(it.fails("POST /topics/t", &foreign, 42207).starts_with("Schema 1 is not a version of subject 't-value'"));
+
+    let own = json!({ "value_schema_id": 2, "records": [{ "value": {} }] });
+    it.ok("POST /topics/t", &own);
+    it.is_registry_down = true;
+    it.pass(61_000);
+    it.ok("POST /topics/t", &own);
+    it.fails("POST /topics/t", &foreign, 50003);
+    assert_eq!(it.read(0).len(), 4);
+}
+
+#[test]
+fn part_of_a_request_that_would_have_no_effect_is_refused() {
+    let mut it = Fixture::new(2, |_| {});
+    let records = json!([{ "value": {} }]);
+    it.fails("POST /topics/t", json!({ "value_schema": AVRO, "records": records }), 422);
+    it.fails("POST /topics/t", json!({ "value_schema_id": 1, "records": records }), 422);
+    it.fails("POST /topics/t", format!(r#"{{"records": {records}, "records": {records}}}"#), 422);
+    it.fails("POST /topics/t", r#"{"records": [{"value": 1, "value": 2}]}"#, 422);
+    it.fails("POST /topics/t/partitions/0", json!({ "records": [{ "partition": 1 }] }), 422);
+    it.ok("POST /topics/t/partitions/1", json!({ "records": [{ "partition": 1 }] }));
+    it.ok(
+        "POST /topics/t",
+        json!({ "value_schema": "", "value_schema_id": 0, "key_schema_id": 1, "records": records }),
+    );
+
+    it.format = "avro";
+    it.ok("POST /topics/t", json!({ "value_schema": AVRO, "value_schema_id": 0, "records": records }));
+    let both = |text: &str| json!({ "value_schema": text, "value_schema_id": 1, "records": records });
+    it.ok("POST /topics/t", both(&AVRO.replace(',', ", ")));
+    it.fails("POST /topics/t", both(&AVRO.replace("long", "string")), 42205);
+}
+
+#[test]
+fn long_request_takes_turns_with_the_others() {
+    let mut it = Fixture::new(1, |_| {});
+    it.format = "avro";
+    let body =
+        |count| json!({ "value_schema": "\"string\"", "records": vec![json!({ "value": "x".repeat(999) }); count] });
+    it.ok("POST /topics/t", body(1));
+    let long = it.send("POST /topics/t", body(4_000));
+    assert_eq!(it.ok("POST /topics/t", body(1))["offsets"][0]["offset"], 1);
+    assert_eq!(it.receive(long).1["offsets"][3_999]["offset"], 4_001);
+
+    let path = it.subscribed("a", false);
+    let mut count = 0;
+    while count < 4_002 {
+        count += it.values(&path, "").as_array().unwrap().len();
+    }
+    assert_eq!(count, 4_002);
+}
+
+#[test]
 fn records_of_a_request_share_one_step_budget() {
     let mut it = Fixture::new(1, |_| {});
     it.format = "avro";

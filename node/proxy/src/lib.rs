@@ -9,6 +9,7 @@ mod deliveries;
 mod driver;
 mod logins;
 mod metrics;
+mod parsing;
 mod port;
 mod registry;
 mod stream;

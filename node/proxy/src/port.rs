@@ -12,6 +12,7 @@ use crate::config::Origin;
 use crate::driver::Handle;
 use crate::logins::{Login, Logins};
 use crate::metrics::Metrics;
+use crate::parsing;
 use crate::stream::Streaming;
 
 /// A body of API v3 up to this size is read whole, and its response has a length.
@@ -83,7 +84,7 @@ impl Port {
             }
             error => Reply::error(400, format!("Cannot read the body: {error}.")),
         })?;
-        let call = self.parse(request, body)?;
+        let call = self.parse(request, body).await?;
         let (reply, delivery) = self.handle.submit(login, call, memory);
         let reply = reply.await;
         if let Some(delivery) = delivery {
@@ -92,20 +93,25 @@ impl Port {
         Ok(reply)
     }
 
-    fn parse(&self, request: &Request, body: Vec<u8>) -> Result<Call, Reply> {
+    async fn parse(&self, request: &mut Request, body: Vec<u8>) -> Result<Call, Reply> {
         let text = |name| request.header(name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default();
         let origin = match &self.origin {
-            Origin::Fixed(url) => url,
-            Origin::OfRequest(scheme) => &format!("{scheme}://{}", text("host")),
+            Origin::Fixed(url) => url.clone(),
+            Origin::OfRequest(scheme) => format!("{scheme}://{}", text("host")),
         };
-        Call::parse(&tidelog_proxy::Request {
-            method: request.head.method.as_str(),
-            target: target(request),
-            content_type: text("content-type"),
-            accept: text("accept"),
-            origin,
-            body: body.into(),
+        let [method, target, content_type, accept] =
+            [request.head.method.as_str(), target(request), text("content-type"), text("accept")].map(str::to_owned);
+        parsing::run(body.len(), move || {
+            Call::parse(&tidelog_proxy::Request {
+                method: &method,
+                target: &target,
+                content_type: &content_type,
+                accept: &accept,
+                origin: &origin,
+                body: body.into(),
+            })
         })
+        .await
     }
 }
 

@@ -24,7 +24,8 @@ pub(crate) enum Forwarding {
 pub(crate) struct Registry {
     http: Arc<RegistryHttp>,
     pub(crate) forwarding: Forwarding,
-    turns: Arc<Semaphore>,
+    /// For GET requests, and for the others. Slow registrations thus do not delay the lookups of other callers.
+    turns: [Arc<Semaphore>; 2],
 }
 
 impl Registry {
@@ -39,12 +40,16 @@ impl Registry {
             (_, true) => Forwarding::Password,
             _ => Forwarding::Nothing,
         };
-        Ok(Self { http: Arc::new(http), forwarding, turns: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)) })
+        Ok(Self {
+            http: Arc::new(http),
+            forwarding,
+            turns: [(); 2].map(|()| Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX))),
+        })
     }
 
     pub(crate) fn send(&self, id: u64, request: Request, headers: Vec<Header>, inputs: mpsc::UnboundedSender<Input>) {
         let http = Arc::clone(&self.http);
-        let turns = Arc::clone(&self.turns);
+        let turns = Arc::clone(&self.turns[usize::from(request.method() != "GET")]);
         tokio::spawn(async move {
             let _turn = turns.acquire().await;
             let result = tokio::task::spawn_blocking(move || http.send_with(&request, &headers)).await;

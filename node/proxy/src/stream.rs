@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::driver::Handle;
 use crate::logins::Login;
+use crate::parsing;
 
 /// How much is read while a call runs. Only a larger record makes a stream hold more.
 const READ_AHEAD_BYTES: usize = 128 * 1024;
@@ -42,7 +43,10 @@ impl Streaming {
 
     pub(crate) async fn run(mut self, gate: &Gate, handle: &Handle, results: mpsc::Sender<io::Result<Bytes>>) {
         while !self.records.is_over() {
-            let Some(call) = self.records.next_call() else {
+            let call;
+            let mut records = self.records;
+            (call, self.records) = parsing::run(records.buffered_bytes(), move || (records.next_call(), records)).await;
+            let Some(call) = call else {
                 if self.records.is_open() {
                     self.read(gate).await;
                 }

@@ -57,6 +57,7 @@ struct Commit {
     until: Instant,
     /// The offsets to commit, with their leader epochs. `None` means the current positions.
     at: Option<Vec<(OffsetToCommit, i32)>>,
+    metadata: BTreeMap<TopicPartition, String>,
 }
 
 #[derive(Debug)]
@@ -84,6 +85,8 @@ pub(super) struct GroupConsumer {
     /// When `Subscribe` completes even if start offsets are unresolved. Set once an assignment has arrived.
     subscribe_deadline: Option<Instant>,
     commit: Option<Commit>,
+    /// The metadata of the offsets of the next `Commit` call.
+    pub(super) next_metadata: BTreeMap<TopicPartition, String>,
     /// The offsets of the commit in progress, with their leader epochs.
     committing: Vec<(Progress, i32)>,
     /// The fatal error that ended the membership, until a poll reports it.
@@ -138,6 +141,7 @@ impl GroupConsumer {
             call: Some((call, now + client.delivery_timeout)),
             subscribe_deadline: None,
             commit: None,
+            next_metadata: BTreeMap::new(),
             committing: Vec::new(),
             failed: None,
             denial: None,
@@ -175,6 +179,7 @@ impl GroupConsumer {
         at: Option<Vec<(OffsetToCommit, i32)>>,
         done: &mut Vec<Completion>,
     ) {
+        let metadata = std::mem::take(&mut self.next_metadata);
         if let Some(failure) = &self.denial {
             return done.push((call, Err(failure.clone())));
         }
@@ -184,7 +189,7 @@ impl GroupConsumer {
                     Failure::definite(ErrorCode::InvalidRequest, "another commit is pending; wait for it to complete");
                 done.push((call, Err(failure)));
             }
-            None => self.commit = Some(Commit { call, until: now + self.timeout, at }),
+            None => self.commit = Some(Commit { call, until: now + self.timeout, at, metadata }),
         }
     }
 
@@ -438,7 +443,8 @@ impl GroupConsumer {
 
     fn send_commit(&mut self, now: Instant, (metadata, net): (&mut Metadata, &mut Connections), out: &mut Vec<Effect>) {
         let Some(node) = self.member.link_mut().reach(now, GroupApi::Commit, (metadata, net), out) else { return };
-        let request = offsets::commit_request(self.group_metadata(), &self.committing, &self.owned);
+        let texts = self.commit.as_ref().map(|commit| &commit.metadata);
+        let request = offsets::commit_request(self.group_metadata(), &self.committing, &self.owned, texts);
         self.member.link_mut().send(now, node, GroupApi::Commit, request, net, out);
     }
 

@@ -44,11 +44,13 @@ pub(super) fn commit_request(
     member: GroupMetadata,
     positions: &[(Progress, i32)],
     ids: &BTreeMap<TopicPartition, TopicId>,
+    metadata: Option<&BTreeMap<TopicPartition, String>>,
 ) -> Outgoing {
     let mut topics: BTreeMap<&String, OffsetCommitRequestTopic> = BTreeMap::new();
     let mut version_max = i16::MAX;
     for (at, epoch) in positions {
-        let id = ids.get(&(at.topic.clone(), at.partition)).copied().unwrap_or_default();
+        let partition = (at.topic.clone(), at.partition);
+        let id = ids.get(&partition).copied().unwrap_or_default();
         if id == TopicId::ZERO {
             version_max = VERSION_WITH_NAMES;
         }
@@ -61,7 +63,7 @@ pub(super) fn commit_request(
             partition_index: at.partition,
             committed_offset: at.position.0,
             committed_leader_epoch: *epoch,
-            committed_metadata: None,
+            committed_metadata: metadata.and_then(|all| all.get(&partition).cloned()),
         });
     }
     let body = OffsetCommitRequest {

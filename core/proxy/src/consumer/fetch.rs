@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::format::{Format, write_base64};
 use crate::json::Raw;
 use crate::response::{Error, Response, code};
-use crate::settings::FETCH_TIMEOUT_MAX;
+use crate::settings::{FETCH_TIMEOUT_MAX, TURN_WORK};
 
 /// A poll cannot be cancelled, so another request to the instance waits this long for a fetch to end.
 const POLL_MAX: Duration = Duration::from_millis(500);
@@ -108,8 +108,12 @@ impl Fetch {
     /// Takes records from the buffer, and at least one whatever its size. A record that cannot be converted ends the
     /// response, and fails the fetch in which it is the first.
     pub(super) fn respond(&mut self, cx: &mut Context<'_>, reader: &mut Reader) -> Poll<Result<Response, Error>> {
+        let turn_end = self.body.len() + self.bytes + TURN_WORK;
         while let Some(record) = reader.buffer.get(self.count) {
             let length = self.body.len();
+            if matches!(self.format, Format::Schema(_)) && length + self.bytes >= turn_end {
+                return cx.pause();
+            }
             if self.count > 0
                 && (self.bytes + size(record) > self.max_bytes || length > 2 * cx.settings.fetch_bytes_max)
             {

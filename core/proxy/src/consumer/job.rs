@@ -241,8 +241,8 @@ impl Job {
                 let message = "The consumer instance is not in its group yet: fetch, and commit again.";
                 return Poll::Ready(Err(Error::new(code::ILLEGAL_STATE, message)));
             }
-            let call = reader.commit_call(offsets);
-            let result = ready!(reader.kafka.run(cx, &mut self.slot, || call));
+            let call = if self.slot.is_running() { None } else { Some(reader.commit_call(offsets)) };
+            let result = ready!(reader.kafka.run(cx, &mut self.slot, || call.expect("no commit is running")));
             reader.on_commit();
             let deadline = self.started.unwrap_or_default() + cx.settings.client.delivery_timeout;
             match result {

@@ -276,10 +276,13 @@ impl Reader {
         self.auto_committed.clear();
     }
 
-    pub(super) fn commit_call(&self, offsets: Vec<GroupOffset>) -> Call<Outcome> {
+    /// Returns a call that must be started at once.
+    pub(super) fn commit_call(&mut self, offsets: Vec<GroupOffset>) -> Call<Outcome> {
         if self.topics.is_empty() {
             return Operation::AlterGroupOffsets { group: self.group.group.clone(), offsets }.into();
         }
+        let metadata = offsets.iter().filter_map(|it| Some(((it.topic.clone(), it.partition), it.metadata.clone()?)));
+        self.kafka.client().set_commit_metadata(metadata.collect());
         let as_member = |GroupOffset { topic, partition, next, .. }| {
             let topic_id = self.topic_ids.get(&topic).copied().unwrap_or(TopicId::ZERO);
             OffsetToCommit { topic, topic_id, partition, next }

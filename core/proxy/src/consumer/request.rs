@@ -190,8 +190,20 @@ fn items(body: &[u8], names: &[&str]) -> Result<Option<Vec<Item>>, Error> {
     Ok(items)
 }
 
+/// Reads the partitions whose offsets a caller asks for. It may send back the items of an earlier response.
+pub(crate) fn queried_partitions(body: &[u8]) -> Result<BTreeSet<TopicPartition>, Error> {
+    let items = items(body, &["partitions"])?.ok_or_else(|| missing("partitions"))?;
+    if items.iter().any(|item| item.time.is_some()) {
+        return Err(Error::invalid("This request returns the group's offsets, and takes no timestamp."));
+    }
+    Ok(items.into_iter().map(|item| item.partition).collect())
+}
+
 pub(crate) fn partitions(body: &[u8]) -> Result<BTreeSet<TopicPartition>, Error> {
     let items = items(body, &["partitions"])?.ok_or_else(|| missing("partitions"))?;
+    if items.iter().any(|item| item.offset.is_some() || item.time.is_some()) {
+        return Err(Error::invalid("This request takes no offset or timestamp: seek with POST /positions."));
+    }
     Ok(items.into_iter().map(|item| item.partition).collect())
 }
 
@@ -214,9 +226,9 @@ pub(crate) fn seek(body: &[u8]) -> Result<Action, Error> {
 /// The caller names the last record that it has processed, and the group stores the offset after it.
 pub(crate) fn commit(body: &[u8]) -> Result<Action, Error> {
     let items = items(body, &["offsets"])?;
-    let offset = |Item { partition: (topic, partition), offset, metadata, .. }: Item| {
-        let Some(next @ 0..) = offset.and_then(|last| last.checked_add(1)) else {
-            return Err(Error::invalid("Each item needs the offset of the last processed record."));
+    let offset = |Item { partition: (topic, partition), offset, time, metadata }: Item| {
+        let (Some(next @ 0..), None) = (offset.and_then(|last| last.checked_add(1)), time) else {
+            return Err(Error::invalid("Each item needs the offset of the last processed record, and no timestamp."));
         };
         let mut offset = GroupOffset::new(topic, partition, Offset(next));
         offset.metadata = metadata;

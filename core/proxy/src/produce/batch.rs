@@ -77,8 +77,8 @@ impl Batch {
     /// Parses the body of a request of API v2. `partition` is the one in the path.
     pub(crate) fn v2(topic: &str, partition: Option<i32>, format: Format, body: &Bytes) -> Result<Self, Error> {
         let mut drafts = Vec::new();
-        let mut key = None;
-        let mut value = None;
+        let mut key = V2Schema::default();
+        let mut value = V2Schema::default();
         let mut reader = Reader::new(body)?;
         if reader.peek().is_some() {
             reader.object(|reader, name| {
@@ -86,11 +86,10 @@ impl Batch {
                     "records" => {
                         drafts = reader.array(name, RECORDS_MAX, |it| v2_record(it, partition, format, body))?
                     }
-                    // An id takes precedence over a text.
-                    "key_schema_id" => key = Some(Source::Id(reader.raw()?.integer()?)),
-                    "value_schema_id" => value = Some(Source::Id(reader.raw()?.integer()?)),
-                    "key_schema" => _ = key.get_or_insert(schema_text(reader)?),
-                    "value_schema" => _ = value.get_or_insert(schema_text(reader)?),
+                    "key_schema_id" => key.id = reader.raw()?.integer()?,
+                    "value_schema_id" => value.id = reader.raw()?.integer()?,
+                    "key_schema" => key.text = schema_text(reader)?,
+                    "value_schema" => value.text = schema_text(reader)?,
                     _ => {
                         let known = "records, key_schema, key_schema_id, value_schema and value_schema_id";
                         return Err(Error::unknown_field(name, known));
@@ -164,7 +163,7 @@ impl Batch {
                 "subject_name_strategy" => namings.push(strategy(&reader.raw()?.string()?)?),
                 "schema_id" => sources.push(Source::Id(reader.raw()?.integer()?)),
                 "schema_version" => sources.push(Source::Version(Some(reader.raw()?.integer()?))),
-                "schema" => sources.push(schema_text(reader)?),
+                "schema" => sources.push(Source::Text(schema_text(reader)?)),
                 _ => {
                     let known = "type, data, subject, subject_name_strategy, schema, schema_id and schema_version";
                     return Err(Error::unknown_field(name, known));
@@ -194,11 +193,11 @@ impl Batch {
         if matches!(&naming, Naming::Subject(subject) if subject.len() > SUBJECT_BYTES_MAX) {
             return Err(Error::invalid(format!("the subject is longer than {SUBJECT_BYTES_MAX} bytes")));
         }
-        let choice = Choice { part, naming, source: sources.pop().unwrap_or(Source::Version(None)), schema_type };
+        let choice = Choice::new(part, naming, sources.pop().unwrap_or(Source::Version(None)), schema_type);
         // Searching only the latest choices keeps the time linear. A repeated one is found in the registry's cache.
-        let recent = self.schemas.iter().rev().take(8).position(|known| *known == choice);
+        let recent = self.schemas.iter().rev().take(8).position(|known| known.is_same(&choice));
         if recent.is_none() {
-            self.schemas.push(choice);
+            self.schemas.push(choice.with_record_name()?);
         }
         let bytes = data.map(|data| object.slice_ref(data.text().as_bytes()));
         Ok(Data { format, schema: Some(self.schemas.len() - 1 - recent.unwrap_or(0)), bytes })
@@ -220,12 +219,24 @@ fn v2_record(reader: &mut Reader<'_>, partition: Option<i32>, format: Format, bo
         }
         Ok(())
     })?;
+    if let Some((of_path, own)) = partition.zip(draft.partition)
+        && of_path != own
+    {
+        return Err(Error::invalid(format!("its partition is {own}, but the path has {of_path}: remove one of them")));
+    }
     Ok(draft)
 }
 
-fn schema_text(reader: &mut Reader<'_>) -> Result<Source, Error> {
+fn schema_text(reader: &mut Reader<'_>) -> Result<Arc<str>, Error> {
     let text = reader.raw()?.string().map_err(|error| error.within("a schema is JSON or Protobuf text in a string"))?;
-    Ok(Source::Text(Arc::from(text)))
+    Ok(Arc::from(text))
+}
+
+/// The schema of all keys or of all values. Generated clients send 0 and the empty string for none.
+#[derive(Default)]
+struct V2Schema {
+    id: i32,
+    text: Arc<str>,
 }
 
 /// Gives all keys or all values the schema of a request, and returns its index.
@@ -233,21 +244,37 @@ fn attach_schema(
     schemas: &mut Vec<Choice>,
     format: Format,
     part: Part,
-    source: Option<Source>,
+    V2Schema { id, text }: V2Schema,
     drafts: &mut [Draft],
 ) -> Result<Option<usize>, Error> {
-    let Format::Schema(schema_type) = format else { return Ok(None) };
+    let name = part.name();
     let mut all =
         drafts.iter_mut().filter_map(|draft| if part == Part::Key { draft.key.as_mut() } else { draft.value.as_mut() });
-    let Some(source) = source else {
-        let code = if part == Part::Key { code::KEY_SCHEMA_MISSING } else { code::VALUE_SCHEMA_MISSING };
-        let name = part.name();
-        let message = format!("The request includes {name}s, but neither {name}_schema nor {name}_schema_id.");
-        return if all.next().is_some() { Err(Error::new(code, message)) } else { Ok(None) };
+    let is_given = id != 0 || !text.is_empty();
+    let schema_type = match format {
+        Format::Schema(schema_type) if is_given => schema_type,
+        Format::Schema(_) if all.next().is_some() => {
+            let code = if part == Part::Key { code::KEY_SCHEMA_MISSING } else { code::VALUE_SCHEMA_MISSING };
+            let message = format!("The request includes {name}s, but neither {name}_schema nor {name}_schema_id.");
+            return Err(Error::new(code, message));
+        }
+        _ if is_given && all.next().is_some() => {
+            return Err(Error::invalid(format!(
+                "The format {} does not use {name}_schema or {name}_schema_id: remove it, or name avro, protobuf or \
+                 jsonschema in Content-Type.",
+                format.name()
+            )));
+        }
+        _ => return Ok(None),
     };
     let index = Some(schemas.len());
     all.for_each(|data| data.schema = index);
-    schemas.push(Choice { part, naming: Naming::Topic, source, schema_type: Some(schema_type) });
+    let choice = |source| Choice::new(part, Naming::Topic, source, Some(schema_type));
+    schemas.push(match id {
+        0 => choice(Source::Text(text)),
+        _ if text.is_empty() => choice(Source::Id(id)),
+        _ => choice(Source::Id(id)).with_text(&text)?,
+    });
     Ok(index)
 }
 

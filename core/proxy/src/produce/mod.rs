@@ -19,7 +19,7 @@ use crate::kafka::{Kafka, Slot};
 use crate::metadata::{check_cluster_id, partition_not_found};
 use crate::response::{Error, Response, code};
 use crate::schemas::{Choice, Resolved, Search, Source};
-use crate::settings::BODY_BYTES_MAX;
+use crate::settings::{BODY_BYTES_MAX, TURN_WORK};
 
 /// Defaults can make encoded records larger than their JSON.
 const ENCODED_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
@@ -32,7 +32,16 @@ const STEPS_PER_BYTE: usize = 8;
 enum Stage {
     Topic(Box<Check>),
     Schemas(Search, Slot),
+    Encoding(Encoding),
     Records(Slot),
+}
+
+/// The records that are encoded, and their work and size.
+#[derive(Debug, Default)]
+struct Encoding {
+    records: usize,
+    steps: usize,
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -86,7 +95,16 @@ impl Produce {
                         *search = Search::default();
                         self.schemas.push(if let Api::V2 { .. } = api { Ok(result?) } else { result });
                     }
-                    self.encode(cx)?;
+                    self.stage = Stage::Encoding(Encoding::default());
+                }
+                Stage::Encoding(done) => {
+                    if !self.schemas.is_empty() {
+                        ready!(encode_records(cx, &mut self.batch, &self.schemas, done))?;
+                        let growth = self.batch.memory().saturating_sub(self.memory);
+                        self.memory += growth;
+                        cx.status.buffered_bytes += growth;
+                        self.first_error()?;
+                    }
                     self.stage = Stage::Records(Slot::default());
                 }
                 Stage::Records(slot) => {
@@ -120,38 +138,6 @@ impl Produce {
             (Api::V2 { .. }, Some((index, error))) => Err(error.clone().within(format_args!("records[{index}]"))),
             _ => Ok(()),
         }
-    }
-
-    fn encode(&mut self, cx: &mut Context<'_>) -> Result<(), Error> {
-        if self.schemas.is_empty() {
-            return Ok(());
-        }
-        let mut total = 0;
-        let mut steps = 0;
-        for record in &mut self.batch.records {
-            let Ok(draft) = record else { continue };
-            if steps > STEPS_BASE + STEPS_PER_BYTE * self.batch.body_bytes.max(total) {
-                let message = "Encoding the records would take too long: send fewer at a time, or simplify the schema.";
-                return Err(Error::new(code::TOO_LARGE, message));
-            }
-            let parts = [("key", &mut draft.key), ("value", &mut draft.value)];
-            let encoded = parts.into_iter().try_for_each(|(name, data)| match data {
-                Some(data) => encode(data, &self.schemas, &mut steps).map_err(|error| error.within(name)),
-                None => Ok(()),
-            });
-            total += draft.bytes();
-            if total > ENCODED_BYTES_MAX {
-                let message = format!("The encoded records exceed {ENCODED_BYTES_MAX} bytes: send fewer at a time.");
-                return Err(Error::new(code::TOO_LARGE, message));
-            }
-            if let Err(error) = encoded {
-                *record = Err(error);
-            }
-        }
-        let growth = self.batch.memory().saturating_sub(self.memory);
-        self.memory += growth;
-        cx.status.buffered_bytes += growth;
-        self.first_error()
     }
 
     fn respond(&self, cx: &mut Context<'_>) -> Response {
@@ -227,6 +213,45 @@ fn resolve(
             return result;
         }
     }
+}
+
+/// Encodes the next records, and pauses after a turn of work.
+fn encode_records(
+    cx: &mut Context<'_>,
+    batch: &mut Batch,
+    schemas: &[Result<Resolved, Error>],
+    done: &mut Encoding,
+) -> Poll<Result<(), Error>> {
+    let mut work = 0;
+    for record in &mut batch.records[done.records..] {
+        if work >= TURN_WORK {
+            return cx.pause();
+        }
+        done.records += 1;
+        let Ok(draft) = record else { continue };
+        if done.steps > STEPS_BASE + STEPS_PER_BYTE * batch.body_bytes.max(done.bytes) {
+            let message = "Encoding the records would take too long: send fewer at a time, or simplify the schema.";
+            return Poll::Ready(Err(Error::new(code::TOO_LARGE, message)));
+        }
+        work += draft.bytes();
+        let mut steps = 0;
+        let parts = [("key", &mut draft.key), ("value", &mut draft.value)];
+        let encoded = parts.into_iter().try_for_each(|(name, data)| match data {
+            Some(data) => encode(data, schemas, &mut steps).map_err(|error| error.within(name)),
+            None => Ok(()),
+        });
+        work += steps;
+        done.steps += steps;
+        done.bytes += draft.bytes();
+        if done.bytes > ENCODED_BYTES_MAX {
+            let message = format!("The encoded records exceed {ENCODED_BYTES_MAX} bytes: send fewer at a time.");
+            return Poll::Ready(Err(Error::new(code::TOO_LARGE, message)));
+        }
+        if let Err(error) = encoded {
+            *record = Err(error);
+        }
+    }
+    Poll::Ready(Ok(()))
 }
 
 fn encode(data: &mut Data, schemas: &[Result<Resolved, Error>], steps: &mut usize) -> Result<(), Error> {

@@ -83,7 +83,7 @@ fn write_data(name: &str, data: &Data, schemas: &[Result<Resolved, Error>], body
     let _ = write!(body, ",\"{name}\":{{\"type\":\"{}\"", format.map_or("", Format::name));
     if let Some(schema) = schema {
         let subject = Json::from(schema.subject.as_str());
-        let version = json!(schema.registered.version);
+        let version = json!(schema.version);
         let _ =
             write!(body, ",\"subject\":{subject},\"schema_id\":{},\"schema_version\":{version}", json!(schema.id()));
     }
