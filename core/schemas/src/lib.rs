@@ -14,6 +14,7 @@
 pub mod avro;
 pub mod client;
 mod compatibility;
+mod detection;
 mod difference;
 mod error;
 mod guid;

@@ -79,6 +79,12 @@ impl<'a> Frame<'a> {
         })
     }
 
+    /// Returns whether the bytes have the size of a 64-bit or 128-bit number. A big-endian number often starts with a
+    /// zero byte, so they need not have an id at all.
+    pub fn may_be_number(&self) -> bool {
+        self.header_rest.is_none() && matches!(self.id, SchemaId::Id(_)) && matches!(5 + self.rest.len(), 8 | 16)
+    }
+
     /// Returns the payload for Avro or JSON Schema.
     pub fn payload(&self) -> &'a [u8] {
         self.rest

@@ -34,7 +34,7 @@ pub(super) use reach::wait_for_broker;
 use server_source::ServerSource;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
-const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+pub(crate) const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
 
 /// Connection and output flags of every command that connects to a cluster.
 #[derive(Clone, Debug, Args)]

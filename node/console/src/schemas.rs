@@ -110,6 +110,9 @@ impl Schemas {
             let request = match result {
                 Ok(registered) => return Ok(registered),
                 Err(Miss::Send(request)) => request,
+                Err(Miss::Refused(refusal)) if refusal.status == 404 && matches!(query, Query::ById { .. }) => {
+                    return Err(Problem::not_found(refusal.message));
+                }
                 Err(Miss::Refused(refusal)) => return Err(Problem::invalid(refusal.message)),
                 Err(Miss::Invalid(error)) => return Err(Problem::invalid(error.to_string())),
             };
@@ -130,6 +133,10 @@ impl Schemas {
 
     /// Decodes the key and the value of a record.
     pub(crate) async fn decode(&self, record: &Consumed) -> [Decoding; 2] {
+        // The brokers' records start with a version, which looks like a schema id.
+        if matches!(record.topic.as_str(), "__consumer_offsets" | "__transaction_state" | "__share_group_state") {
+            return Default::default();
+        }
         [self.decode_part(record, Part::Key).await, self.decode_part(record, Part::Value).await]
     }
 
@@ -142,9 +149,15 @@ impl Schemas {
             Ok(frame) => frame,
         };
         let schema = match self.get(&Query::by_id(frame.id, &part.subject(&record.topic))).await {
+            Ok(registered) if registered.schema.is_mimicked_by(&frame) => return Decoding::Raw,
             Ok(registered) => registered,
             Err(problem) if problem.status == StatusCode::SERVICE_UNAVAILABLE => return Decoding::Unavailable(problem),
-            Err(problem) => return Decoding::Invalid(problem.message),
+            Err(problem) if header.is_some() || problem.status != StatusCode::NOT_FOUND => {
+                return Decoding::Invalid(problem.message);
+            }
+            // Nothing shows that the bytes have an id at all.
+            Err(_) if part == Part::Key || frame.may_be_number() => return Decoding::Raw,
+            Err(_) => return Decoding::Invalid("the registry does not know its first bytes as an id.".to_owned()),
         };
         let schema_type = schema.schema.schema_type();
         match schema.schema.decode_json(&frame, JsonStyle::Plain) {

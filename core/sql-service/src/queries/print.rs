@@ -134,7 +134,7 @@ fn guess_whole(bytes: &[u8], header: Option<&[u8]>, schemas: &mut Schemas) -> Op
     if let Ok(frame) = Frame::parse(bytes, header) {
         match schemas.get(&Query::by_id(frame.id, "")) {
             Lookup::Pending if schemas.outage().is_none() => return None,
-            Lookup::Found(found) => {
+            Lookup::Found(found) if !found.schema.is_mimicked_by(&frame) => {
                 let format = match found.schema.schema_type() {
                     SchemaType::Avro => "AVRO",
                     SchemaType::Protobuf => "PROTOBUF",
@@ -144,7 +144,7 @@ fn guess_whole(bytes: &[u8], header: Option<&[u8]>, schemas: &mut Schemas) -> Op
                     return Some(Some(Guess::new(format, &value)));
                 }
             }
-            Lookup::Pending | Lookup::Refused(_) => {}
+            Lookup::Found(_) | Lookup::Pending | Lookup::Refused(_) => {}
         }
     }
     let is_text = |text: &&str| !text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace());

@@ -3,9 +3,8 @@
 use tidelog_core::client::Topic;
 use tidelog_pattern::Pattern;
 
+use crate::client::INTERNAL_TOPICS;
 use crate::error::CommandError;
-
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
 
 pub(super) fn is_internal(topic: &Topic) -> bool {
     INTERNAL_TOPICS.contains(&topic.name.as_str())

@@ -1,5 +1,6 @@
 //! Decodes the records of `tidelog consume` and encodes those of `tidelog produce`.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use tidelog_service::warn;
 
 use super::file::SubjectVersion;
 use super::rest::{connect, explain_unreachable};
-use crate::client::ClientArgs;
+use crate::client::{ClientArgs, INTERNAL_TOPICS};
 use crate::connector::rest::url;
 use crate::error::CommandError;
 
@@ -138,28 +139,38 @@ impl Decoder {
     /// that a group does not commit a record that was printed raw only for that reason.
     pub(crate) fn decode(&mut self, record: &Consumed) -> Result<Vec<Decoded>, String> {
         let mut all = Vec::new();
+        // The brokers' records start with a version, which looks like a schema id.
+        if INTERNAL_TOPICS.contains(&record.topic.as_str()) {
+            return Ok(all);
+        }
         for (part, data) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
             let Some(data) = data else { continue };
             let header = record.headers.iter().rfind(|(name, _)| name == part.header());
-            let result = match Frame::parse(data, header.and_then(|(_, value)| value.as_deref())) {
+            let frame = match Frame::parse(data, header.and_then(|(_, value)| value.as_deref())) {
                 // Keys are often strings or small numbers, even where the values have a schema.
                 Err(_) | Ok(Frame { id: SchemaId::Id(0), .. }) if part == Part::Key => continue,
-                Err(error) => Err(error.into()),
-                Ok(frame) => {
-                    self.registry.get(&Query::by_id(frame.id, &part.subject(&record.topic)))?.and_then(|registered| {
-                        Ok(Decoded { part, id: frame.id, json: registered.schema.decode_json(&frame, self.style)? })
-                    })
+                Err(error) => {
+                    self.warn(record, part, &error);
+                    continue;
                 }
+                Ok(frame) => frame,
             };
-            match result {
-                Ok(decoded) => all.push(decoded),
-                Err(error) => self.warn(record, part, &error),
+            match self.registry.get(&Query::by_id(frame.id, &part.subject(&record.topic)))? {
+                Ok(found) if !found.schema.is_mimicked_by(&frame) => {
+                    match found.schema.decode_json(&frame, self.style) {
+                        Ok(json) => all.push(Decoded { part, id: frame.id, json }),
+                        Err(error) => self.warn(record, part, &error),
+                    }
+                }
+                Err(error) if !frame.may_be_number() => self.warn(record, part, &error),
+                Ok(_) | Err(_) if part == Part::Key => {}
+                Ok(_) | Err(_) => self.warn(record, part, &"it matches no schema, and may be a binary number"),
             }
         }
         Ok(all)
     }
 
-    fn warn(&mut self, Consumed { topic, partition, offset, .. }: &Consumed, part: Part, error: &RegistryError) {
+    fn warn(&mut self, Consumed { topic, partition, offset, .. }: &Consumed, part: Part, error: &dyn Display) {
         self.warnings += 1;
         if self.warnings <= WARNINGS_MAX {
             warn!("the {} at offset {offset} in {topic}-{partition} is printed raw: {error}", part.name());

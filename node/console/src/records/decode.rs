@@ -36,9 +36,8 @@ pub(super) fn split_schema_id(bytes: &[u8]) -> Option<(u32, &[u8])> {
 impl<'a> Decoded<'a> {
     /// Decodes up to `limit` bytes in one of the [`FORMATS`].
     pub(crate) fn new(bytes: &'a [u8], format: &str, limit: usize) -> Self {
-        // Eight bytes that start with zero are more often a 64-bit number.
-        let is_likely = |id| id > 0 && bytes.len() > 5 && bytes.len() != 8;
-        let framed = split_schema_id(bytes).filter(|it| format == "registry" || (format.is_empty() && is_likely(it.0)));
+        // Much binary data starts with a zero byte, so only a registry or the user can tell that an id follows.
+        let framed = if format == "registry" { split_schema_id(bytes) } else { None };
         let payload = framed.map_or(bytes, |(_, payload)| payload);
         let text = std::str::from_utf8(payload).ok();
         let kind = match (format, text) {
@@ -143,7 +142,9 @@ mod tests {
     #[test]
     fn format_is_detected_unless_it_is_given() {
         for (bytes, format, label) in [
-            (&b"\0\0\0\0\x07{}"[..], "", "schema 7, JSON"),
+            (&b"\0\0\0\0\x07{}"[..], "registry", "schema 7, JSON"),
+            (b"\0\0\0\0\x07{}", "", "hex"),
+            (b"\0\x01\0\x07billing\0\x06orders\0\0\0\0", "", "hex"),
             (&1_800_000_000_000_u64.to_be_bytes(), "", "hex"),
             (b"{", "", "text"),
             (b"\xff", "", "hex"),
