@@ -35,6 +35,14 @@ impl Schemas {
         Self { client, phase: Phase::Idle, now: Instant(0), has_waited: false, backoff: BACKOFF_MIN, outage: None }
     }
 
+    /// Empties the cache, which then believes the second response that an id does not exist. That suits a reader that
+    /// skips no record, and tries bytes that may have no id at all.
+    pub fn shorten_doubts(&mut self) {
+        let mut expiry = Expiry::default();
+        expiry.id_doubt_ms = Some(0);
+        self.client = self.client.take().map(|_| Client::new(expiry));
+    }
+
     /// Sets the time, and ends a backoff that is over. Call it once before each use.
     pub fn advance(&mut self, now: Instant) {
         if self.deadline().is_some_and(|at| at <= now) {

@@ -42,7 +42,9 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) fn new(cx: &mut Context<'_>, input: FeedInput, interval: u64, limit: Option<u64>) -> Self {
-        Self { reader: Reader::new(cx, input), interval, limit, records: 0, formats: Default::default() }
+        let mut reader = Reader::new(cx, input);
+        reader.schemas.shorten_doubts();
+        Self { reader, interval, limit, records: 0, formats: Default::default() }
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use tidelog_core::client::{Consumed, Record};
-use tidelog_schemas::client::{Expiry, Part, Query, Registered};
+use tidelog_schemas::client::{Client, Expiry, Part, Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, Model, Value};
 use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError, is_passing};
@@ -85,11 +85,13 @@ impl Registry {
         Ok(Self { client, timeout: Duration::from_secs(args.timeout.into()), has_responded: false })
     }
 
-    /// The outer error is an outage. The inner one is the reason that the query has no result.
-    fn get(&mut self, query: &Query) -> Result<Result<Arc<Registered>, RegistryError>, String> {
+    /// The outer error is an outage. The inner one is the reason that the query has no result. With `is_guess`, the
+    /// first refusal counts.
+    fn get(&mut self, query: &Query, is_guess: bool) -> Result<Result<Arc<Registered>, RegistryError>, String> {
         let started = Instant::now();
         loop {
-            let outage = match self.client.get(query) {
+            let ask = if is_guess { Client::probe } else { Client::get };
+            let outage = match self.client.run(|client, now_ms| ask(client, query, now_ms)) {
                 Err(RegistryError::Outage(outage)) => outage,
                 result => {
                     self.has_responded = true;
@@ -155,7 +157,8 @@ impl Decoder {
                 }
                 Ok(frame) => frame,
             };
-            match self.registry.get(&Query::by_id(frame.id, &part.subject(&record.topic)))? {
+            let query = Query::by_id(frame.id, &part.subject(&record.topic));
+            match self.registry.get(&query, part == Part::Key && frame.may_be_number())? {
                 Ok(found) if !found.schema.is_mimicked_by(&frame) => {
                     match found.schema.decode_json(&frame, self.style) {
                         Ok(json) => all.push(Decoded { part, id: frame.id, json }),
@@ -225,7 +228,7 @@ impl PartEncoder {
         message: Option<String>,
     ) -> Result<Self, String> {
         let subject = wanted.subject.clone();
-        let found = registry.get(&Query::Version { subject: subject.clone(), version: wanted.version })?;
+        let found = registry.get(&Query::Version { subject: subject.clone(), version: wanted.version }, false)?;
         let registered = found.map_err(|error| format!("{error}; list the subjects with `tidelog schema list`"))?;
         let flag = format!("--{}-message", part.name());
         match (registered.schema.model(), &message) {
