@@ -7,13 +7,10 @@ use serde_json::json;
 use tidelog_schemas::client::encoded;
 use tidelog_service::warn;
 
-use super::settings::while_importing;
+use super::settings::{SPARE_SUBJECT, while_importing};
 use super::versions::{Versions, context_of};
 use crate::error::CommandError;
 use crate::schema::rest::{RegistryClient, subject_path};
-
-/// The subject of the placeholder, in each context.
-pub(super) const SPARE_SUBJECT: &str = "_tidelog-copy-highest-id";
 
 /// Returns the highest id that a context has ever had. Confluent's registry tells it only with an `id` that exists.
 fn highest(client: &mut RegistryClient, context: &str, id: i64) -> Result<Option<i64>, CommandError> {

@@ -11,6 +11,8 @@ use crate::schema::rest::RegistryClient;
 
 /// The scope of all contexts, which older registries lack.
 const GLOBAL: &str = ":.__GLOBAL:";
+/// A subject that no user has.
+pub(super) const SPARE_SUBJECT: &str = "_tidelog-copy-highest-id";
 const LEVEL: &str = "compatibilityLevel";
 /// More refused configs than this mean that the target has a general problem.
 const ERRORS_MAX: usize = 10;
@@ -93,7 +95,7 @@ impl Settings {
             warn!("the source's default mode {mode} is not copied: if the target needs it, set it with PUT /mode");
         }
         // Some registries return the default for a subject without a mode.
-        let inherited_mode = read_mode(source, super::ids::SPARE_SUBJECT)?;
+        let inherited_mode = read_mode(source, SPARE_SUBJECT)?;
         let mut settings = Self { contexts, configs: Vec::new(), aliases: BTreeSet::new(), modes: BTreeMap::new() };
         for scope in [GLOBAL.to_owned()].into_iter().chain(settings.contexts.clone()).chain(subjects) {
             if let Some(Json::Object(config)) = read(source, "config", &scope)? {
