@@ -9,6 +9,7 @@ use crate::json_schema::JsonSchema;
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::protobuf::{MessageType, ProtobufSchema};
 use crate::references::Dependency;
+use crate::rules::{Rules, Usage};
 use crate::value::Value;
 use crate::wire::{self, Frame, SchemaId};
 
@@ -66,6 +67,7 @@ pub enum Model {
 pub struct Schema {
     model: Model,
     text: String,
+    rules: Rules,
 }
 
 impl Schema {
@@ -96,7 +98,7 @@ impl Schema {
         }
         let model = match schema_type {
             SchemaType::Avro => Model::Avro(AvroSchema::parse(text, dependencies, is_new)?),
-            SchemaType::Json => Model::Json(JsonSchema::parse(text, dependencies)?),
+            SchemaType::Json => Model::Json(JsonSchema::parse(text, dependencies, is_new)?),
             SchemaType::Protobuf => Model::Protobuf(Box::new(ProtobufSchema::parse(text, dependencies)?)),
         };
         let text = match &model {
@@ -108,7 +110,17 @@ impl Schema {
         if text.len() > SCHEMA_BYTES_MAX {
             return Err(SchemaError::TooLarge(text.len()));
         }
-        Ok(Self { model, text })
+        Ok(Self { model, text, rules: Rules::default() })
+    }
+
+    pub(crate) fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
+    }
+
+    /// Fails if the registry has returned the schema with a rule for this usage, such as one that encrypts a field. The
+    /// methods that encode and decode check this themselves. Code that uses the [model](Self::model) for that must too.
+    pub fn check_rules(&self, usage: Usage) -> Result<(), ValueError> {
+        self.rules.check(usage)
     }
 
     /// Returns the format.
@@ -152,6 +164,7 @@ impl Schema {
 
     /// Decodes a key or value that was written with this schema.
     pub fn decode(&self, frame: &Frame<'_>) -> Result<Value, ValueError> {
+        self.check_rules(Usage::Read)?;
         match &self.model {
             Model::Avro(schema) if schema.is_bytes() => Ok(Value::Bytes(frame.payload().to_vec())),
             Model::Avro(schema) => schema.decode(frame.payload()),
@@ -168,8 +181,9 @@ impl Schema {
 
     /// Decodes a key or value to a value that has only JSON's types, and so prints as JSON without loss.
     pub fn decode_json(&self, frame: &Frame<'_>, style: JsonStyle) -> Result<Value, ValueError> {
+        self.check_rules(Usage::Read)?;
         match &self.model {
-            Model::Avro(schema) if schema.is_bytes() => Ok(crate::avro::bytes_to_json(frame.payload())),
+            Model::Avro(schema) if schema.is_bytes() => Ok(schema.decode_bytes(frame.payload(), style)),
             Model::Avro(schema) => schema.decode_json(frame.payload(), style),
             Model::Json(_) => self.decode(frame),
             Model::Protobuf(schema) => {
@@ -192,11 +206,12 @@ impl Schema {
         value: &Value,
         steps: &mut usize,
     ) -> Result<Vec<u8>, ValueError> {
+        self.check_rules(Usage::Write)?;
         let mut out = Vec::new();
         id.write(&mut out);
         match &self.model {
-            Model::Avro(schema) if schema.is_bytes() => out.extend(crate::avro::bytes_of(value)?.iter()),
-            Model::Avro(schema) => schema.encode_counting(schema.root(), value, &mut out, steps)?,
+            Model::Avro(schema) if schema.is_bytes() => out.extend(schema.encode_bytes(value)?.iter()),
+            Model::Avro(schema) => schema.encode_counting(value, &mut out, steps)?,
             Model::Json(schema) => {
                 schema.validate_counting(value, steps)?;
                 out.extend(value.to_string().as_bytes());
@@ -221,6 +236,7 @@ impl Schema {
         steps: &mut usize,
     ) -> Result<Vec<u8>, ValueError> {
         let Model::Protobuf(schema) = &self.model else { return self.encode_counting(id, message, json, steps) };
+        self.check_rules(Usage::Write)?;
         let mut out = Vec::new();
         id.write(&mut out);
         select(schema, message, &mut out)?.encode_json_counting(json, &mut out, steps)?;

@@ -11,7 +11,8 @@ const TOO_LONG: &str = "validating the value would take too long";
 fn chain(length: usize, link: &str, last: &str) -> Schema {
     let next = |n: usize| format!(r##"{{"$ref":"#/definitions/{n}"}}"##);
     let links: String = (0..length).map(|n| format!(r#""{n}":{},"#, link.replace("NEXT", &next(n + 1)))).collect();
-    parse(Json, &format!(r##"{{"$ref":"#/definitions/0","definitions":{{{links}"{length}":{last}}}}}"##))
+    let text = format!(r##"{{"$ref":"#/definitions/0","definitions":{{{links}"{length}":{last}}}}}"##);
+    Schema::parse_stored(Json, &text, &[]).unwrap()
 }
 
 fn nested_arrays(depth: usize) -> String {
@@ -36,7 +37,9 @@ fn validation_has_a_step_budget() {
 
 #[test]
 fn validation_fits_the_stack() {
-    assert!(encode(&chain(5_000, "NEXT", "true"), "1").unwrap_err().starts_with(TOO_LONG));
+    let endless = chain(5_000, "NEXT", "true");
+    assert!(encode(&endless, "1").unwrap_err().contains("include each other"));
+    assert_invalid(Json, endless.text(), "include each other");
     encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"integer"}"#), "1").unwrap();
     encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"string"}"#), "1").unwrap_err();
     encode(&chain(5_000, r#"{"items":NEXT}"#, "true"), &nested_arrays(250)).unwrap();
@@ -52,11 +55,24 @@ fn pattern_that_backtracks_without_end_fails() {
 }
 
 #[test]
+fn patterns_are_counted_before_they_are_compiled() {
+    let patterns: Vec<String> = (0..5_000).map(|n| format!(r#""({n}":true"#)).collect();
+    assert_invalid(Json, &format!(r#"{{"patternProperties":{{{}}}}}"#, patterns.join(",")), "different patterns");
+}
+
+#[test]
 fn many_fields_in_many_ranges_link() {
     let fields: String = (1..=2_000).map(|n| format!("optional int32 f{n} = {n};")).collect();
     parse(Protobuf, &format!("message M {{ {} {fields} }}", "reserved 1 to max; extensions 1 to max;".repeat(2_000)));
     let package = format!("package a{};", ".a".repeat(100));
     assert_eq!(try_parse(Protobuf, &package, &[]).err(), Some(SchemaError::TooDeep));
+}
+
+#[test]
+fn options_of_many_ranges_are_refused_before_they_are_copied() {
+    let ranges: String = (2..20_000).map(|n| format!(",{n}")).collect();
+    let text = format!("message M {{ extensions 1{ranges} [(o) = '{}']; }}", "a".repeat(100_000));
+    assert_invalid(Protobuf, &text, "use shorter options");
 }
 
 #[test]
@@ -87,7 +103,7 @@ fn protobuf_value_that_repeats_a_long_name_is_an_error() {
     let record = framed(&[&[0, 0x0a, 0x80, 0x80, 1], &[0; 16_384][..]].concat());
     decode(&parse(Protobuf, &with_value(10)), &record, JsonStyle::Plain).unwrap();
     let error = decode(&parse(Protobuf, &with_value(1_024)), &record, JsonStyle::Plain).map(drop).unwrap_err();
-    assert!(error.contains("expands to more than"), "{error}");
+    assert!(error.contains("the value expands to"), "{error}");
     assert_invalid(Protobuf, &with_value(1_025), "longer than 1024 bytes");
     let renamed = format!("message M {{ optional int32 n = 1 [json_name = '{}']; }}", "a".repeat(1_025));
     assert_invalid(Protobuf, &renamed, "longer than 1024 bytes");

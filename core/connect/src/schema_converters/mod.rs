@@ -5,6 +5,7 @@
 //! [`RegistryLink`] has the request. The task sends that, and converts the same record again afterwards.
 
 mod avro;
+mod extent;
 mod json_schema;
 pub(crate) mod keys;
 mod link;
@@ -64,7 +65,16 @@ impl SchemaConverter {
         out: &mut Vec<u8>,
     ) -> Result<(), ConvertError> {
         let writer = self.writers.get(&self.format, topic, datum)?;
+        if let Some(former) = &writer.former {
+            match self.link.probe(former, now) {
+                Ok(_) => writer.query = former.clone(),
+                Err(ConvertError::Waiting) => return Err(ConvertError::Waiting),
+                Err(ConvertError::Invalid(_)) => {}
+            }
+            writer.former = None;
+        }
         let registered = self.link.get(&writer.query, now)?;
+        writer.check_subject(&registered, &mut self.link, now)?;
         Ok(writer.write(&self.format, registered, &datum.value, out)?)
     }
 

@@ -73,10 +73,22 @@ pub(super) struct ProtobufOptions {
     pub(super) labels_optionals: bool,
     pub(super) has_proto2_nulls: bool,
     pub(super) wraps_optionals: bool,
-    pub(super) unwraps_roots: bool,
+    pub(super) unwraps: bool,
     pub(super) fills_absent_fields: bool,
     pub(super) numbers_unions: bool,
     pub(super) flattens_unions: bool,
+    pub(super) has_metadata: bool,
+    /// Whether the optional fields that are not messages get a label, unless another setting decides about nulls.
+    pub(super) labels_plain_optionals: bool,
+    /// Whether a writer stays with a schema [without metadata](Self::without_metadata) that its subject has.
+    pub(super) prefers_former_schemas: bool,
+}
+
+impl ProtobufOptions {
+    /// Returns the options that give the schemas of Confluent's converter.
+    pub(super) fn without_metadata(self) -> Self {
+        Self { has_metadata: false, labels_plain_optionals: false, ..self }
+    }
 }
 
 /// The settings that change the mapping of JSON Schema.
@@ -89,6 +101,7 @@ pub(super) struct JsonOptions {
     pub(super) has_optional_properties: bool,
     pub(super) has_numeric_decimals: bool,
     pub(super) validates: bool,
+    pub(super) merges: bool,
 }
 
 /// A key or value converter that uses a schema registry, with its options.
@@ -105,6 +118,7 @@ pub struct SchemaFormat {
     pub(super) reads_with_latest: bool,
     pub(super) latest_ms: Option<u64>,
     pub(super) avro: avro::Options,
+    pub(super) refuses_trailing_data: bool,
     pub(super) protobuf: ProtobufOptions,
     pub(super) json: JsonOptions,
 }
@@ -197,10 +211,14 @@ impl SchemaFormat {
             _ if reads_with_latest => (Selection::Latest, Some("latest.compatibility.strict")),
             _ => (Selection::LookUp, None),
         };
+        let fallbacks =
+            [("TOPIC", Strategy::Topic), ("RECORD", Strategy::Record), ("TOPIC_RECORD", Strategy::TopicRecord)];
+        let fallback = settings.choice("subject.name.strategy.fallback.type", &fallbacks);
         let strategy = settings.parse(&format!("{}.subject.name.strategy", part.name()), |class| {
             match class.rsplit('.').next().unwrap_or(class) {
-                // The latter falls back on the former, because the registry has no associations.
-                "TopicNameStrategy" | "AssociatedNameStrategy" => Ok(Strategy::Topic),
+                // The registry has no associations.
+                "AssociatedNameStrategy" => Ok(fallback),
+                "TopicNameStrategy" => Ok(Strategy::Topic),
                 "RecordNameStrategy" => Ok(Strategy::Record),
                 "TopicRecordNameStrategy" => Ok(Strategy::TopicRecord),
                 _ => Err("is not supported: use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy"),
@@ -219,6 +237,7 @@ impl SchemaFormat {
             reads_with_latest,
             latest_ms: u64::try_from(latest_seconds).ok().map(|seconds| seconds.max(1) * 1_000),
             avro,
+            refuses_trailing_data: settings.flag("avro.fail.on.trailing.data"),
             protobuf: protobuf_options(settings, avro),
             json: json_options(settings, avro),
         }
@@ -306,10 +325,15 @@ fn protobuf_options(settings: &Reader<'_>, shared: avro::Options) -> ProtobufOpt
         labels_optionals: settings.flag("optional.for.nullables"),
         has_proto2_nulls: settings.flag("optional.for.proto2"),
         wraps_optionals: settings.flag("wrapper.for.nullables"),
-        unwraps_roots: settings.flag("wrapper.for.raw.primitives"),
+        unwraps: settings.flag("wrapper.for.raw.primitives"),
         fills_absent_fields: settings.flag("generate.struct.for.nulls"),
         numbers_unions: settings.flag("generate.index.for.unions"),
         flattens_unions: settings.flag("flatten.unions"),
+        has_metadata: !shared.omits_metadata,
+        labels_plain_optionals: !shared.omits_metadata
+            && !settings.is_set("optional.for.nullables")
+            && !settings.flag("wrapper.for.nullables"),
+        prefers_former_schemas: !settings.is_set("connect.meta.data"),
     }
 }
 
@@ -322,5 +346,6 @@ fn json_options(settings: &Reader<'_>, shared: avro::Options) -> JsonOptions {
         has_optional_properties: settings.flag("use.optional.for.nonrequired"),
         has_numeric_decimals: settings.choice("decimal.format", &[("BASE64", false), ("NUMERIC", true)]),
         validates: settings.flag("json.fail.invalid.schema"),
+        merges: settings.flag("tidelog.merge.properties"),
     }
 }

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use tidelog_schemas::client::{Query, Registered, Submission};
 use tidelog_schemas::protobuf::MessageType;
 use tidelog_schemas::wire::{self, SchemaId};
-use tidelog_schemas::{Model, Policy, Schema as Parsed, SchemaType, can_read};
+use tidelog_schemas::{Model, Policy, Schema as Parsed, SchemaType, Usage, can_read};
 use tidelog_spi::avro::{Encoding, Mapping};
 use tidelog_spi::mapping::MappingError;
+use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Kind, Schema, Value};
 
+use super::link::{ConvertError, RegistryLink};
 use super::settings::{SchemaFormat, Selection};
 use super::{avro, json_schema, protobuf};
+use crate::time::Instant;
 
 /// The number of schemas that are remembered for one topic. They are searched one by one.
 const TOPIC_WRITERS_MAX: usize = 64;
@@ -78,7 +81,8 @@ enum Target {
     /// It is another Avro schema. This is the record's own, if it has one.
     OtherAvro(Option<Box<Parsed>>),
     Protobuf(MessageType),
-    Json,
+    /// It has the types of a JSON Schema that is not the record's own.
+    Json(Option<json_schema::Types>),
 }
 
 /// Writes the values of one Connect schema to one topic.
@@ -88,6 +92,8 @@ pub(super) struct Writer {
     /// `None` for values without a schema, if they get one from the registry.
     own: Option<OwnSchema>,
     pub(super) query: Query,
+    /// The lookup of a schema that is used instead if the subject has it. A new id would move keys to other partitions.
+    pub(super) former: Option<Query>,
     target: Option<(Arc<Registered>, Result<Target, MappingError>)>,
 }
 
@@ -97,19 +103,59 @@ impl Writer {
         let own =
             if schema.is_none() && is_selected { None } else { Some(OwnSchema::of(format, schema.map(|it| &**it))?) };
         let subject = format.subject(topic, own.as_ref().and_then(|own| own.name.as_deref()))?;
-        let submission = || {
-            let text = own.as_ref().map_or_else(Arc::default, |own| Arc::clone(&own.text));
+        let submission = |text| {
             let mut submission = Submission::new(&subject, format.schema_type, text);
             submission.normalize = format.normalizes;
             submission
         };
+        let text = own.as_ref().map_or_else(Arc::default, |own| Arc::clone(&own.text));
+        let mut former = None;
+        if let (Some(schema), SchemaType::Protobuf, false) = (schema, format.schema_type, is_selected) {
+            let plain: Arc<str> = protobuf::file_of(schema, format.protobuf.without_metadata())?.0.into();
+            former =
+                (format.protobuf.prefers_former_schemas && plain != text).then(|| Query::LookUp(submission(plain)));
+        }
         let query = match format.selection {
-            Selection::Register => Query::Register(submission()),
-            Selection::LookUp => Query::LookUp(submission()),
+            Selection::Register => Query::Register(submission(text)),
+            Selection::LookUp => Query::LookUp(submission(text)),
             Selection::Id(id) => Query::by_id(SchemaId::Id(id), &subject),
             Selection::Latest => Query::latest(&subject),
         };
-        Ok(Self { schema: schema.cloned(), own, query, target: None })
+        Ok(Self { schema: schema.cloned(), own, query, former, target: None })
+    }
+
+    /// Fails if a schema that was selected by its id would bypass the subject's compatibility check.
+    pub(super) fn check_subject(
+        &self,
+        selected: &Arc<Registered>,
+        link: &mut RegistryLink,
+        now: Instant,
+    ) -> Result<(), ConvertError> {
+        let Query::ById { subject, .. } = &self.query else { return Ok(()) };
+        if self.target.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, selected)) {
+            return Ok(());
+        }
+        let latest = match link.probe(&Query::latest(subject), now) {
+            Err(ConvertError::Invalid(_)) => return Ok(()),
+            result => result?,
+        };
+        let reads = |reader: &Registered, writer: &Registered| {
+            can_read(&reader.schema, &writer.schema, Policy::default()).is_empty()
+        };
+        if latest.id == selected.id || reads(&latest, selected) && reads(selected, &latest) {
+            return Ok(());
+        }
+        let mut submission = Submission::new(subject, selected.schema.schema_type(), selected.schema.text());
+        submission.references.clone_from(&selected.references);
+        match link.probe(&Query::LookUp(submission), now) {
+            Err(ConvertError::Invalid(_)) => Err(MappingError::new(format!(
+                "the schema with id {} is not a version of subject {subject}, nor fully compatible with its latest: \
+                 register it there",
+                selected.id
+            ))
+            .into()),
+            result => result.map(drop),
+        }
     }
 
     pub(super) fn write(
@@ -121,7 +167,7 @@ impl Writer {
     ) -> Result<(), MappingError> {
         self.target.take_if(|(known, _)| !Arc::ptr_eq(known, &registered));
         let (registered, target) = self.target.get_or_insert_with(|| {
-            let target = Target::new(format, self.own.as_ref(), &registered);
+            let target = Target::new(format, self.own.as_ref(), self.schema.as_deref(), &registered);
             (registered, target)
         });
         let schema = self.schema.as_deref();
@@ -140,7 +186,7 @@ impl Writer {
             Target::OtherAvro(Some(own)) => {
                 let mut payload = Vec::new();
                 encoding.write(value, schema, format.avro, &mut payload)?;
-                out.extend(avro::transcode(own, &payload, registered)?);
+                out.extend(avro::transcode(own, &payload, registered, format.is_strict)?);
             }
             Target::OtherAvro(None) => {
                 let json = json_schema::to_json(value, None, format.json)?;
@@ -152,8 +198,9 @@ impl Writer {
                 let fields = protobuf::to_message(message.descriptor(), value, schema, format.protobuf)?;
                 message.encode(&fields, out).map_err(MappingError::new)?;
             }
-            Target::Json => {
-                let json = json_schema::to_json(value, schema, format.json)?;
+            Target::Json(types) => {
+                let mut json = json_schema::to_json(value, schema, format.json)?;
+                types.iter().try_for_each(|types| types.omit_nulls(&mut json))?;
                 if let (Model::Json(target), true) = (registered.schema.model(), format.json.validates) {
                     target.validate(&json).map_err(MappingError::new)?;
                 }
@@ -175,7 +222,9 @@ impl OwnSchema {
             SchemaType::Protobuf => {
                 let hint = "Protobuf needs a schema, and the record has none: set auto.register.schemas=false and \
                             use.latest.version=true, or use JsonSchemaConverter";
-                let (text, name) = protobuf::file_of(schema.ok_or_else(|| MappingError::new(hint))?, format.protobuf)?;
+                let is_own = matches!(format.selection, Selection::Register | Selection::LookUp);
+                let options = if is_own { format.protobuf } else { format.protobuf.without_metadata() };
+                let (text, name) = protobuf::file_of(schema.ok_or_else(|| MappingError::new(hint))?, options)?;
                 Self { text: text.into(), name: Some(name), encoding: None }
             }
             _ => {
@@ -187,8 +236,14 @@ impl OwnSchema {
 }
 
 impl Target {
-    fn new(format: &SchemaFormat, own: Option<&OwnSchema>, registered: &Registered) -> Result<Self, MappingError> {
+    fn new(
+        format: &SchemaFormat,
+        own: Option<&OwnSchema>,
+        schema: Option<&Schema>,
+        registered: &Registered,
+    ) -> Result<Self, MappingError> {
         format.check_type(registered)?;
+        registered.schema.check_rules(Usage::Write).map_err(MappingError::new)?;
         let is_own = matches!(format.selection, Selection::Register | Selection::LookUp);
         let parse =
             |own: &OwnSchema| Parsed::parse_stored(format.schema_type, &own.text, &[]).map_err(MappingError::new);
@@ -209,10 +264,16 @@ impl Target {
             }
             Model::Avro(_) => Self::OtherAvro(parsed.map(Box::new)),
             Model::Protobuf(file) => {
-                let named = own.and_then(|own| file.message_named(own.name.as_deref()?));
-                Self::Protobuf(named.map_or_else(|| file.message_at(&[0]), Ok).map_err(MappingError::new)?)
+                Self::Protobuf(protobuf::message_for(file, own.and_then(|own| own.name.as_deref()), schema)?)
             }
-            Model::Json(_) => Self::Json,
+            Model::Json(model) => {
+                let (Some(schema), false) = (schema, is_own) else { return Ok(Self::Json(None)) };
+                let shapes = json_schema::Shapes::new(model, format.json, &mut Budget::schema());
+                if let Some(selected) = shapes.ok().and_then(|it| it.usual) {
+                    json_schema::check_meaning(&selected, schema, format.json.has_numeric_decimals)?;
+                }
+                Self::Json(Some(json_schema::Types::new(model, true)))
+            }
         })
     }
 }

@@ -1,7 +1,8 @@
 //! Converts between SQL's values and those of the Avro and Protobuf codecs. Fields match by name.
 
 use bigdecimal::Signed as _;
-use tidelog_schemas::Value as Datum;
+use tidelog_schemas::protobuf::{from_json, to_json};
+use tidelog_schemas::{Model, Value as Datum};
 
 use super::shape::{Member, Shape, find};
 use crate::error::{DataError, excerpt};
@@ -13,7 +14,8 @@ use crate::{cast, decimal};
 pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError> {
     match (datum, shape, ty) {
         (Datum::Null, ..) => Ok(Value::Null),
-        (_, Shape::Defaulted(inner) | Shape::Zeroed(inner), _) => read(datum, inner, ty),
+        (_, Shape::Recursive(message, _), SqlType::String) => Ok(Value::string(to_json(message, datum)?.to_string())),
+        (_, Shape::Defaulted(inner) | Shape::Zeroed(inner) | Shape::Recursive(_, inner), _) => read(datum, inner, ty),
         (Datum::Branch(index, inner), Shape::Union(members), _) => {
             let Some(member) = members.iter().find(|member| member.index == Some(*index)) else {
                 return Ok(Value::Null);
@@ -27,6 +29,10 @@ pub(super) fn read(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, 
             Ok(Value::structure(values))
         }
         (Datum::Branch(_, inner), ..) => read(inner, shape, ty),
+        (_, Shape::RecursiveRecord(schema, id, levels), _) => match (schema.model(), ty) {
+            (Model::Avro(schema), SqlType::String) => Ok(Value::string(schema.to_json(*id, datum)?.to_string())),
+            _ => read(datum, levels, ty),
+        },
         (_, Shape::Wrapper(inner), SqlType::Struct(_)) => {
             let member = Member { name: "value".into(), index: Some(0), shape: Shape::clone(inner) };
             read(datum, &Shape::Struct(vec![member]), ty)
@@ -92,6 +98,9 @@ fn scalar(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError
         (Datum::Int(number), Shape::Fine(own, units)) if ty.is_temporal() => {
             cast::from_integer(number.div_euclid(*units), own)?
         }
+        (Datum::Int(number), Shape::Plain(own)) if own.is_temporal() && ty.is_temporal() && own != ty => {
+            cast::cast(&cast::from_integer(*number, own)?, own, ty)?
+        }
         (Datum::Int(number), _) => Value::BigInt(*number),
         (Datum::UInt(number), _) => {
             i64::try_from(*number).map_or_else(|_| Value::decimal((*number).into()), Value::BigInt)
@@ -112,7 +121,7 @@ fn scalar(datum: &Datum, shape: &Shape, ty: &SqlType) -> Result<Value, DataError
 fn read_message(message: &Datum, ty: &SqlType) -> Result<Value, DataError> {
     let number = |name: &str| part(message, name).as_integer::<i64>().unwrap_or(0);
     let seconds = match (ty, part(message, "value")) {
-        (SqlType::Date, _) => return cast::date(days_from_date(number("year"), number("month"), number("day"))),
+        (SqlType::Date, _) => return read_date(["year", "month", "day"].map(number)),
         (SqlType::Decimal(..), Datum::Bytes(bytes)) => {
             return decimal::from_bytes(bytes, number("scale")).map(Value::decimal);
         }
@@ -122,10 +131,24 @@ fn read_message(message: &Datum, ty: &SqlType) -> Result<Value, DataError> {
     cast::from_integer(seconds.saturating_mul(1_000).saturating_add(number("nanos") / 1_000_000), ty)
 }
 
+/// Protobuf's dates have 0 for a part that is not known.
+fn read_date(parts @ [year, month, day]: [i64; 3]) -> Result<Value, DataError> {
+    if parts == [0; 3] {
+        return Ok(Value::Null);
+    }
+    let days = days_from_date(year, month, day);
+    let date = Civil::new(days.saturating_mul(DAY_MS));
+    if [date.year, date.month, date.day] != parts {
+        return Err(DataError::new(format!("year {year}, month {month} and day {day} are not a date")));
+    }
+    cast::date(days)
+}
+
 /// Converts to the type of the column, if that loses nothing but the precision of a DOUBLE.
 fn adapt(value: Value, ty: &SqlType) -> Result<Value, DataError> {
     match (&value, ty) {
-        (Value::Boolean(_), SqlType::Boolean)
+        (Value::Null, _)
+        | (Value::Boolean(_), SqlType::Boolean)
         | (Value::Double(_), SqlType::Double)
         | (Value::String(_), SqlType::String)
         | (Value::Bytes(_), SqlType::Bytes)
@@ -157,7 +180,19 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
         },
         (Value::Null, ..) => Datum::Null,
         (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() => time_text(value, ty).as_str().into(),
-        (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner)) => write(value, ty, inner)?,
+        (_, _, Shape::Plain(own) | Shape::Fine(own, _)) if own.is_temporal() && ty.is_temporal() && own != ty => {
+            let is_exact = |it: &Value| cast::is_supported(ty, own) && cast::cast(it, own, ty).as_ref() == Ok(value);
+            let converted = cast::cast(value, ty, own).ok().filter(is_exact);
+            write(&converted.ok_or_else(|| cast::not_a(&cast::text(value, ty), own))?, own, shape)?
+        }
+        (Value::String(text), _, Shape::Decimal(precision, scale, _)) => {
+            let own = SqlType::Decimal(*precision, *scale);
+            write(&Value::decimal(decimal::parse(text).ok_or_else(|| cast::not_a(text, &own))?), &own, shape)?
+        }
+        (Value::String(text), _, Shape::RecursiveRecord(..)) => Datum::from_json(text)?,
+        (_, _, Shape::RecursiveRecord(.., levels)) => write(value, ty, levels)?,
+        (Value::String(text), _, Shape::Recursive(message, _)) => from_json(message, &Datum::from_json(text)?, &mut 0)?,
+        (_, _, Shape::Defaulted(inner) | Shape::Zeroed(inner) | Shape::Recursive(_, inner)) => write(value, ty, inner)?,
         (_, _, Shape::Wrapper(inner)) => Datum::Object(vec![("value".into(), write(value, ty, inner)?)]),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(item)) => {
             Datum::Array(items.iter().map(|it| write(it, ty, item)).collect::<Result<_, _>>()?)
@@ -189,7 +224,9 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
             Datum::Bytes([padding, bytes].concat())
         }
         (_, _, Shape::Message(_)) => write_message(value, ty),
-        (_, _, Shape::Fine(_, units)) => Datum::Int(value.as_i64().saturating_mul(*units)),
+        (_, _, Shape::Fine(_, units)) if ty.is_temporal() => {
+            Datum::Int(value.as_i64().checked_mul(*units).ok_or_else(|| DataError::new("the time is out of range"))?)
+        }
         (Value::Boolean(flag), ..) => Datum::Bool(*flag),
         (Value::Double(_) | Value::Decimal(_), ..) => Datum::Double(value.as_f64()),
         (Value::String(text), ..) => text.as_str().into(),

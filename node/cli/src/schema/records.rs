@@ -1,20 +1,21 @@
 //! Decodes the records of `tidelog consume` and encodes those of `tidelog produce`.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use tidelog_core::client::{Consumed, Record};
-use tidelog_schemas::client::{Expiry, Part, Query, Registered};
+use tidelog_schemas::client::{Client, Expiry, Part, Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, Model, Value};
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError};
+use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError, is_passing};
 use tidelog_service::warn;
 
 use super::file::SubjectVersion;
 use super::rest::{connect, explain_unreachable};
-use crate::client::ClientArgs;
+use crate::client::{ClientArgs, INTERNAL_TOPICS};
 use crate::connector::rest::url;
 use crate::error::CommandError;
 
@@ -77,23 +78,28 @@ struct Registry {
 
 impl Registry {
     fn new(url: Option<&str>, args: &ClientArgs) -> Result<Self, String> {
-        let client = RegistryClient::new(connect(url, &args.properties()?, RESPONSE_TIMEOUT)?, Expiry::default());
+        let mut expiry = Expiry::doubting();
+        // A missing subject fails the command, which loses nothing.
+        expiry.subject_doubt_ms = None;
+        let client = RegistryClient::new(connect(url, &args.properties()?, RESPONSE_TIMEOUT)?, expiry);
         Ok(Self { client, timeout: Duration::from_secs(args.timeout.into()), has_responded: false })
     }
 
-    /// The outer error is an outage. The inner one is the reason that the query has no result.
-    fn get(&mut self, query: &Query) -> Result<Result<Arc<Registered>, RegistryError>, String> {
+    /// The outer error is an outage. The inner one is the reason that the query has no result. With `is_guess`, the
+    /// first refusal counts.
+    fn get(&mut self, query: &Query, is_guess: bool) -> Result<Result<Arc<Registered>, RegistryError>, String> {
         let started = Instant::now();
         loop {
-            let outage = match self.client.get(query) {
+            let ask = if is_guess { Client::probe } else { Client::get };
+            let outage = match self.client.run(|client, now_ms| ask(client, query, now_ms)) {
                 Err(RegistryError::Outage(outage)) => outage,
                 result => {
                     self.has_responded = true;
                     return Ok(result);
                 }
             };
-            let is_temporary = outage.status.map_or(self.has_responded, |status| matches!(status, 408 | 429 | 500..));
-            if !is_temporary || started.elapsed() >= self.timeout {
+            let is_temporary = self.has_responded || outage.status.is_some_and(is_passing);
+            if !outage.is_doubt && (!is_temporary || started.elapsed() >= self.timeout) {
                 return Err(if outage.status.is_some() {
                     outage.message
                 } else {
@@ -135,28 +141,39 @@ impl Decoder {
     /// that a group does not commit a record that was printed raw only for that reason.
     pub(crate) fn decode(&mut self, record: &Consumed) -> Result<Vec<Decoded>, String> {
         let mut all = Vec::new();
+        // The brokers' records start with a version, which looks like a schema id.
+        if INTERNAL_TOPICS.contains(&record.topic.as_str()) {
+            return Ok(all);
+        }
         for (part, data) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
             let Some(data) = data else { continue };
             let header = record.headers.iter().rfind(|(name, _)| name == part.header());
-            let result = match Frame::parse(data, header.and_then(|(_, value)| value.as_deref())) {
+            let frame = match Frame::parse(data, header.and_then(|(_, value)| value.as_deref())) {
                 // Keys are often strings or small numbers, even where the values have a schema.
                 Err(_) | Ok(Frame { id: SchemaId::Id(0), .. }) if part == Part::Key => continue,
-                Err(error) => Err(error.into()),
-                Ok(frame) => {
-                    self.registry.get(&Query::by_id(frame.id, &part.subject(&record.topic)))?.and_then(|registered| {
-                        Ok(Decoded { part, id: frame.id, json: registered.schema.decode_json(&frame, self.style)? })
-                    })
+                Err(error) => {
+                    self.warn(record, part, &error);
+                    continue;
                 }
+                Ok(frame) => frame,
             };
-            match result {
-                Ok(decoded) => all.push(decoded),
-                Err(error) => self.warn(record, part, &error),
+            let query = Query::by_id(frame.id, &part.subject(&record.topic));
+            match self.registry.get(&query, part == Part::Key && frame.may_be_number())? {
+                Ok(found) if !found.schema.is_mimicked_by(&frame) => {
+                    match found.schema.decode_json(&frame, self.style) {
+                        Ok(json) => all.push(Decoded { part, id: frame.id, json }),
+                        Err(error) => self.warn(record, part, &error),
+                    }
+                }
+                Err(error) if !frame.may_be_number() => self.warn(record, part, &error),
+                Ok(_) | Err(_) if part == Part::Key => {}
+                Ok(_) | Err(_) => self.warn(record, part, &"it matches no schema, and may be a binary number"),
             }
         }
         Ok(all)
     }
 
-    fn warn(&mut self, Consumed { topic, partition, offset, .. }: &Consumed, part: Part, error: &RegistryError) {
+    fn warn(&mut self, Consumed { topic, partition, offset, .. }: &Consumed, part: Part, error: &dyn Display) {
         self.warnings += 1;
         if self.warnings <= WARNINGS_MAX {
             warn!("the {} at offset {offset} in {topic}-{partition} is printed raw: {error}", part.name());
@@ -211,7 +228,7 @@ impl PartEncoder {
         message: Option<String>,
     ) -> Result<Self, String> {
         let subject = wanted.subject.clone();
-        let found = registry.get(&Query::Version { subject: subject.clone(), version: wanted.version })?;
+        let found = registry.get(&Query::Version { subject: subject.clone(), version: wanted.version }, false)?;
         let registered = found.map_err(|error| format!("{error}; list the subjects with `tidelog schema list`"))?;
         let flag = format!("--{}-message", part.name());
         match (registered.schema.model(), &message) {
