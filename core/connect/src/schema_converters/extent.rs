@@ -3,6 +3,7 @@
 //! Connect's schemas are trees. So each record gets a schema that is as deep as its value, and in which a recursive
 //! type without a value is a struct without fields. A sink then sees the same value as with Confluent's cyclic schemas.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_schemas::Name;
@@ -76,9 +77,9 @@ pub(super) fn endless<T: Copy + Ord>(root: T, children: impl Fn(T) -> Vec<T>) ->
     let mut finished = Vec::new();
     let mut pending = vec![root];
     while let Some(id) = pending.pop() {
-        if !unfinished.contains_key(&id) {
+        if let Entry::Vacant(entry) = unfinished.entry(id) {
             let own = children(id);
-            unfinished.insert(id, own.len());
+            entry.insert(own.len());
             finished.extend(own.is_empty().then_some(id));
             own.iter().for_each(|child| parents.entry(*child).or_default().push(id));
             pending.extend(own);

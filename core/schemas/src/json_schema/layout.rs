@@ -165,12 +165,15 @@ struct Expanded<'a> {
     is_nullable: bool,
 }
 
+/// The addresses of a part's certain and possible declarations, and its type.
+type SourceKey = (Vec<usize>, Vec<usize>, Option<&'static str>);
+
 struct Builder<'r, 'a> {
     resources: &'r Resources<'a>,
     originals: BTreeMap<usize, &'a Value>,
     merges: bool,
     budget: Budget,
-    ids: BTreeMap<(Vec<usize>, Vec<usize>, Option<&'static str>), PartId>,
+    ids: BTreeMap<SourceKey, PartId>,
     sources: Vec<Source<'a>>,
 }
 
