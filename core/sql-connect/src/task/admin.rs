@@ -35,6 +35,7 @@ pub(super) struct Admin {
     pub(super) is_awaited: bool,
     /// Whether the server may not write to the group.
     pub(super) is_denied: bool,
+    has_warned: bool,
 }
 
 impl Admin {
@@ -60,6 +61,7 @@ impl Admin {
             last: None,
             is_awaited: false,
             is_denied: false,
+            has_warned: false,
         }
     }
 
@@ -100,12 +102,15 @@ impl Admin {
                 }
                 (None, Err(failure)) => {
                     self.last = Some((now, true));
-                    if is_permanent(&failure) && !std::mem::replace(&mut self.is_denied, true) {
-                        let warning = format!("cannot show its lag in a group, or wait for other queries: {failure}");
+                    self.is_denied =
+                        matches!(failure, CallFailure::Definite { error: ErrorCode::GroupAuthorizationFailed, .. });
+                    if is_permanent(&failure) && !std::mem::replace(&mut self.has_warned, true) {
+                        let warning =
+                            format!("cannot copy its positions to a group, for lag tools and joins: {failure}");
                         messages.push(FromConnector::Warning(warning));
                     }
                 }
-                (_, Ok(_)) => {}
+                (_, Ok(_)) => self.is_denied = false,
             }
         }
         if self.deadline().is_some_and(|at| at <= now) {

@@ -296,10 +296,8 @@ impl QueryTask {
                     self.admin.copy_positions(&self.spec, &positions);
                 }
                 // The writers have the same rights, so their groups would never advance.
-                if self.admin.is_denied {
-                    self.writers = Some(Vec::new());
-                }
-                running.runner.feed.set_writers(now.mono, &self.writers);
+                let writers = if self.admin.is_denied { &Some(Vec::new()) } else { &self.writers };
+                running.runner.feed.set_writers(now.mono, writers);
                 running.runner.engine.set_joined(self.admin.is_awaited);
                 let runtime = (&mut self.outbox, &mut out.messages);
                 running
