@@ -484,6 +484,13 @@ fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> 
         if converter.is_none() && settings.get(&key).is_some() {
             warnings.push(format!("{key} has no effect: remove it, or set {part}.converter=AvroConverter"));
         }
+        let own = settings.reader().nested(&format!("{part}.converter."));
+        let selects = own.flag_or("use.latest.version", false) || own.get("use.schema.id").is_some_and(|id| id != "-1");
+        if converter.is_some() && !spec.builtin.is_sink() && selects && own.flag_or("auto.register.schemas", true) {
+            warnings.push(format!(
+                "use.schema.id or use.latest.version has no effect: set {part}.converter.auto.register.schemas=false"
+            ));
+        }
     }
     if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
         warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));

@@ -34,7 +34,7 @@ pub(crate) struct Choice {
     pub(crate) schema_type: Option<SchemaType>,
     /// The name of the record in a text, if the naming needs it.
     record_name: Option<String>,
-    /// The normal form of a text that the request has beside the id.
+    /// The normal form of a text that the request has beside the id. It is empty if the text alone is no schema.
     normalized: Option<String>,
 }
 
@@ -58,17 +58,19 @@ impl Choice {
     }
 
     /// Requires the schema with the id to be the one in `text`.
-    pub(crate) fn with_text(mut self, text: &str) -> Result<Self, Error> {
-        self.normalized = Some(parse(self.schema_type.unwrap_or_default(), text)?.normalized());
-        Ok(self)
+    pub(crate) fn with_text(mut self, text: &str) -> Self {
+        let parsed = parse(self.schema_type.unwrap_or_default(), text);
+        self.normalized = Some(parsed.map(|schema| schema.normalized()).unwrap_or_default());
+        self
     }
 
-    fn check(&self, Registered { id, schema, .. }: &Registered) -> Result<(), Error> {
+    fn check(&self, Registered { id, schema, references, .. }: &Registered) -> Result<(), Error> {
         let actual = schema.schema_type();
         let name = self.part.name();
         let why = match (self.schema_type, &self.normalized) {
             (Some(expected), _) if expected != actual => format!("schema {id} has the type {actual}, not {expected}"),
-            (_, Some(text)) if *text != schema.normalized() => {
+            // A request cannot give references.
+            (_, Some(text)) if references.is_empty() && *text != schema.normalized() => {
                 format!("{name}_schema is not the schema with {name}_schema_id {id}: send only one of them")
             }
             _ => return Ok(()),

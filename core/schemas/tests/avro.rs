@@ -190,11 +190,14 @@ fn amount_in_quotes_never_becomes_the_bytes_of_a_decimal() {
     let whole = parse(Avro, &decimal(2));
     assert_eq!(encode(&whole, "12.34"), Ok(framed(&[0x04, 0xd2])));
     assert_eq!(decode(&whole, &framed(&[0x04, 0xd2]), JsonStyle::Plain).unwrap(), "12.34");
-    for amount in ["1234.56", "1.5", "1000", "-1.234"] {
+    for amount in ["1234.56", "1.5", "100", "-1.234"] {
+        let nullable = parse(Avro, &format!(r#"["null",{}]"#, decimal(2)));
+        assert!(encode(&nullable, &format!(r#"{{"bytes":"{amount}"}}"#)).unwrap_err().contains("without quotes"));
         assert!(encode(&whole, &format!("\"{amount}\"")).unwrap_err().contains("without quotes"));
         let record = parse(Avro, &field(&decimal(2)));
         assert!(encode(&record, &format!(r#"{{"f":"{amount}"}}"#)).unwrap_err().contains("without quotes"));
     }
+    assert!(encode(&whole, r#""B1vM/gAA""#).unwrap_err().contains("no base64"));
     // The standard style of a number with these bytes can be written again.
     let printed = decode(&whole, &framed(b"1.5"), JsonStyle::Standard).unwrap();
     assert_eq!(encode(&whole, &printed), Ok(framed(b"\x001.5")));

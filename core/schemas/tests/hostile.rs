@@ -139,3 +139,10 @@ fn encoding_counts_the_steps_that_take_no_bytes() {
         assert!((100..1_000).contains(&steps), "{format}: {steps}");
     }
 }
+
+#[test]
+fn protobuf_wrapper_that_wraps_itself_is_refused() {
+    let schema =
+        parse(Protobuf, r#"syntax="proto3"; package google.protobuf; message BoolValue { BoolValue value = 1; }"#);
+    assert!(encode(&schema, "true").unwrap_err().contains("nested"));
+}

@@ -468,3 +468,9 @@ fn json_that_would_change_is_refused() {
         assert!(error.starts_with(expected), "{error}");
     }
 }
+
+#[test]
+fn map_with_two_spellings_of_a_key_is_refused() {
+    let schema = parse(Protobuf, r#"syntax="proto3"; message M { map<int32, string> m = 1; }"#);
+    assert!(encode(&schema, r#"{"m":{"01":"a","1":"b"}}"#).unwrap_err().contains("the key 1 twice"));
+}

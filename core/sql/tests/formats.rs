@@ -129,7 +129,13 @@ fn inserted_values_keep_their_meaning_in_the_schema_of_a_producer() {
         (SchemaType::Avro, format!(r#"{{"type":"record","name":"R","fields":[{{"name":"x","type":{ty}}}]}}"#))
     };
     let json = |ty: &str| (SchemaType::Json, format!(r#"{{"properties":{{"x":{ty}}}}}"#));
-    let cases: [(_, _, _, Option<&[u8]>); 7] = [
+    let cases: [(_, _, _, Option<&[u8]>); 8] = [
+        (
+            avro(r#"["string","int"]"#),
+            "STRUCT<`STRING` STRING, `INT` INT>",
+            "STRUCT(`STRING` := 'x', `INT` := 1)",
+            None,
+        ),
         (
             avro(r#"{"type":"bytes","logicalType":"decimal","precision":18,"scale":2}"#),
             "STRING",

@@ -138,3 +138,16 @@ fn worker_can_disable_topic_tracking_and_creation() {
     }
     assert!(start("topic.creation.enable=false", &json!({})).0.client.allow_auto_topic_creation);
 }
+
+#[test]
+fn source_warns_if_registration_overrides_its_schema_id() {
+    let worker = "value.converter=AvroConverter\nvalue.converter.schema.registry.url=http://registry";
+    for (registers, warnings) in [(true, 1), (false, 0)] {
+        let mut world = World::of(worker);
+        let source = json!({ "connector.class": "FileStreamSource", "file": "lines", "topic": "t",
+            "value.converter.use.schema.id": 1, "value.converter.auto.register.schemas": registers });
+        world.ask("PUT", "/connectors/s/config", &source);
+        let log = logged(&world);
+        assert_eq!(log.iter().filter(|line| line.contains("use.schema.id")).count(), warnings, "{log:?}");
+    }
+}

@@ -255,6 +255,19 @@ fn part_of_a_request_that_would_have_no_effect_is_refused() {
     let both = |text: &str| json!({ "value_schema": text, "value_schema_id": 1, "records": records });
     it.ok("POST /topics/t", both(&AVRO.replace(',', ", ")));
     it.fails("POST /topics/t", both(&AVRO.replace("long", "string")), 42205);
+
+    let text = r#"["null","Empty"]"#;
+    let references = json!([{ "name": "Empty", "subject": "empty", "version": 1 }]);
+    it.registry(
+        "POST /subjects/empty/versions",
+        &json!({ "schema": r#"{"type":"record","name":"Empty","fields":[]}"# }),
+    );
+    let id =
+        &it.registry("POST /subjects/t-key/versions", &json!({ "schema": text, "references": references })).1["id"];
+    it.ok(
+        "POST /topics/t",
+        json!({ "key_schema": text, "key_schema_id": id, "records": [{ "key": { "Empty": {} } }] }),
+    );
 }
 
 #[test]

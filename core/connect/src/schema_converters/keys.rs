@@ -57,7 +57,8 @@ const AVRO: [Key; 7] = [
     SINGLETONS,
 ];
 
-const PROTOBUF: [Key; 11] = [
+const PROTOBUF: [Key; 12] = [
+    flag("tidelog.keep.former.schema", "true", "Whether to use a registered schema without logical types and nulls."),
     flag("connect.meta.data", "true", "Whether new schemas keep logical types and nulls, and sinks read those types."),
     flag("enhanced.protobuf.schema.support", "false", "Whether the names of Connect's schemas have the package."),
     flag("int.for.enums", "false", "Whether enums are read as numbers."),
@@ -106,20 +107,17 @@ const IGNORED: [&str; 21] = [
 ];
 
 /// Settings that would change records or where requests go, each with the end of the only value that is supported.
-pub(super) const FIXED: [(&str, &str); 15] = [
+pub(super) const FIXED: [(&str, &str); 12] = [
     ("context.name.strategy", "NullContextNameStrategy"),
     ("key.schema.id.deserializer", "SchemaIdDeserializer"),
     ("key.schema.id.serializer", "PrefixSchemaIdSerializer"),
     ("preserve.additional.properties", "false"),
-    ("propagate.schema.tags", "false"),
     ("proxy.host", ""),
-    ("rule.actions", ""),
     ("rule.executors", ""),
     ("schema.backup.enabled", "false"),
     ("schema.registry.proxy.host", ""),
     ("use.latest.with.metadata", ""),
     ("use.schema.guid", ""),
-    ("validation.rules.execution", "DISABLED"),
     ("value.schema.id.deserializer", "SchemaIdDeserializer"),
     ("value.schema.id.serializer", "PrefixSchemaIdSerializer"),
 ];

@@ -66,7 +66,9 @@ impl SchemaConverter {
     ) -> Result<(), ConvertError> {
         let writer = self.writers.get(&self.format, topic, datum)?;
         if let Some(former) = &writer.former {
-            match self.link.probe(former, now) {
+            // After a stale refusal, keys would get other bytes, and so move to other partitions.
+            let is_key = self.format.part == Part::Key;
+            match if is_key { self.link.get(former, now) } else { self.link.probe(former, now) } {
                 Ok(_) => writer.query = former.clone(),
                 Err(ConvertError::Waiting) => return Err(ConvertError::Waiting),
                 Err(ConvertError::Invalid(_)) => {}

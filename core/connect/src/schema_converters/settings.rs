@@ -333,7 +333,7 @@ fn protobuf_options(settings: &Reader<'_>, shared: avro::Options) -> ProtobufOpt
         labels_plain_optionals: !shared.omits_metadata
             && !settings.is_set("optional.for.nullables")
             && !settings.flag("wrapper.for.nullables"),
-        prefers_former_schemas: !settings.is_set("connect.meta.data"),
+        prefers_former_schemas: settings.flag("tidelog.keep.former.schema"),
     }
 }
 

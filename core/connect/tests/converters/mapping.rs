@@ -133,6 +133,9 @@ fn every_declared_json_property_arrives() {
     ] {
         assert_eq!(kept(&schema, &value), value, "{schema}");
     }
+    let patterns = json!({ "^i": { "type": "integer" }, "^n": { "type": "number" }, "^s": text });
+    let mixed = json!({ "zip": "1", "i": 4, "n": 4.5, "s": "q" });
+    assert_eq!(kept(&json!({ "properties": { "zip": text }, "patternProperties": patterns }), &mixed), mixed);
     let list = |items: &Json| json!({ "type": "array", "items": items });
     let parcels = json!([value["to"]]);
     assert_eq!(kept(&json!({ "allOf": [list(&address), { "items": zip }] }), &parcels), parcels);

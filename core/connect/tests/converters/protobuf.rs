@@ -98,7 +98,8 @@ fn writer_stays_with_a_schema_without_metadata_unless_it_is_configured() {
     for (setting, stays) in [
         (("auto.register.schemas", "true"), true),
         (("auto.register.schemas", "false"), true),
-        (("connect.meta.data", "true"), false),
+        (("connect.meta.data", "true"), true),
+        (("tidelog.keep.former.schema", "false"), false),
     ] {
         let mut fixture = Fixture::new("Protobuf", &[setting]);
         fixture.register(SchemaType::Protobuf, former.last_text());

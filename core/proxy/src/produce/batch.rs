@@ -273,7 +273,7 @@ fn attach_schema(
     schemas.push(match id {
         0 => choice(Source::Text(text)),
         _ if text.is_empty() => choice(Source::Id(id)),
-        _ => choice(Source::Id(id)).with_text(&text)?,
+        _ => choice(Source::Id(id)).with_text(&text),
     });
     Ok(index)
 }

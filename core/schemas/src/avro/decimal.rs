@@ -52,6 +52,10 @@ impl Decimal {
         Ok(bytes)
     }
 
+    fn is_exceeded_by(self, bytes: &[u8]) -> bool {
+        self.precision <= DIGITS_MAX && !bytes.is_empty() && self.to_number(bytes).is_none()
+    }
+
     fn holds(self, unscaled: i128) -> bool {
         unscaled.unsigned_abs() < 10_u128.pow(self.precision.min(DIGITS_MAX))
     }
@@ -65,8 +69,16 @@ pub(super) fn from_json(annotated: &Type, value: &Value, is_plain: bool) -> Resu
         Value::Int(_) | Value::Number(_) => decimal().map(|it| it.to_bytes(&value.to_string())).transpose(),
         Value::String(text) => match decimal() {
             Some(decimal) if is_plain && is_number(text) => decimal.to_bytes(text).map(Some),
-            _ if is_ambiguous(annotated, text.as_bytes()) => {
-                Err(ValueError::new(format!("write the decimal {} as a number without quotes", excerpt(text))))
+            _ if is_ambiguous(annotated, text.as_bytes()) => Err(ValueError::new(format!(
+                "write the decimal \"{}\" as a JSON number, without quotes",
+                excerpt(text)
+            ))),
+            Some(decimal) if decimal.is_exceeded_by(&Vec::from_iter(text.chars().map(|it| it as u8))) => {
+                Err(ValueError::new(format!(
+                    "\"{}\" has more than {} digits: write a number, or one character for each byte and no base64",
+                    excerpt(text),
+                    decimal.precision
+                )))
             }
             _ => Ok(None),
         },
@@ -78,17 +90,15 @@ fn is_number(text: &str) -> bool {
     text.bytes().any(|it| it.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }
 
-/// Returns whether the bytes of a decimal spell an amount. One or two digits do not count, nor do three without a
-/// point, because Avro's own JSON has such strings for too many numbers.
+/// Returns whether the bytes of a decimal spell an amount. One or two characters do not count, because Avro's own
+/// JSON has such strings for too many numbers.
 pub(super) fn is_ambiguous(annotated: &Type, bytes: &[u8]) -> bool {
-    let is_long = bytes.len() > 3 || matches!(bytes, [_, b'.', _]);
     let is_amount = |byte: &u8| byte.is_ascii_digit() || b"+-.,$eE ".contains(byte);
     let logical = || annotated.attribute("logicalType").and_then(Value::as_str);
-    let is_excessive = |it: Decimal| it.precision <= DIGITS_MAX && it.to_number(bytes).is_none();
     bytes.iter().all(is_amount)
         && bytes.iter().any(u8::is_ascii_digit)
         && matches!(logical(), Some("decimal" | "big-decimal"))
-        && (is_long || Decimal::of(annotated).is_some_and(is_excessive))
+        && bytes.len() > 2
 }
 
 /// Prints `unscaled` divided by ten to the power of `scale`.

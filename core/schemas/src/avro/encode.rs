@@ -213,13 +213,8 @@ impl Encoder<'_> {
         let mut first_error = None;
         for (attempt, (index, value)) in candidates.into_iter().enumerate() {
             write_long(index as i64, self.out);
-            let result = match (schema.kind(branches[index]), value) {
-                (kind @ (Kind::Bytes | Kind::Fixed(..)), Value::String(_)) if attempt < wrapped => {
-                    self.scalar(kind, value)
-                }
-                (Kind::Bytes | Kind::Fixed(..), Value::String(_)) if !self.is_default => {
-                    self.bytes(branches[index], value, true)
-                }
+            let result = match schema.kind(branches[index]) {
+                Kind::Bytes | Kind::Fixed(..) => self.bytes(branches[index], value, attempt >= wrapped),
                 _ => self.value(branches[index], value, depth + 1),
             };
             let Err(error) = result else { return Ok(()) };

@@ -50,10 +50,14 @@ pub(super) fn message(
 }
 
 fn field(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let mut keys = BTreeSet::new();
     match (field.kind(), value) {
         (Kind::Message(entry), Value::Map(entries)) if field.is_map() => entries.iter().try_for_each(|(key, value)| {
             let mut bytes = Vec::new();
             tagged(&Field::Own(entry.map_entry_key_field()), key, depth + 1, &mut bytes)?;
+            if !keys.insert(bytes.clone()) {
+                return Err(ValueError::new(format!("the map has the key {} twice", excerpt(key))));
+            }
             tagged(&Field::Own(entry.map_entry_value_field()), value, depth + 1, &mut bytes)?;
             write_tag(field, WireType::LengthDelimited, out);
             write_bytes(&bytes, out);

@@ -90,7 +90,7 @@ pub fn to_json(message: &MessageDescriptor, value: &Value) -> Result<Value, Valu
 /// Returns the value that [encodes](super::MessageType::encode) the JSON of a message, and adds its work to `steps`.
 /// Only the encoding checks the types and ranges of single values.
 pub fn from_json(message: &MessageDescriptor, json: &Value, steps: &mut usize) -> Result<Value, ValueError> {
-    let mut parser = Parser { budget: Budget::new(STEPS_MAX) };
+    let mut parser = Parser { budget: Budget::new(STEPS_MAX), depth: 0 };
     let value = parser.message(message, json);
     *steps += STEPS_MAX - parser.budget.left();
     value
@@ -212,10 +212,22 @@ impl Printer {
 
 struct Parser {
     budget: Budget,
+    /// The JSON does not bound it, because a schema may define a wrapper type that wraps itself.
+    depth: usize,
 }
 
 impl Parser {
     fn message(&mut self, message: &MessageDescriptor, json: &Value) -> Result<Value, ValueError> {
+        if self.depth > VALUE_DEPTH_MAX {
+            return Err(ValueError::too_deep());
+        }
+        self.depth += 1;
+        let value = self.content(message, json);
+        self.depth -= 1;
+        value
+    }
+
+    fn content(&mut self, message: &MessageDescriptor, json: &Value) -> Result<Value, ValueError> {
         if !self.budget.spend(message.fields().map(|field| 1 + name_steps(field.name())).sum()) {
             return Err(ValueError::too_large());
         }

@@ -102,7 +102,7 @@ impl Decoder {
                     found.schema.check_rules(Usage::Read)?;
                     shape_of(&found.schema, &self.format, None).ok()
                 }
-                Lookup::Refused(_) => None,
+                Lookup::Refused(_) => return Ok(self.json(frame.payload(), row)?),
                 Lookup::Pending => return Err(CodecError::Pending),
             };
             if self.json_shapes.len() == WRITERS_MAX {

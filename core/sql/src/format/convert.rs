@@ -211,9 +211,11 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape) -> Result<Datum,
             write_object(values, fields, members)?
         }
         (Value::Struct(values), SqlType::Struct(fields), Shape::Union(members)) => {
-            let Some((value, field)) = values.iter().zip(fields).find(|(value, _)| !value.is_null()) else {
-                return Ok(Datum::Null);
-            };
+            let mut given = values.iter().zip(fields).filter(|(value, _)| !value.is_null());
+            let Some((value, field)) = given.next() else { return Ok(Datum::Null) };
+            if let Some((_, other)) = given.next() {
+                return Err(DataError::new(format!("a union has one value, not {} and {}", field.name, other.name)));
+            }
             let member = &members[member_of(members, field).ok_or_else(|| unknown(field))?];
             Datum::Branch(member.index.unwrap_or(0), Box::new(write(value, &field.ty, &member.shape)?))
         }
@@ -250,6 +252,10 @@ pub(super) fn time_text(value: &Value, ty: &SqlType) -> String {
 /// SQL's keys are strings, and those of a schema may be numbers.
 fn write_key(key: &Value, shape: &Shape) -> Result<Datum, DataError> {
     let ty = shape.sql_type(true)?;
+    // A cast takes any other text for false.
+    if ty == SqlType::Boolean && !["true", "false"].iter().any(|it| key.as_str().eq_ignore_ascii_case(it)) {
+        return Err(cast::not_a(key.as_str(), &ty));
+    }
     write(&cast::cast(key, &SqlType::String, &ty)?, &ty, shape)
 }
 

@@ -132,8 +132,22 @@ impl Walk<'_> {
         for (name, json) in given.iter().filter(|(name, _)| !object.positions.contains_key(name)) {
             self.budget.charge(siblings.len())?;
             let listed = |it: &Object| Some(it.properties[*it.positions.get(name)?].part);
-            let mut candidates = objects(&self.types.layout, siblings).filter_map(listed).chain(object.others);
-            if let Some(id) = candidates.find(|id| has_kind(&self.types.layout.parts[*id].form, json)) {
+            let layout = &self.types.layout;
+            let fits = |id: &PartId| has_kind(&layout.parts[*id].form, json);
+            // Patterns with different types. Two of them may declare different members of an object or an array.
+            let branches = match object.others.map(|id| &layout.parts[id].form) {
+                Some(Form::Either(all)) => &all[..],
+                _ => &[],
+            };
+            self.budget.charge(branches.len())?;
+            let is_scalar = !matches!(json, Json::Object(_) | Json::Array(_));
+            let would_round =
+                |id: &PartId| matches!((&layout.parts[*id].form, json), (Form::Scalar("integer"), Json::Number(_)));
+            let mut fitting = branches.iter().copied().filter(|id| fits(id) && !would_round(id));
+            let first = fitting.next();
+            let branch = if is_scalar || fitting.next().is_none() { first } else { None };
+            if let Some(id) = objects(layout, siblings).filter_map(listed).chain(branch).chain(object.others).find(fits)
+            {
                 self.descend(Step::Other(Name::clone(name), id), id, json, &[], extent)?;
             }
         }
