@@ -173,11 +173,13 @@ fn schema_that_a_result_names_by_its_id_is_registered_under_its_subject() {
 
 #[test]
 fn json_object_inside_itself_is_a_string_that_is_written_as_json() {
-    let text = r##"{"properties":{"next":{"$ref":"#"}}}"##;
     let script =
         r#"CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON_SR'); INSERT INTO s VALUES ('{"next":{}}')"#;
-    let Ok(Action::Insert(inserted)) = server_with(SchemaType::Json, text).execute(script) else { panic!("no row") };
-    assert_eq!(&inserted.value.unwrap()[5..], br#"{"next":{"next":{}}}"#);
+    for next in [r##"{"$ref":"#"}"##, r##"{"oneOf":[{"type":"null"},{"$ref":"#"}]}"##] {
+        let mut server = server_with(SchemaType::Json, &format!(r#"{{"properties":{{"next":{next}}}}}"#));
+        let Ok(Action::Insert(inserted)) = server.execute(script) else { panic!("no row for {next}") };
+        assert_eq!(&inserted.value.unwrap()[5..], br#"{"next":{"next":{}}}"#);
+    }
 }
 
 #[test]

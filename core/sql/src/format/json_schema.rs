@@ -27,10 +27,15 @@ fn text<'a>(node: &'a Node, key: &str) -> &'a str {
 fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shape {
     let Part { form, keywords, .. } = &layout.parts[id];
     let string = || Shape::Plain(SqlType::String);
-    if matches!(form, Form::Object(_)) && !unrolls && budget.encloses(&id.to_string()) {
+    // A nullable or annotated reference to an object is another part, with the same parts as its properties.
+    let name = match form {
+        Form::Object(object) if !unrolls => format!("{:?}", Vec::from_iter(object.properties.iter().map(|it| it.part))),
+        _ => id.to_string(),
+    };
+    if matches!(form, Form::Object(_)) && !unrolls && budget.encloses(&name) {
         return Shape::Json { has_arrays: false };
     }
-    budget.enter(&id.to_string(), |budget| match form {
+    budget.enter(&name, |budget| match form {
         Form::Scalar(name) => match scalar(name, keywords) {
             SqlType::Decimal(precision, scale) if *name == "string" => Shape::Decimal(precision, scale, None),
             ty => Shape::Plain(ty),
