@@ -4,6 +4,7 @@
 //! at a time, because parsing takes many times the memory of a text.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
 use tidelog_protocol::time::Instant;
 
@@ -40,6 +41,10 @@ pub struct FinishedJob {
     request: u64,
     parser: Parser,
 }
+
+/// Its parser is only a cache of whole schemas.
+impl UnwindSafe for FinishedJob {}
+impl RefUnwindSafe for FinishedJob {}
 
 impl Job {
     /// Computes. The host must pass the result to the registry, as [`Input::Finished`](crate::Input::Finished).

@@ -1,6 +1,7 @@
 //! The parsing of a registry's response, which the host of a client may run on another thread.
 
 use std::cmp::Ordering;
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use super::Registered;
@@ -57,3 +58,6 @@ impl PartialEq for Parsing {
 }
 
 impl Eq for Parsing {}
+
+/// A panic while parsing leaves the result unset.
+impl RefUnwindSafe for Parsing {}
