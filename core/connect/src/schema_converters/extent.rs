@@ -46,7 +46,7 @@ impl Extent {
     }
 }
 
-/// What was derived for the last record's extent.
+/// The result that was derived for the last record's extent.
 #[derive(Debug)]
 pub(super) struct Latest<T>(Option<(Extent, T)>);
 

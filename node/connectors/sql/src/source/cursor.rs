@@ -205,7 +205,7 @@ fn find_qualified(settings: &Settings, dialect: Dialect, columns: &[Column], nam
     let (Some(table), Some(query)) = (parts.next(), &settings.query) else { return namesake };
     let names = Query::new(query, dialect).result_names(table, column);
     let found: Vec<usize> = names.iter().filter_map(|name| find_column(columns, name)).collect();
-    // `*` cannot be told from a table that lacks the column, so it counts only if no item renames the column.
+    // `*` may stand for a table that lacks the column, so it counts only if no item renames the column.
     if let Some(index) = found.iter().find(|index| Some(**index) != namesake).or(found.first()) {
         return Some(*index);
     }
