@@ -238,6 +238,7 @@ macro_rules! description {
             epoch: Some($group.group_epoch),
             coordinator: -1,
             members: members.collect(),
+            member_metadata: Vec::new(),
         };
         Outcome::GroupDescription { description }
     }};
@@ -256,6 +257,8 @@ fn share_group(group: &DescribedShareGroup) -> Outcome {
 fn classic_group(group: &str, body: &ResponseBody) -> AdminReply {
     match groups::interpret(&GroupRequest::Describe { group: group.to_owned() }, body) {
         AdminReply::Done(Outcome::Group { state, kind, protocol, coordinator, members }) => {
+            let described = if let ResponseBody::DescribeGroups(response) = body { &response.groups[..] } else { &[] };
+            let described = described.iter().flat_map(|group| &group.members);
             let description = GroupDescription {
                 group_type: GroupType::Classic,
                 protocol_type: kind,
@@ -264,6 +267,7 @@ fn classic_group(group: &str, body: &ResponseBody) -> AdminReply {
                 epoch: None,
                 coordinator,
                 members,
+                member_metadata: described.map(|member| member.member_metadata.clone()).collect(),
             };
             AdminReply::Done(Outcome::GroupDescription { description })
         }

@@ -41,4 +41,6 @@ pub mod registry_client;
 #[cfg(not(madsim))]
 pub mod rest;
 #[cfg(not(madsim))]
+pub mod state_topics;
+#[cfg(not(madsim))]
 pub mod web;

@@ -88,6 +88,8 @@ pub struct GroupDescription {
     pub coordinator: i32,
     /// The members, with their current assignments. The members of a share group can have the same partitions.
     pub members: Vec<GroupMember>,
+    /// What each member of a classic group has sent when it joined. During a rebalance, each item is empty.
+    pub member_metadata: Vec<bytes::Bytes>,
 }
 
 /// The progress of a share group in one partition.

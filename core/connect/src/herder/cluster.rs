@@ -38,8 +38,9 @@ impl Cluster {
     pub(super) fn new(config: &ClusterConfig, worker: &str, connectors: &Connectors) -> Self {
         let mut links = Links::new(connectors.client());
         let classes = connectors.config().registry().classes().map(str::to_owned).collect();
-        let own =
-            Member { id: String::new(), worker: worker.to_owned(), classes, exactly_once: config.is_exactly_once };
+        let topics = [&config.configs, &config.offsets, &config.statuses].map(|topic| topic.name.clone()).into();
+        let exactly_once = config.is_exactly_once;
+        let own = Member { id: String::new(), worker: worker.to_owned(), classes, exactly_once, topics };
         let (store, marker) = config_store::open(config, worker, connectors.client(), &mut links);
         Self {
             config: config.clone(),

@@ -35,6 +35,8 @@ pub(super) struct Member {
     pub(super) worker: String,
     pub(super) classes: BTreeSet<String>,
     pub(super) exactly_once: bool,
+    /// The internal topics, which the command line and the console refuse to delete while the worker runs.
+    pub(super) topics: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
