@@ -40,6 +40,14 @@ pub enum SharedResponse {
     Failed(String),
 }
 
+/// Ends the message about an internal topic whose records are gone.
+pub(crate) const RESTORE_HINT: &str = "restore its contents, then restart the workers";
+
+/// Returns whether the reason for a failure is that an internal topic was deleted or truncated, so waiting is useless.
+pub fn is_topic_loss(why: &str) -> bool {
+    why.ends_with(RESTORE_HINT)
+}
+
 /// A worker's view of its cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SharedState {

@@ -166,6 +166,9 @@ impl Worker {
         let id = request.0;
         match (rest::probe(&request.1), &mut self.mode) {
             (Some(Probe::ServerInfo), _) => self.offset_admin.cluster_id.submit(now, id),
+            (Some(Probe::Health), Mode::Distributed(herder)) if herder.loss().is_some() => {
+                out.extend(herder.loss().map(|loss| WorkerEffect::Answer { id, answer: rest::unhealthy(loss) }));
+            }
             (Some(Probe::Health), mode) => {
                 let obstacle = if let Mode::Distributed(herder) = mode { herder.startup_obstacle() } else { None };
                 out.push(WorkerEffect::Answer { id, answer: rest::health(obstacle) });

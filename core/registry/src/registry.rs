@@ -30,6 +30,7 @@ const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How many bytes of schemas a write compares by itself. Concurrent registrations under one subject must each be
 /// compared with the one before, and would otherwise need a write each.
 const WRITE_WORK_BYTES_MAX: usize = 128 * 1024;
+const RESCUE: &str = "before you restart the registry, save the schemas in its memory with `tidelog schema copy`";
 
 /// The settings of a registry.
 #[derive(Clone, Debug)]
@@ -105,6 +106,8 @@ pub struct Status {
     pub is_loaded: bool,
     /// Whether a problem with the topic keeps it from writing until it is restarted.
     pub is_read_only: bool,
+    /// Whether that problem is that the topic was deleted or truncated, so that only its memory has the schemas.
+    pub has_lost_topic: bool,
     /// The number of subjects, including the soft-deleted ones.
     pub subjects: usize,
     /// The number of ids.
@@ -142,6 +145,7 @@ pub struct Registry {
     writing: Vec<Decided>,
     /// The reason that the registry does not write any more, with the remedy.
     read_only: Option<String>,
+    was_deleted: bool,
     status: Status,
 }
 
@@ -172,6 +176,7 @@ impl Registry {
             queued: VecDeque::new(),
             writing: Vec::new(),
             read_only: None,
+            was_deleted: false,
             status: Status::default(),
         }
     }
@@ -180,7 +185,10 @@ impl Registry {
     pub fn status(&self) -> Status {
         let (subjects, schemas) = self.state.counts();
         let is_read_only = self.read_only.is_some();
-        Status { subjects, schemas, is_read_only, skipped_records: self.replay.skipped, ..self.status }
+        let table = &self.store.table;
+        let has_lost_topic =
+            table.is_deleted() || matches!(table.error(), Some(TableError::Recreated | TableError::Truncated));
+        Status { subjects, schemas, is_read_only, has_lost_topic, skipped_records: self.replay.skipped, ..self.status }
     }
 
     /// Handles an input, and appends the effects.
@@ -268,7 +276,7 @@ impl Registry {
         if let Some(written) = self.store.drive(now, &|_, offset| self.replay.has_marker(&self.writer, offset), out) {
             self.finish_write(&written, out);
         }
-        let is_stopped = self.store.table.error().is_some();
+        let is_stopped = self.is_stopped();
         while self.reading.front().is_some_and(|(_, ticket)| is_stopped || self.store.table.has_reached(*ticket)) {
             let (request, _) = self.reading.pop_front().expect("the queue is not empty");
             self.serve(request, out);
@@ -285,6 +293,11 @@ impl Registry {
         self.store.read(now, out);
     }
 
+    /// Returns whether the table cannot follow the topic.
+    fn is_stopped(&self) -> bool {
+        self.store.table.error().is_some() || self.store.table.is_deleted()
+    }
+
     fn report_changes(&mut self, out: &mut Vec<Effect>) {
         let topic = &self.settings.topic;
         if !self.status.is_loaded && self.store.table.is_loaded() {
@@ -294,11 +307,17 @@ impl Registry {
                 self.state.counts().1
             )));
         }
+        let is_deleted = self.store.table.is_deleted();
+        if std::mem::replace(&mut self.was_deleted, is_deleted) != is_deleted {
+            self.read_only = None;
+        }
         if self.read_only.is_some() {
             return;
         }
         let why = if let Some(error) = self.store.table.error() {
             format!("topic {topic} {error}: {}", remedy(error, topic))
+        } else if is_deleted {
+            format!("topic {topic} was deleted: {RESCUE}")
         } else if self.replay.has_redpanda_keys {
             format!("topic {topic} was written by Redpanda's registry: use `tidelog schema copy` and a new topic")
         } else if let Some(offset) = self.replay.foreign_offset {
@@ -321,7 +340,7 @@ impl Registry {
         // `tidelog schema copy` rescues the state in memory, and must learn which subjects have no settings.
         let is_unset = || response.has_code(code::CONFIG_NOT_FOUND) || response.has_code(code::MODE_NOT_FOUND);
         let is_missing = || response.status == 404 && !is_unset();
-        let is_unsure = self.store.table.error().is_some() && (is_missing() || !self.status.is_loaded);
+        let is_unsure = self.is_stopped() && (is_missing() || !self.status.is_loaded);
         match &self.read_only {
             Some(why) if is_unsure || !edits.is_empty() => {
                 let message = format!("The schema registry cannot use its topic, because {why}.");
@@ -426,9 +445,7 @@ fn remedy(error: &TableError, topic: &str) -> String {
             "retention would delete schemas, so run `tidelog topic alter {topic} --config cleanup.policy=compact` and \
              restart the registry"
         ),
-        TableError::Recreated | TableError::Truncated => {
-            "before you restart the registry, save the schemas in its memory with `tidelog schema copy`".to_owned()
-        }
+        TableError::Recreated | TableError::Truncated => RESCUE.to_owned(),
         _ => "name another topic in kafkastore.topic".to_owned(),
     }
 }

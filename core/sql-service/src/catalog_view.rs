@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_connect::shared::{SharedRequest, SharedResponse, SharedWrite};
+use tidelog_connect::shared::{SharedRequest, SharedResponse, SharedWrite, is_topic_loss};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_sql_connect::Cluster;
 
@@ -19,6 +19,8 @@ pub(crate) struct CatalogView {
     pub(crate) problem: Option<String>,
     /// The id of the last read that has succeeded.
     current_as_of: u64,
+    /// The id of the last read that has found a topic of the service deleted.
+    pub(crate) lost_as_of: u64,
     last_id: u64,
     reading: Option<u64>,
     retry_at: Instant,
@@ -36,6 +38,7 @@ impl CatalogView {
             cluster,
             problem: Some("the server has not read it yet".to_owned()),
             current_as_of: 0,
+            lost_as_of: 0,
             last_id: 0,
             reading: None,
             retry_at: Instant::default(),
@@ -107,6 +110,9 @@ impl CatalogView {
         match self.problem {
             None => self.current_as_of = id,
             Some(_) => self.retry_at = now + RETRY_DELAY,
+        }
+        if self.problem.as_deref().is_some_and(is_topic_loss) {
+            self.lost_as_of = id;
         }
         ready.append(&mut self.readers);
     }

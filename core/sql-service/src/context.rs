@@ -194,7 +194,7 @@ impl Context<'_> {
         if view.has_reached(self.job.number, ticket) {
             return Poll::Ready(Ok(()));
         }
-        if !self.has_reached(deadline) {
+        if view.lost_as_of < ticket && !self.has_reached(deadline) {
             return Poll::Pending;
         }
         let why = self.shared.view.problem.as_deref().unwrap_or("the worker has not responded");

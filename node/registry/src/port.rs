@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_registry::{BODY_BYTES_MAX, CONTENT_TYPE, Call, Response as Reply};
+use tidelog_registry::{BODY_BYTES_MAX, CONTENT_TYPE, Call, Response as Reply, Status};
 use tidelog_service::caller::{Action, LoginError};
 use tidelog_service::debug;
 use tidelog_service::host::run_blocking;
@@ -46,7 +46,11 @@ impl Port {
     }
 
     async fn respond(self: Arc<Self>, mut request: Request) -> Response {
-        let readiness = || (!self.metrics.status().is_loaded).then_some("the registry has not read its topic yet");
+        let readiness = || match self.metrics.status() {
+            Status { has_lost_topic: true, .. } => Some("the registry's topic was deleted or truncated: see its log"),
+            Status { is_loaded: false, .. } => Some("the registry has not read its topic yet"),
+            _ => None,
+        };
         if let Some(response) = rest::probe(&request, readiness, || self.metrics.text()) {
             return response;
         }

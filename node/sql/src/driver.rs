@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tidelog_client as client;
+use tidelog_connect::shared::SharedResponse;
 use tidelog_service::caller::{Access, Action};
 use tidelog_service::client::{Connections, Security};
 use tidelog_service::clock::Clock;
@@ -44,6 +45,7 @@ pub(crate) struct Resources {
     pub(crate) access: Access,
     pub(crate) state_dir: StateDir,
     pub(crate) worker: SharedHandle,
+    pub(crate) worker_failure: Arc<OnceLock<String>>,
     /// Passes the catalog on to the persistent queries.
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     pub(crate) neighbors: Arc<Clients>,
@@ -152,6 +154,9 @@ impl<'a> Driver<'a> {
             Effect::WakeAt(_) => {}
             Effect::Net(login, effect) => self.execute_net(login, effect),
             Effect::Worker(id, request) => {
+                if let Some(why) = self.resources.worker_failure.get() {
+                    return drop(self.results.0.send(Input::Worker(id, SharedResponse::Failed(why.clone()))));
+                }
                 let worker = self.resources.worker.clone();
                 let results = self.results.0.clone();
                 tokio::spawn(async move { results.send(Input::Worker(id, worker.request(request).await)).is_ok() });

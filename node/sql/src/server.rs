@@ -111,6 +111,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
 
     let metrics = Metrics::new(METRICS);
     let own_metrics = metrics.clone();
+    let worker_failure = Arc::clone(&worker.cause);
     let port_failed = endpoint.spawn("sql", FILE_SHARES, move |listener, gate| async move {
         if is_beside_broker {
             worker::lower_priority();
@@ -127,6 +128,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
             access,
             state_dir,
             worker: shared,
+            worker_failure,
             catalog,
             neighbors,
             metrics: own_metrics,

@@ -1,6 +1,7 @@
 //! Runs the Connect worker that stores the catalog and schedules the persistent queries.
 
 use std::io;
+use std::sync::{Arc, OnceLock};
 
 use tidelog_service::error;
 use tidelog_worker::connect::Prepared;
@@ -19,6 +20,8 @@ pub(crate) fn lower_priority() {
 
 /// A handle to the worker. Dropping it stops the worker.
 pub(crate) struct Worker {
+    /// Why the worker has stopped by itself.
+    pub(crate) cause: Arc<OnceLock<String>>,
     stop: oneshot::Sender<()>,
     ended: oneshot::Receiver<Result<(), String>>,
 }
@@ -27,6 +30,8 @@ impl Worker {
     pub(crate) fn start(prepared: Prepared, is_beside_broker: bool) -> io::Result<Self> {
         let (stop, stop_requested) = oneshot::channel();
         let (report, ended) = oneshot::channel();
+        let cause = Arc::new(OnceLock::new());
+        let own_cause = Arc::clone(&cause);
         std::thread::Builder::new().name("sql-worker".to_owned()).spawn(move || {
             if is_beside_broker {
                 lower_priority();
@@ -37,14 +42,15 @@ impl Worker {
                 runtime.shutdown_background();
                 result
             });
-            if let Err(why) = &result
-                && is_beside_broker
-            {
-                error!("the SQL server has stopped its queries: {why}");
+            if let Err(why) = &result {
+                own_cause.get_or_init(|| why.clone());
+                if is_beside_broker {
+                    error!("the SQL server has stopped its queries: {why}");
+                }
             }
             let _ = report.send(result);
         })?;
-        Ok(Self { stop, ended })
+        Ok(Self { cause, stop, ended })
     }
 
     /// Waits until the worker stops by itself, and returns why. Cancel safe.

@@ -10,8 +10,8 @@
 //! - Once it has reached a [`Ticket`], it reflects every record that was below that [`End`] when the ticket was issued.
 //! - Compaction does not change what it shows. A reader that has not reached the end for half of `delete.retention.ms`
 //!   may have missed tombstones, and reads the topic again.
-//! - It creates a missing topic, but not one that disappears later. If the topic is truncated, recreated or not
-//!   compacted, the table stops with a [`TableError`] and keeps its contents.
+//! - It creates a missing topic, but not one that disappears later, which it [reports](Table::is_deleted). If the
+//!   topic is truncated, recreated or not compacted, the table stops with a [`TableError`] and keeps its contents.
 //!
 //! # Guarantees of a store
 //!

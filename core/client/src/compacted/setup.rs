@@ -1,4 +1,4 @@
-//! Creates a table's topic if it is missing, checks its settings, and notices when it is replaced.
+//! Creates a table's topic if it is missing, checks its settings, and notices when it is deleted or replaced.
 
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
@@ -7,9 +7,11 @@ use tidelog_protocol::time::{Duration, Instant};
 use super::notice::{Notice, Notices, Problem, RETRY};
 use super::topic::{TableError, TopicSpec};
 use crate::link::Link;
-use crate::{CallId, ConfigEntry, Failure, Operation, Outcome, Topic};
+use crate::{CallId, Client, ConfigEntry, Failure, Operation, Outcome, Topic};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a topic must be absent from the metadata to count as deleted, unless its leader confirms that.
+const ABSENCE_MAX: Duration = Duration::from_secs(30);
 const DEFAULT_REPLICAS: i16 = 3;
 /// Kafka's default for `delete.retention.ms`.
 const DEFAULT_TOMBSTONE_RETENTION: u64 = 24 * 60 * 60 * 1_000;
@@ -33,6 +35,8 @@ pub(super) struct Setup {
     /// The topic's `delete.retention.ms`, once its configs have been checked.
     pub(super) tombstone_retention: Option<Duration>,
     pub(super) problem: Problem,
+    absent_since: Option<Instant>,
+    pub(super) is_deleted: bool,
 }
 
 impl Setup {
@@ -47,6 +51,8 @@ impl Setup {
             partitions: 0,
             tombstone_retention: None,
             problem: Problem::default(),
+            absent_since: None,
+            is_deleted: false,
         }
     }
 
@@ -127,6 +133,20 @@ impl Setup {
                 self.next_at = now + RETRY;
             }
         }
+        Ok(())
+    }
+
+    /// Looks for a deletion in the metadata of a client that has read the topic. A failing fetch refreshes that.
+    pub(super) fn watch(&mut self, now: Instant, client: &Client) -> Result<(), TableError> {
+        let name = &self.topic.name;
+        if client.metadata.topic_error(name) != ErrorCode::UnknownTopicOrPartition {
+            (self.absent_since, self.is_deleted) = (None, false);
+            return client.metadata.topic_id(name).map_or(Ok(()), |id| self.check_id(id));
+        }
+        // The metadata alone may be that of a broker which has not learned of the topic yet.
+        let since = *self.absent_since.get_or_insert(now);
+        let is_confirmed = client.consumer.retriable_errors().any(|it| it.error == ErrorCode::UnknownTopicId);
+        self.is_deleted |= is_confirmed || since + ABSENCE_MAX <= now;
         Ok(())
     }
 

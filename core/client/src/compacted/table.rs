@@ -193,6 +193,12 @@ impl Table {
         self.error.as_ref()
     }
 
+    /// Returns whether the topic has been deleted. The table keeps its contents. It stops with an
+    /// [error](Table::error) if the topic is created again, and continues if the brokers had only lost sight of it.
+    pub fn is_deleted(&self) -> bool {
+        self.setup.is_deleted && self.error.is_none()
+    }
+
     /// Gives the topic up because of its contents. `why` continues a sentence that starts with its name.
     pub fn reject(&mut self, why: &str) {
         self.fail(TableError::Contents(why.to_owned()));
@@ -216,6 +222,11 @@ impl Table {
             if let Err(error) = self.on_completed(now, call, result, out) {
                 return self.fail(error);
             }
+        }
+        if self.is_loaded
+            && let Err(error) = self.setup.watch(now, &self.link.client)
+        {
+            return self.fail(error);
         }
         self.setup.drive(now, &mut self.link);
         if self.partitions.len() < self.setup.partitions() {

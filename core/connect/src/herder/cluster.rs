@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     pub(super) committer: Committer,
     pub(super) statuses: Statuses,
     pub(super) members: Members,
+    /// The message about an internal topic that was deleted or truncated. The worker then accepts no changes.
+    pub(super) loss: Option<String>,
     pub(super) reached: Reached,
 }
 
@@ -53,6 +55,7 @@ impl Cluster {
             statuses: Statuses::new(&config.statuses, &mut links),
             members: Members::new(config, &own, &mut links),
             links,
+            loss: None,
             reached: Reached::new(),
         }
     }

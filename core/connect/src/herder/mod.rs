@@ -155,6 +155,11 @@ impl Herder {
         self.cluster.startup_obstacle()
     }
 
+    /// Returns a message if an internal topic was deleted or truncated.
+    pub(crate) fn loss(&self) -> Option<&str> {
+        self.cluster.loss.as_deref()
+    }
+
     pub(crate) fn on_net(&mut self, now: Now, input: &client::Input, out: &mut Vec<WorkerEffect>) {
         for link in self.cluster.links().chain([&mut self.leader.link]) {
             link.on_net(now, input, &mut |effect| out.push(WorkerEffect::Net(effect)));
@@ -268,6 +273,11 @@ impl Herder {
             }
         }
         let mut failure = cluster.tables().into_iter().find_map(tables::failure);
+        let loss = cluster.tables().into_iter().find_map(tables::loss);
+        if let (Some(loss), None, None) = (&loss, &cluster.loss, &failure) {
+            out.push(WorkerEffect::Warning(format!("no changes are accepted, because {loss}")));
+        }
+        cluster.loss = loss;
         if !self.is_started
             && failure.is_none()
             && !self.is_stopping

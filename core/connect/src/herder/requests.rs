@@ -55,6 +55,9 @@ impl Request {
     }
 
     fn deadline(&self, cluster: &Cluster) -> Instant {
+        if cluster.loss.is_some() {
+            return self.received_at;
+        }
         self.received_at
             + match (self.is_read(), cluster.members.has_joined()) {
                 (true, true) => STALE_AFTER,
@@ -93,9 +96,12 @@ impl Requests {
             }
             let obstacle = cluster.startup_obstacle().unwrap_or_else(|| cluster.store.obstacle());
             let seconds = REQUEST_TIMEOUT.as_millis() / 1_000;
-            let answer = match request.is_read() {
-                true => RestResponse::error(503, format!("the worker is still starting: {obstacle}")),
-                false => RestResponse::error(
+            let answer = match &cluster.loss {
+                Some(loss) => RestResponse::error(503, format!("the request {outcome}, because {loss}")),
+                None if request.is_read() => {
+                    RestResponse::error(503, format!("the worker is still starting: {obstacle}"))
+                }
+                None => RestResponse::error(
                     500,
                     format!("the request timed out after {seconds} seconds, and {outcome}: {obstacle}"),
                 ),

@@ -106,6 +106,10 @@ impl SharedRequests {
     pub(super) fn expire(&mut self, now: Instant, cluster: &Cluster, out: &mut Vec<WorkerEffect>) {
         let obstacle = || cluster.startup_obstacle().unwrap_or_else(|| cluster.store.obstacle());
         let mut retain = |pending: &Pending<SharedWrite>, outcome: &str| {
+            if let Some(loss) = &cluster.loss {
+                out.push(failure(pending.id, format!("the change {outcome}, because {loss}")));
+                return false;
+            }
             let is_waiting = now < pending.received_at + REQUEST_TIMEOUT;
             if !is_waiting {
                 out.push(failure(pending.id, format!("the change timed out, and {outcome}: {}", obstacle())));
@@ -116,7 +120,9 @@ impl SharedRequests {
         self.writing.take_if(|(pending, _)| !retain(pending, "may still be applied"));
         self.reads.retain(|read| {
             let has_joined = cluster.members.has_joined();
-            if has_joined && cluster.store.table.has_reached(read.request) {
+            if let Some(loss) = &cluster.loss {
+                out.push(failure(read.id, loss.clone()));
+            } else if has_joined && cluster.store.table.has_reached(read.request) {
                 self.answers.push((read.id, Answer::Current));
             } else if now < read_deadline(read, cluster) {
                 return true;

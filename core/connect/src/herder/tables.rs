@@ -7,6 +7,7 @@ use crate::api::WorkerEffect;
 use crate::client::IsolationLevel;
 use crate::client::compacted::{Notice, Table, TableError, TopicSpec};
 use crate::cluster_config::{GROUP_HEADER, InternalTopic};
+use crate::shared::RESTORE_HINT;
 
 pub(super) fn open(topic: &InternalTopic, level: IsolationLevel, links: &mut Links) -> Table {
     let InternalTopic { setting, name, group, partitions, replicas, configs } = topic.clone();
@@ -19,7 +20,7 @@ pub(super) fn open(topic: &InternalTopic, level: IsolationLevel, links: &mut Lin
 pub(super) fn failure(table: &Table) -> Option<String> {
     let error = table.error()?;
     let hint = match error {
-        TableError::Truncated | TableError::Recreated => ": restore its contents, then restart the workers",
+        TableError::Truncated | TableError::Recreated => return loss(table),
         TableError::NotCompacted(_) => {
             ", which would delete the workers' data: set cleanup.policy=compact, or use another topic"
         }
@@ -27,6 +28,16 @@ pub(super) fn failure(table: &Table) -> Option<String> {
         TableError::CannotCreate(_) | TableError::Contents(_) => "",
     };
     Some(format!("{} {error}{hint}", table.topic().label()))
+}
+
+/// Returns a message if the table's topic was deleted or truncated.
+pub(super) fn loss(table: &Table) -> Option<String> {
+    let what = match table.error() {
+        Some(error @ (TableError::Truncated | TableError::Recreated)) => error.to_string(),
+        None if table.is_deleted() => "was deleted".to_owned(),
+        _ => return None,
+    };
+    Some(format!("{} {what}: {RESTORE_HINT}", table.topic().label()))
 }
 
 impl From<Notice> for WorkerEffect {

@@ -9,7 +9,7 @@ mod offsets;
 mod plugins;
 mod show;
 
-pub(super) use show::health;
+pub(super) use show::{health, unhealthy};
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,6 +18,11 @@ pub(crate) fn health(obstacle: Option<String>) -> RestResponse {
     RestResponse::new(code, json!({ "status": status, "message": message }))
 }
 
+/// Returns the response to `GET /health` of a worker that has started, but cannot work.
+pub(crate) fn unhealthy(why: &str) -> RestResponse {
+    RestResponse::new(503, json!({ "status": "unhealthy", "message": format!("Worker accepts no changes: {why}") }))
+}
+
 fn kind(connector: &Connector) -> &'static str {
     if connector.is_sink() { "sink" } else { "source" }
 }
