@@ -7,7 +7,7 @@ use tidelog_registry_server::Reader;
 use tidelog_schemas::client::Response;
 use tidelog_service::http::Guard;
 use tidelog_service::info;
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
+use tidelog_service::registry_client::{LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 
 use super::connector::rest;
 use super::error::CommandError;
@@ -138,7 +138,10 @@ impl ConsoleArgs {
                 let http = RegistryHttp::new(url, &properties, RESPONSE_TIMEOUT);
                 Some(Registry::remote(http.map_err(|error| format!("--schema-registry-url: {error}"))?))
             }
-            None => local.schemas.clone().map(read_directly),
+            None => {
+                let registry = local.schemas.clone().zip(local.registry.clone()).map(local_registry);
+                registry.transpose().map_err(|error| error.to_string())?
+            }
         };
         let guard = Guard::new(Some(address), accounts, hosts);
         let settings = Settings {
@@ -158,6 +161,12 @@ impl ConsoleArgs {
         info!("the console is at {url}");
         Ok(Some(url))
     }
+}
+
+fn local_registry((reader, address): (Reader, LocalRegistry)) -> Result<Registry, SettingsError> {
+    let http = RegistryHttp::local(address, &ClientProperties::default())?;
+    let topic = reader.topic().to_owned();
+    Ok(read_directly(reader).with_port(http, topic))
 }
 
 fn read_directly(reader: Reader) -> Registry {

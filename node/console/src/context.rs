@@ -10,6 +10,7 @@ use tidelog_service::http::Guard;
 use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
+use super::records::window::Decoder;
 use super::schemas::Schemas;
 use super::sessions::{Session, Sessions};
 use super::worker::{Requester, Worker};
@@ -50,9 +51,15 @@ impl Cx {
         Requester { access: &self.console.access, caller: &self.caller, authorization: self.authorization.clone() }
     }
 
-    /// Returns the registry, unless the `format` parameter asks for the bytes of messages.
-    pub(super) fn decoder(&self) -> Option<Rc<Schemas>> {
-        if matches!(self.query.text("format"), "text" | "hex") { None } else { self.console.schemas.clone() }
+    /// Returns a decoder, unless the `format` parameter asks for the bytes of messages.
+    pub(super) fn decoder(&self) -> Option<Decoder> {
+        let wants_bytes = matches!(self.query.text("format"), "text" | "hex");
+        (!wants_bytes).then(|| Decoder { schemas: self.console.schemas.clone() })
+    }
+
+    /// Returns the topic of the schema registry in this process.
+    pub(super) fn registry_topic(&self) -> Option<&str> {
+        self.console.schemas.as_ref()?.local_topic()
     }
 
     pub(super) fn can_write(&self) -> bool {

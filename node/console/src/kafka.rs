@@ -106,6 +106,20 @@ impl Client<'_> {
         Ok(self.driver.insert(self.pool.connect()).request(call.into()).await?)
     }
 
+    /// Runs admin calls that change the cluster, concurrently.
+    pub(super) async fn write_all<T: Output>(
+        &mut self,
+        calls: impl IntoIterator<Item = Call<T>>,
+    ) -> Vec<Result<T, Failure>> {
+        let results = self.driver().request_all(calls, UNREACHABLE_MAX).await;
+        let unknown = || Err(Failure::Unknown { why: "a broker is unreachable".to_owned() });
+        results.into_iter().map(|result| result.unwrap_or_else(unknown)).collect()
+    }
+
+    pub(super) fn driver(&mut self) -> &mut Driver {
+        self.driver.get_or_insert_with(|| self.pool.connect())
+    }
+
     /// Runs calls that change nothing, concurrently.
     pub(super) async fn read_all<T: Output>(
         &mut self,

@@ -6,7 +6,7 @@ use super::context::Cx;
 use super::pages::security::{acls, quotas, users};
 use super::pages::{
     broker, cluster, connector_form, connectors, export, group, groups, message, messages, moves, partitions, produce,
-    reset, schemas, sql, topic_groups, topic_settings, topics, transactions,
+    reset, schema_changes, schemas, sql, topic_groups, topic_settings, topics, transactions,
 };
 use super::problem::Problem;
 use super::view::layout::{Reply, View};
@@ -54,6 +54,7 @@ async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
         "/topics/new" => topics::form(writable(cx)?),
         "/topic/produce" => produce::form(writable(cx)?),
         "/group/reset" => reset::form(writable(cx)?),
+        "/schemas/new" => schema_changes::form(writable(cx)?).await,
         "/connectors/new" => connectors::choose_class(writable(cx)?).await,
         "/connector/edit" => connector_form::show(writable(cx)?).await,
         _ => Err(Problem::not_found("The console has no page at this address.")),
@@ -71,6 +72,8 @@ async fn submit(cx: &Cx, path: &str) -> Result<Reply, Problem> {
         "/topic/produce" => produce::submit(cx).await,
         "/group" => group::delete(cx).await,
         "/group/reset" => reset::submit(cx).await,
+        "/schemas/new" => schema_changes::register(cx).await,
+        "/schema" => schema_changes::delete(cx).await,
         "/sql" => sql::submit(cx).await,
         "/sql/run" => sql::stream(cx),
         "/connector" => connectors::submit(cx).await,

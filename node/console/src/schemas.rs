@@ -1,4 +1,4 @@
-//! Reads the schema registry whose schemas the console shows, and decodes records with them.
+//! Reads and changes the schema registry whose schemas the console shows, and decodes records with them.
 //!
 //! A registry shows every schema to each of its users, so all sessions share one cache.
 
@@ -12,34 +12,62 @@ use tidelog_client::Consumed;
 use tidelog_schemas::client::{Client, Expiry, Miss, Part, Query, Registered, Response};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, SchemaType};
+use tidelog_service::caller::Action;
 use tidelog_service::http::StatusCode;
-use tidelog_service::registry_client::RegistryHttp;
+use tidelog_service::registry_client::{RegistryHttp, header};
 
 use super::problem::Problem;
+use super::records::window::Window;
+use super::worker::Requester;
 use crate::host::run_blocking;
 
 /// After a failure, schemas that are not in the cache are not requested for this long, so that a page waits only once.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(2);
+/// The error code of a registry that cannot use its topic.
+const STORE_ERROR: u32 = 50001;
 
 /// The response to a GET request.
 pub type PendingResponse = Pin<Box<dyn Future<Output = Result<Response, String>>>>;
 
-/// A way to send GET requests to a registry.
-pub struct Registry(Box<dyn Fn(String) -> PendingResponse + Send>);
+/// A way to send requests to a registry.
+pub struct Registry {
+    get: Box<dyn Fn(String) -> PendingResponse + Send>,
+    /// Changes go through the port, which checks the caller.
+    port: Option<Arc<RegistryHttp>>,
+    /// The topic, if the registry is in this process.
+    local_topic: Option<String>,
+}
+
+/// A request that changes a subject. `api` is its name in the audit log.
+pub(crate) struct Change<'a> {
+    pub(crate) api: &'static str,
+    pub(crate) subject: &'a str,
+    pub(crate) method: &'static str,
+    pub(crate) path: String,
+    pub(crate) body: String,
+}
 
 impl Registry {
     /// The registry at `--schema-registry-url`.
     pub fn remote(http: RegistryHttp) -> Self {
         let http = Arc::new(http);
-        Self::local(move |path| {
+        let port = Some(Arc::clone(&http));
+        let reader = Self::local(move |path| {
             let http = Arc::clone(&http);
             Box::pin(run_blocking(move || http.exchange("GET", &path, String::new(), None)))
-        })
+        });
+        Self { port, ..reader }
     }
 
     /// The registry in this process. `get` takes a path with its query.
     pub fn local(get: impl Fn(String) -> PendingResponse + Send + 'static) -> Self {
-        Self(Box::new(get))
+        Self { get: Box::new(get), port: None, local_topic: None }
+    }
+
+    /// Lets users change the registry in this process, with their own logins. `topic` is the registry's.
+    #[must_use]
+    pub fn with_port(self, http: RegistryHttp, topic: String) -> Self {
+        Self { port: Some(Arc::new(http)), local_topic: Some(topic), ..self }
     }
 }
 
@@ -57,6 +85,8 @@ pub(crate) enum Decoding {
     #[default]
     Raw,
     Decoded(Content),
+    /// A key's own text or JSON, and its window.
+    Windowed(String, Window),
     /// The schema does not exist, or the bytes do not match it.
     Invalid(String),
     /// The registry has given no answer.
@@ -89,7 +119,7 @@ impl Schemas {
 
     /// Returns the body of a successful response.
     pub(crate) async fn read(&self, path: String) -> Result<Json, Problem> {
-        let Response { status, body } = (self.registry.0)(path).await.map_err(unavailable)?;
+        let Response { status, body } = (self.registry.get)(path).await.map_err(unavailable)?;
         let Ok(body) = serde_json::from_slice::<Json>(&body) else {
             return Err(unavailable(format_args!("it returned HTTP {status} without JSON")));
         };
@@ -99,6 +129,56 @@ impl Schemas {
             404 => Err(Problem::not_found(format!("{message}."))),
             401 | 403 => Err(unavailable("it requires a login, so put one into --schema-registry-url")),
             _ => Err(unavailable(format_args!("it returned HTTP {status}: {message}"))),
+        }
+    }
+
+    pub(crate) fn local_topic(&self) -> Option<&str> {
+        self.registry.local_topic.as_deref()
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.local_topic().is_some()
+    }
+
+    /// Sends a change, and returns the body of a successful response.
+    ///
+    /// The registry in this process gets the user's `login`, checks the rights and audits the change. Another registry
+    /// gets the console's account, so the console audits the change.
+    pub(crate) async fn change(
+        &self,
+        Requester { access, caller, .. }: Requester<'_>,
+        login: Option<String>,
+        Change { api, subject, method, path, body }: Change<'_>,
+    ) -> Result<Json, Problem> {
+        let port = self.registry.port.clone().ok_or_else(|| unavailable("this console can only read it"))?;
+        let mut headers = Vec::new();
+        let mut audit = None;
+        if self.is_local() {
+            let own = access.forwarding_header(caller).into_iter().chain(login.map(|it| ("Authorization", it)));
+            headers.extend(own.map(|(name, value)| header(name, value)));
+        } else {
+            let resource = subject.to_owned();
+            let detail = format!("{method} {path}");
+            let action = Action { api, operation: "Write", resource_type: "Subject", resource, detail };
+            audit = Some(access.begin_change(caller.clone(), action));
+        }
+        let response = run_blocking(move || port.exchange_with(method, &path, &body, &headers)).await;
+        let Response { status, body } = response.map_err(|why| Problem::unknown_outcome(&why))?;
+        if let Some((audit, status)) = audit.zip(StatusCode::from_u16(status).ok()) {
+            audit.finish(status);
+        }
+        let body: Json = serde_json::from_slice(&body).unwrap_or_default();
+        let message = body["message"].as_str().map_or_else(|| format!("HTTP {status}"), str::to_owned);
+        let message = message.trim_end_matches('.');
+        match status {
+            200..300 if !body.is_null() => Ok(body),
+            401 | 403 => {
+                Err(Problem::new(StatusCode::FORBIDDEN, "Denied by the schema registry", format!("{message}.")))
+            }
+            404 => Err(Problem::not_found(format!("{message}."))),
+            400..500 => Err(Problem::invalid(format!("{message}."))),
+            _ if body["error_code"] == STORE_ERROR => Err(Problem::unavailable(format!("{message}."))),
+            _ => Err(Problem::unknown_outcome(message)),
         }
     }
 
@@ -122,7 +202,7 @@ impl Schemas {
             let own = request.clone();
             let response = match run_blocking(move || own.run_locally()).await {
                 Some(response) => Ok(response),
-                None => (self.registry.0)(request.path()).await,
+                None => (self.registry.get)(request.path()).await,
             };
             if let Err(outage) = self.client.borrow_mut().receive(&request, response, self.now_ms()) {
                 self.last_outage.replace(Some((Instant::now(), unavailable(&outage))));

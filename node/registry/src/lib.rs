@@ -48,7 +48,7 @@ pub fn start(plan: Plan) -> io::Result<(Running<Status>, Reader)> {
     let metrics = Metrics::new(METRICS);
     let own_metrics = metrics.clone();
     let (sender, requests) = mpsc::unbounded_channel();
-    let reader = Reader(sender.clone());
+    let reader = Reader { calls: sender.clone(), topic: settings.topic.clone() };
     let failed = endpoint.spawn("schema-registry", FILE_SHARES, |listener, gate| async move {
         let callers = callers::Callers::new(gate.access.clone(), callers, &settings);
         let port = Arc::new(port::Port::new(gate, callers, sender, own_metrics.clone()));

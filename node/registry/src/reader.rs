@@ -8,9 +8,17 @@ use crate::driver::Responder;
 
 /// A handle that can only read, which the registry allows all of its users. The holder logs its own users in.
 #[derive(Clone)]
-pub struct Reader(pub(crate) mpsc::UnboundedSender<(Call, Responder)>);
+pub struct Reader {
+    pub(crate) calls: mpsc::UnboundedSender<(Call, Responder)>,
+    pub(crate) topic: String,
+}
 
 impl Reader {
+    /// Returns the name of the registry's topic.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
     /// Returns the response to a GET request for a path with its query.
     pub async fn get(self, target: String) -> Response {
         let call = match Call::parse(&Request { method: "GET", target: &target, body: &[], accepts_new_members: false })
@@ -19,7 +27,7 @@ impl Reader {
             Err(response) => return response,
         };
         let (sender, reply) = oneshot::channel();
-        let _ = self.0.send((call, Responder { sender, _memory: Reservation::default() }));
+        let _ = self.calls.send((call, Responder { sender, _memory: Reservation::default() }));
         reply.await.unwrap_or_else(|_| Response::error(500, "The schema registry has failed; see its log."))
     }
 }

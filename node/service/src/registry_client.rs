@@ -171,7 +171,8 @@ impl RegistryHttp {
         Some((until.checked_duration_since(Instant::now())?, response))
     }
 
-    fn exchange_with(
+    /// Like [`Self::exchange`], with more headers. An `Authorization` among them replaces the configured login.
+    pub fn exchange_with(
         &self,
         method: &'static str,
         path: &str,

@@ -66,8 +66,8 @@ fn console_on_all_interfaces_needs_a_decision_about_passwords() {
 fn read_only_console_has_no_forms_and_refuses_them() {
     let console = Console::start(&["--console=read-only"]);
     console.run("topic create t", "");
-    for path in ["/topics/new", "/topic/produce", "/topic/settings", "/topic/partitions", "/group/reset", "/connector"]
-    {
+    let of_topics = ["/topics/new", "/topic/produce", "/topic/settings", "/topic/partitions"];
+    for path in of_topics.into_iter().chain(["/group/reset", "/connector", "/schemas/new", "/schema"]) {
         console.post(&format!("{path}?name=t"), "name=u&do=delete&confirm=t").shows(403, "--console read-only");
     }
     assert!(!console.get("/topic/settings?name=t").shows(200, "retention.ms").text.contains("<button"));

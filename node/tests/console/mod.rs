@@ -7,3 +7,4 @@ pub(crate) mod fixture;
 mod lists;
 mod messages;
 mod security;
+mod services;

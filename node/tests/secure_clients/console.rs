@@ -55,6 +55,22 @@ fn each_user_has_its_own_rights() {
 }
 
 #[test]
+fn schema_changes_need_the_rights_of_the_user() {
+    let node = Node::new();
+    node.write("registry", &node.login("admin"));
+    let flags = format!("--schema-registry={} --schema-registry-config registry", free_address());
+    let node = node.start("super.users=User:ANONYMOUS", &flags);
+    node.add_user("alice", &["--operation write --topic own"]);
+    let post = |user: &str, path: &str, form: &str| {
+        send(&node, &format!("{user}:{user}-secret"), &format!("POST {path}"), form)
+    };
+    post("alice", "/schemas/new", "subject=own-value&schema=%22int%22").shows(303, "done=registered");
+    post("alice", "/schemas/new", "subject=other-value&schema=%22int%22").shows(403, "User:alice is denied");
+    post("alice", "/schema?name=own-value", "confirm=own-value&versions=all").shows(403, "Write on topic _schemas");
+    post("admin", "/schema?name=own-value", "confirm=own-value&versions=all").shows(303, "done=deleted");
+}
+
+#[test]
 fn shared_identity_must_be_configured_explicitly() {
     let node = Node::new();
     node.write("console", "security.protocol=SSL\nssl.truststore.location=ca.crt\nssl.keystore.location=app.pem");

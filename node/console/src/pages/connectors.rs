@@ -155,7 +155,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         (live(html! { (current) (card("Settings", settings)) }))
         @if cx.can_write() {
             (standalone_warning(cx))
-            (deletion("connector", name, "", "This stops its tasks. Its topics and offsets are kept."))
+            (deletion("connector", name, "This stops its tasks. Its topics and offsets are kept."))
         }
     };
     let actions = html! {

@@ -15,7 +15,7 @@ use crate::params::Params;
 use crate::problem::Problem;
 use crate::record_json::to_json;
 use crate::records::search::{Search, partitions, read_one};
-use crate::schemas::Schemas;
+use crate::records::window::Decoder;
 use crate::sessions::Session;
 use crate::view::layout::Reply;
 
@@ -38,7 +38,7 @@ pub(crate) async fn part(cx: &Cx) -> Result<Reply, Problem> {
 /// A search over any number of partitions, as a series of scans.
 struct Export {
     session: Rc<Session>,
-    schemas: Option<Rc<Schemas>>,
+    decoder: Option<Decoder>,
     query: Params,
     /// The partitions of the current scan and of those that follow.
     partitions: Range<i32>,
@@ -53,7 +53,7 @@ impl Export {
             if self.partitions.is_empty() || self.partitions.start as usize >= self.search.scan.partition_count() {
                 return Ok(None);
             }
-            self.search = Search::new(&self.query, self.partitions.clone(), self.schemas.clone())?;
+            self.search = Search::new(&self.query, self.partitions.clone(), self.decoder.clone())?;
         }
         let records = self.search.next(&mut self.session.clients.lease().await?, CHUNK_RECORDS).await?;
         self.search.require_all_partitions()?;
@@ -67,7 +67,7 @@ pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     // Producing the records again must keep their order, although a page shows the newest first.
     let query = if cx.query.has("from") { cx.query.clone() } else { cx.query.with("from", "oldest") };
     let search = Search::new(&query, partitions.clone(), cx.decoder())?;
-    let mut export = Export { session: Rc::clone(&cx.session), schemas: cx.decoder(), query, partitions, search };
+    let mut export = Export { session: Rc::clone(&cx.session), decoder: cx.decoder(), query, partitions, search };
     let mut next = export.next().await?.map(Ok);
     export.search.require_partition(&cx.query, export.partitions.start)?;
     let (sender, chunks) = mpsc::channel(1);

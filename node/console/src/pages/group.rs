@@ -65,7 +65,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         @if let Some(configs) = configs { (config_table(cx, &configs, group_type)?) }
     };
     let consequence = "This deletes its committed offsets. The group must have no members.";
-    let body = html! { (live(current)) @if cx.can_write() { (deletion("group", name, "", consequence)) } };
+    let body = html! { (live(current)) @if cx.can_write() { (deletion("group", name, consequence)) } };
     Ok(View::new(name, body).with_actions(html! { a.button href=(named("/group/reset", name)) { "Reset offsets" } }))
 }
 

@@ -32,10 +32,10 @@ pub(super) fn record_url(record: &Consumed, format: &str) -> String {
     )
 }
 
-/// Decodes the key and the value, if the console has a schema registry and the page does not ask for bytes.
+/// Decodes the key and the value, unless the page asks for bytes.
 pub(super) async fn decode(cx: &Cx, record: &Consumed) -> [Decoding; 2] {
     match cx.decoder() {
-        Some(schemas) => schemas.decode(record).await,
+        Some(decoder) => decoder.decode(record).await,
         None => Default::default(),
     }
 }
@@ -52,6 +52,9 @@ pub(super) fn preview(data: Option<&[u8]>, decoding: &Decoding, format: &str, li
         @if !decoded.is_verbatim() { span.badge { (decoded.label()) } " " }
         (escape(&decoded.line()))
         @if decoded.is_cut { "…" }
+        @if let Decoding::Windowed(_, window) = decoding {
+            div.window.muted title=(window) { (time(window.start).trim_end_matches(".000")) }
+        }
     }
 }
 
@@ -99,6 +102,7 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -
             div.caption {
                 h2 { (title) }
                 span.badge.info { (decoded.label()) }
+                @if let Decoding::Windowed(_, window) = decoding { span.window { (window) } }
                 span.muted { (bytes(data.len() as i64)) }
                 @if decoded.is_cut { span.badge.warn { "only the first " (bytes(SHOWN_BYTES_MAX as i64)) } }
                 @if let Decoding::Decoded(content) = decoding {
@@ -110,7 +114,7 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -
             @match decoding {
                 Decoding::Invalid(why) => (warning(&format!("The {part} is not decoded: {why}"))),
                 Decoding::Unavailable(problem) => (warning(&problem.message)),
-                Decoding::Raw | Decoding::Decoded(_) => {},
+                Decoding::Raw | Decoding::Decoded(_) | Decoding::Windowed(..) => {},
             }
             pre.(part).dump[decoded.kind == Kind::Hex] tabindex="0" {
                 @let text = escape_block(&decoded.block());

@@ -13,6 +13,7 @@ pub(super) mod moves;
 pub(super) mod partitions;
 pub(super) mod produce;
 pub(super) mod reset;
+pub(super) mod schema_changes;
 pub(super) mod schemas;
 pub(super) mod security;
 pub(super) mod sql;
@@ -22,3 +23,4 @@ pub(super) mod topics;
 pub(super) mod transactions;
 
 mod connector_fields;
+mod topic_deletion;

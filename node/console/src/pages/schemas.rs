@@ -7,8 +7,9 @@ use tidelog_schemas::client::{Query, encoded};
 use tidelog_schemas::wire::SchemaId;
 use tidelog_schemas::{Guid, Policy, SchemaType, can_read};
 
+use super::schema_changes::deletion_form;
 use crate::context::Cx;
-use crate::params::{Params, url};
+use crate::params::{Params, named, url};
 use crate::problem::Problem;
 use crate::records::decode::indent;
 use crate::schemas::{Schemas, title};
@@ -38,7 +39,7 @@ pub(super) fn url_of_id(subject: &str, id: SchemaId) -> String {
     url("/schema", &[("name", subject), ("id", &id.to_string())])
 }
 
-fn version_path(subject: &str, version: impl std::fmt::Display) -> String {
+pub(super) fn version_path(subject: &str, version: impl std::fmt::Display) -> String {
     format!("/subjects/{}/versions/{version}", encoded(subject))
 }
 
@@ -46,7 +47,7 @@ fn type_of(version: &Json) -> Option<SchemaType> {
     SchemaType::from_name(version["schemaType"].as_str().unwrap_or("AVRO"))
 }
 
-fn readable_text(version: &Json) -> String {
+pub(super) fn readable_text(version: &Json) -> String {
     let text = version["schema"].as_str().unwrap_or_default();
     if matches!(type_of(version), Some(SchemaType::Avro | SchemaType::Json)) { indent(text) } else { text.to_owned() }
 }
@@ -106,7 +107,8 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
             }
         }
     });
-    Ok(View::new("Schemas", html! { (filter_form(&cx.query, "Subject")) div.card { (rows) } }))
+    let body = html! { (filter_form(&cx.query, "Subject")) div.card { (rows) } };
+    Ok(View::new("Schemas", body).with_actions(html! { a.button.primary href="/schemas/new" { "Register schema" } }))
 }
 
 /// Returns the subject and the version that the parameters `name`, and `version` or `id`, select.
@@ -157,8 +159,10 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         (comparison)
         (card("Schema", text(&version)))
         (references(&cx.query, &version)?)
+        @if cx.can_write() && live.contains(&number) { (deletion_form(cx, &subject, number)) }
     };
-    Ok(View::new(&subject, body))
+    let actions = html! { @if !live.is_empty() { a.button href=(named("/schemas/new", &subject)) { "New version" } } };
+    Ok(View::new(&subject, body).with_actions(actions))
 }
 
 fn chooser(subject: &str, live: &[i64], current: i64, other: Option<i64>) -> Markup {

@@ -1,4 +1,4 @@
-//! The configs of a topic, and the forms that change them or delete the topic.
+//! The configs of a topic, and the form that changes them.
 
 use maud::{Markup, html};
 use tidelog_client::call::{self, TopicConfigs};
@@ -6,37 +6,46 @@ use tidelog_client::{ConfigEntry, Operation};
 use tidelog_core::controller::configs::{Support, definition};
 use tidelog_html::escape;
 
+use super::topic_deletion::{self, force_box, require_no_owner};
 use crate::context::Cx;
 use crate::problem::Problem;
-use crate::view::form::{deletion, hidden};
+use crate::view::form::hidden;
 use crate::view::format::with_unit;
 use crate::view::layout::{Reply, View};
+use crate::view::widgets::optional_warning;
 
+const POLICY: &str = "cleanup.policy";
 /// The configs that are changed most often. They come right after those that the topic sets.
-const COMMON: [&str; 5] =
-    ["cleanup.policy", "max.message.bytes", "min.insync.replicas", "retention.bytes", "retention.ms"];
+const COMMON: [&str; 5] = [POLICY, "max.message.bytes", "min.insync.replicas", "retention.bytes", "retention.ms"];
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
-    let id = client.topic(name, cx.form.text("id")).await?.id.to_string();
+    let topic = client.topic(name, cx.form.text("id")).await?;
     let TopicConfigs { mut entries, overrides, .. } = client.read(call::describe_topic_configs(name)).await?;
     entries.sort_by_key(|it| (!overrides.contains(&it.name), !COMMON.contains(&it.name.as_str()), it.name.clone()));
     let (main, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| {
         overrides.contains(&entry.name) || definition(&entry.name).is_none_or(|it| it.standing == Support::Effective)
     });
+    let policy = entries.iter().find(|it| it.name == POLICY).and_then(|it| it.value.as_deref()).unwrap_or("delete");
+    let owner = topic_deletion::owner(cx, &mut client, name).await;
     let body = html! {
+        (optional_warning(owner.map(topic_deletion::describe).as_deref()))
         form.card method="post" {
-            (hidden("id", &id))
+            (hidden("id", &topic.id.to_string()))
             @for entry in main { (setting(cx, entry, overrides.contains(&entry.name))) }
             details {
                 summary { "Settings that exist only for compatibility" }
                 @for entry in others { (setting(cx, entry, false)) }
             }
             @if cx.can_write() {
-                div.footer.sticky { span.muted { "Empty fields use the default." } button.primary { "Save changes" } }
+                div.footer.sticky {
+                    span.muted { "Empty fields use the default." }
+                    @if cx.form.get(&format!("new.{POLICY}")).is_some() { (force_box(owner)) }
+                    button.primary { "Save changes" }
+                }
             }
         }
-        @if cx.can_write() { (deletion("topic", name, &id, "This deletes all of its messages and cannot be undone.")) }
+        @if cx.can_write() { (topic_deletion::forms(&topic, owner, !policy.contains("delete"))) }
     };
     Ok(View::of_topic(name, body))
 }
@@ -64,15 +73,19 @@ fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
     let topic = client.topic(name, cx.form.required("id")?).await?;
-    if cx.form.text("do") == "delete" {
-        cx.require_confirmation()?;
-        client.write(Operation::DeleteTopicById { id: topic.id }).await?;
-        return Ok(Reply::done("deleted", "/topics", ""));
+    match cx.form.text("do") {
+        "delete" => return topic_deletion::delete(cx, &mut client, &topic).await,
+        "empty" => return topic_deletion::empty(cx, &mut client, &topic).await,
+        _ => {}
     }
     // Only the edited fields are sent, so that the form does not undo a change that was made since it was loaded.
     let edited = cx.form.with_prefix("new.").filter(|(config, value)| *value != cx.form.text(&format!("old.{config}")));
     let own = |value: &str| Some(value.trim().to_owned()).filter(|value| !value.is_empty());
     let configs: Vec<_> = edited.map(|(config, value)| (config.to_owned(), own(value))).collect();
+    // Retention would empty the topic.
+    if configs.iter().any(|(config, value)| config == POLICY && value.as_deref() != Some("compact")) {
+        require_no_owner(cx, &mut client, name).await?;
+    }
     if !configs.is_empty() {
         client.write(Operation::AlterTopic { name: name.to_owned(), configs }).await?;
     }

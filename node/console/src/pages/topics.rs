@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use tidelog_client::{Operation, Topic};
+use tidelog_service::state_topics::{Owner, ServiceTopics};
 
 use crate::activity::topic_sample;
 use crate::context::Cx;
@@ -59,7 +60,13 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let mut client = cx.client().await?;
     let mut topics = client.topics(None).await?;
     filter(&cx.query, &mut topics, |topic| &topic.name);
-    topics.sort_by_key(|topic| topic.name.starts_with("__"));
+    let services = ServiceTopics::find(client.driver()).await;
+    let mark = |name: &str| match services.owner(name) {
+        _ if cx.registry_topic() == Some(name) => Some(Owner::Registry.label()),
+        Some(owner) => Some(owner.label()),
+        None => name.starts_with("__").then_some("internal"),
+    };
+    topics.sort_by_cached_key(|topic| (mark(&topic.name).is_some(), topic.name.starts_with("__")));
     client.hide_new_replicas(&mut topics).await;
     let needs_all = is_sorted_by(&cx.query, &[OFFSETS, RATE, SIZE]);
     let mut measured = if needs_all { Measured::read(cx, &mut client, &topics).await } else { Measured::default() };
@@ -77,7 +84,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     }
     let empty = if cx.query.has("q") { "No topic matches the filter." } else { "There are no topics yet." };
     let lacks_rates = is_sorted_by(&cx.query, &[RATE]) && measured.rates.is_empty() && !measured.ends.is_empty();
-    let rows = table.render(empty, |topic| row(cx, topic, &measured));
+    let rows = table.render(empty, |topic| row(cx, topic, mark(&topic.name), &measured));
     let list = live(html! {
         (optional_warning(client.unreachable().as_deref()))
         @if lacks_rates { (awaiting_rates()) }
@@ -87,7 +94,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new("Topics", body).with_actions(html! { a.button.primary href="/topics/new" { "Create topic" } }))
 }
 
-fn row(cx: &Cx, topic: &Topic, measured: &Measured) -> Markup {
+fn row(cx: &Cx, topic: &Topic, mark: Option<&str>, measured: &Measured) -> Markup {
     let subject = Subject::Topic(topic.name.clone());
     cx.session.history.view(&subject, topic_sample(topic, &measured.ends));
     let rates = cx.session.history.rates(&subject);
@@ -97,7 +104,7 @@ fn row(cx: &Cx, topic: &Topic, measured: &Measured) -> Markup {
     };
     html! {
         tr {
-            td { (link("/topic", &topic.name)) @if topic.name.starts_with("__") { " " span.badge { "internal" } } }
+            td { (link("/topic", &topic.name)) @if let Some(mark) = mark { " " span.badge { (mark) } } }
             td { (health(&topic.partitions)) }
             td.number { (count(topic.partitions.len())) }
             td.number { (topic.partitions[0].replicas.len()) }

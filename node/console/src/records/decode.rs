@@ -52,8 +52,11 @@ impl<'a> Decoded<'a> {
         Self { kind, schema_id: framed.map(|(id, _)| id), content: None, shown, is_cut: shown.len() < payload.len() }
     }
 
-    /// Like [`Self::new`], but shows the JSON if a schema has decoded the bytes.
+    /// Like [`Self::new`], but shows the JSON if a schema has decoded the bytes, and a key without its window.
     pub(crate) fn with_schema(bytes: &'a [u8], decoding: &'a Decoding, format: &str, limit: usize) -> Self {
+        if let Decoding::Windowed(text, _) = decoding {
+            return Self::new(text.as_bytes(), "", limit);
+        }
         let Decoding::Decoded(content) = decoding else { return Self::new(bytes, format, limit) };
         Self { kind: Kind::Json, content: Some(content), ..Self::new(content.json.as_bytes(), "text", limit) }
     }

@@ -4,3 +4,4 @@ pub(super) mod decode;
 mod field_path;
 pub(super) mod filter;
 pub(super) mod search;
+pub(super) mod window;

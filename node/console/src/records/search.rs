@@ -1,7 +1,6 @@
 //! Runs the scan that the parameters of a messages page describe, a bounded part at a time.
 
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tidelog_client::scan::{Cursor, Scan, Selection};
@@ -10,10 +9,11 @@ use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 
 use super::filter::Filter;
+use super::window::Decoder;
 use crate::kafka::Client;
 use crate::params::Params;
 use crate::problem::Problem;
-use crate::schemas::{Decoding, Schemas};
+use crate::schemas::Decoding;
 
 /// The `from` parameter's values and their labels.
 pub(crate) const STARTS: [(&str, &str); 4] =
@@ -28,7 +28,7 @@ pub(crate) struct Search {
     topic: String,
     filter: Filter,
     /// Decodes the records for the filter.
-    schemas: Option<Rc<Schemas>>,
+    decoder: Option<Decoder>,
     time_max: Duration,
     pub(crate) scan: Scan,
     /// The number of records that the filter has seen.
@@ -51,7 +51,7 @@ pub(crate) fn partitions(query: &Params) -> Result<Range<i32>, Problem> {
 }
 
 impl Search {
-    pub(crate) fn new(query: &Params, partitions: Range<i32>, schemas: Option<Rc<Schemas>>) -> Result<Self, Problem> {
+    pub(crate) fn new(query: &Params, partitions: Range<i32>, decoder: Option<Decoder>) -> Result<Self, Problem> {
         let from = match query.text("from") {
             _ if query.has("live") => OffsetSpec::Latest,
             "" | "newest" => OffsetSpec::Latest,
@@ -70,8 +70,8 @@ impl Search {
             selection.level = IsolationLevel::ReadCommitted;
         }
         let filter = Filter::parse(query.text("match"), query.text("q"))?;
-        let schemas = if matches!(filter, Filter::All) { None } else { schemas };
-        Ok(Self { schemas, ..Self::of(selection, filter) })
+        let decoder = if matches!(filter, Filter::All) { None } else { decoder };
+        Ok(Self { decoder, ..Self::of(selection, filter) })
     }
 
     fn of(selection: Selection, filter: Filter) -> Self {
@@ -81,7 +81,7 @@ impl Search {
         Self {
             topic: selection.topic.clone(),
             filter,
-            schemas: None,
+            decoder: None,
             time_max,
             scan: Scan::new(selection),
             scanned: 0,
@@ -109,7 +109,7 @@ impl Search {
                     self.without_fields += 1;
                 }
                 // A few bytes can take long to decode, so their size does not bound the time.
-                if self.schemas.is_some() && Instant::now() >= deadline + TIME_MAX {
+                if self.decoder.is_some() && Instant::now() >= deadline + TIME_MAX {
                     return Ok(found);
                 }
                 continue;
@@ -127,16 +127,17 @@ impl Search {
         Ok(found)
     }
 
-    /// Returns the record with JSON in place of what a schema decodes. Fails if a search could miss it.
+    /// Returns the record as pages show it, if that differs. Fails if a search could miss it.
     async fn decode(&self, record: &Consumed) -> Result<Option<Consumed>, Problem> {
-        let Some(schemas) = &self.schemas else { return Ok(None) };
+        let Some(decoder) = &self.decoder else { return Ok(None) };
         let mut decoded = None;
-        for (is_key, decoding) in [true, false].into_iter().zip(schemas.decode(record).await) {
+        for (is_key, decoding) in [true, false].into_iter().zip(decoder.decode(record).await) {
             match decoding {
                 Decoding::Decoded(content) => {
                     let Consumed { key, value, .. } = decoded.get_or_insert_with(|| record.clone());
                     *(if is_key { key } else { value }) = Some(content.json.into());
                 }
+                Decoding::Windowed(text, _) => decoded.get_or_insert_with(|| record.clone()).key = Some(text.into()),
                 Decoding::Unavailable(problem) => return Err(problem),
                 Decoding::Raw | Decoding::Invalid(_) => {}
             }

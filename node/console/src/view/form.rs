@@ -43,18 +43,39 @@ pub(crate) fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
-/// A form that deletes the page's subject once the user has typed its name. `id` identifies a topic.
-pub(crate) fn deletion(kind: &str, name: &str, id: &str, consequence: &str) -> Markup {
-    let title = format!("Delete {kind}");
-    let form = html! {
-        form.body.stack method="post" {
-            p.muted { (consequence) " To confirm, type " code { (escape(name)) } "." }
-            (hidden("id", id))
-            div.row {
-                input name="confirm" aria-label="Name to confirm" autocomplete="off" required;
-                button.danger name="do" value="delete" { (title) }
+/// A form that destroys something once the user has typed its name.
+pub(crate) struct Confirmation<'a> {
+    /// The heading, and the text of the button.
+    pub(crate) title: &'a str,
+    /// The value of the field `do`.
+    pub(crate) operation: &'a str,
+    /// The label of the field for the name.
+    pub(crate) label: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) consequence: &'a str,
+    /// The URL to post to, in place of the page's.
+    pub(crate) action: Option<String>,
+}
+
+impl Confirmation<'_> {
+    pub(crate) fn render(&self, fields: Markup) -> Markup {
+        let form = html! {
+            form.body.stack method="post" action=[self.action.as_deref()] {
+                p.muted { (self.consequence) " To confirm, type " code { (escape(self.name)) } "." }
+                (fields)
+                div.row {
+                    input name="confirm" aria-label=(self.label) autocomplete="off" required;
+                    button.danger name="do" value=(self.operation) { (self.title) }
+                }
             }
-        }
-    };
-    card(&title, form)
+        };
+        card(self.title, form)
+    }
+}
+
+/// A form that deletes the page's subject once the user has typed its name.
+pub(crate) fn deletion(kind: &str, name: &str, consequence: &str) -> Markup {
+    let title = &format!("Delete {kind}");
+    let form = Confirmation { title, operation: "delete", label: "Name to confirm", name, consequence, action: None };
+    form.render(Markup::default())
 }

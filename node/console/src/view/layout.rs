@@ -27,11 +27,13 @@ const TOPIC_TABS: [(&str, &str); 5] = [
     ("/topic/produce", "Produce"),
 ];
 /// The values of the `done` parameter. The texts are fixed, so that a link cannot put words on a page.
-const NOTICES: [(&str, &str); 6] = [
+const NOTICES: [(&str, &str); 8] = [
     ("cancelled", "The partition is returning to its former brokers."),
     ("created", "Created."),
     ("saved", "The changes were saved."),
     ("deleted", "Deleted."),
+    ("emptied", "The messages were deleted."),
+    ("registered", "The schema is registered."),
     ("produced", "The message was written."),
     ("requested", "The worker has accepted the request."),
 ];
