@@ -35,4 +35,5 @@ mod reference;
 mod released;
 mod rest_api;
 mod secure_clients;
+mod test_broker;
 mod unread_output;

@@ -14,6 +14,7 @@ mod connect;
 mod connector;
 mod console;
 mod consume;
+mod create_topics;
 mod demo;
 mod error;
 mod format;
@@ -37,6 +38,8 @@ mod schema;
 mod services;
 mod signals;
 mod sql;
+mod temporary;
+mod test_broker;
 mod topic;
 mod txn;
 mod user;
@@ -77,6 +80,7 @@ pub use schema::SchemaArgs;
 pub use schema::server::RegistryArgs;
 pub use sql::SqlArgs;
 pub use sql::server::SqlServerArgs;
+pub use test_broker::TestBrokerArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 pub use txn::{TxnArgs, TxnCommand};
 pub use user::UserArgs;
@@ -162,6 +166,8 @@ pub enum Command {
     /// Store the address and the login of a cluster under a name
     #[command(alias = "profiles")]
     Profile(ProfileCommandArgs),
+    /// Run a temporary node with every service on free ports, for a test suite
+    TestBroker(TestBrokerArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -187,7 +193,8 @@ pub fn main() -> ExitCode {
 /// Runs a parsed command and returns the exit status.
 pub fn run(cli: Cli) -> ExitCode {
     let filter = match &cli.command {
-        Command::Demo(args) => args.log_filter(&cli.log),
+        Command::Demo(args) => temporary::log_filter(&cli.log, args.verbose),
+        Command::TestBroker(args) => temporary::log_filter(&cli.log, args.verbose),
         _ => cli.log.as_str(),
     };
     log::start(filter, cli.log_format);
@@ -215,6 +222,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Sql(args) => sql::run(args),
         Command::Replay(args) => replay::run(&args),
         Command::Demo(args) => demo::run(&args),
+        Command::TestBroker(args) => return test_broker::run(&args).unwrap_or_else(CommandError::exit_code),
         Command::Completions(args) => print_completions(&args),
     };
     match result {

@@ -14,6 +14,7 @@ use tracing::Level;
 
 use super::client::profiles;
 use super::console::{ConsoleArgs, DEFAULT_PORT};
+use super::create_topics;
 use super::error::CommandError;
 use super::log;
 use super::rest_proxy::ProxyArgs;
@@ -37,13 +38,14 @@ const NOT_READY_LOG_DELAY: Duration = Duration::from_secs(1);
 const NOT_READY_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Variables that show that the environment is meant for a broker.
-const BROKER_VARIABLES: [&str; 6] = [
+const BROKER_VARIABLES: [&str; 7] = [
     "KAFKA_AUTHORIZER_CLASS_NAME",
     "KAFKA_LISTENERS",
     "KAFKA_NODE_ID",
     "KAFKA_BROKER_ID",
     "KAFKA_ADVERTISED_LISTENERS",
     "KAFKA_CFG_LISTENERS",
+    create_topics::VARIABLE,
 ];
 
 /// Arguments of `tidelog node`.
@@ -134,6 +136,7 @@ impl TryFrom<NodeArgs> for Options {
     /// Flags override `--config`, which overrides `--config-env` and then `--config-file`. Like
     /// [`KafkaSettings::options`], this rejects security settings.
     fn try_from(args: NodeArgs) -> Result<Self, String> {
+        args.warn_of_ignored_environment();
         let mut settings = args.settings()?;
         settings.check_security_keys()?;
         let ParsedSettings { options, unused } = settings.options()?;
@@ -145,6 +148,14 @@ impl TryFrom<NodeArgs> for Options {
 }
 
 impl NodeArgs {
+    fn warn_of_ignored_environment(&self) {
+        if !self.config_env
+            && let Some(name) = BROKER_VARIABLES.into_iter().find(|name| std::env::var_os(name).is_some())
+        {
+            tidelog_service::warn!("{name} is ignored: pass --config-env to read settings from the environment");
+        }
+    }
+
     /// Returns the settings from `--config-file`, `--config-env` and `--config`.
     fn settings(&self) -> Result<KafkaSettings, String> {
         let file = self.config_file.as_deref().or_else(|| self.config_env.then(KafkaSettings::mounted_file).flatten());
@@ -153,9 +164,8 @@ impl NodeArgs {
             settings.keep_existing_data();
         }
         if self.config_env {
-            settings.read_environment(std::env::vars_os())?;
-        } else if let Some(name) = BROKER_VARIABLES.into_iter().find(|name| std::env::var_os(name).is_some()) {
-            tidelog_service::warn!("{name} is ignored: pass --config-env to read settings from the environment");
+            let others = [create_topics::VARIABLE, create_topics::SEPARATOR_VARIABLE];
+            settings.read_environment(std::env::vars_os().filter(|(name, _)| others.iter().all(|it| name != it)))?;
         }
         self.configs.iter().for_each(|(key, value)| settings.set(key, value));
         settings.set_peer_flags(self.join.as_ref(), self.peer_advertise.as_ref());
@@ -230,26 +240,37 @@ impl NodeArgs {
     }
 }
 
-/// A node that is ready.
-pub(super) struct Ready {
+/// A node whose broker and services have started, and may not be ready yet.
+pub(super) struct Started {
+    pub(super) server: Server,
     pub(super) services: Services,
     pub(super) console_url: Option<String>,
     banner: String,
+    creates_topics: bool,
 }
 
 /// Runs a node until it receives a stop signal or fails.
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
-    run_with(args, |_, ready| {
-        print_banner(&ready.banner);
-        Ok(())
-    })
+    args.warn_of_ignored_environment();
+    let Started { server, mut services, banner, creates_topics, .. } = start(args, Duration::ZERO)?;
+    server
+        .stop_on_signals(services.stop())
+        .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+    if wait_ready(&server) {
+        if creates_topics {
+            create_topics::create_missing(&server);
+        }
+        print_banner(&banner);
+    }
+    if let Some(message) = server.wait().failure() {
+        return Err(message.into());
+    }
+    info!("stopped");
+    Ok(())
 }
 
-/// Like [`run`], but a broker calls `on_ready` in place of printing its banner. If that fails, the node stops.
-pub(super) fn run_with(
-    args: NodeArgs,
-    on_ready: impl FnOnce(&Server, Ready) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
+/// Starts the broker, waits up to `broker_wait` until it is ready, and starts the services.
+pub(super) fn start(args: NodeArgs, broker_wait: Duration) -> Result<Started, CommandError> {
     let worker = args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
     let console = args.console.clone();
     let wants_admin_port = console.is_enabled() && worker.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
@@ -259,16 +280,20 @@ pub(super) fn run_with(
     let pending = Vec::from_iter(pending.into_iter().flatten());
     let mut hosts = args.http_hosts.clone();
     let wants_ready_line = args.kafka_ready_line;
+    let creates_topics = args.config_env;
     let (options, broker, mut network) = args.into_options()?;
     if !network.peers.has_clients() {
         if let Some(flag) = pending.first().map(|service| service.flag()) {
             return Err(format!("cannot use {flag} with process.roles=controller: pass it to a broker").into());
         }
-        return run_controller(&options, broker, network);
+        return start_controller(&options, broker, network);
     }
     network.rest_shares = pending.iter().map(|service| service.file_shares()).sum();
     let has_authorizer = broker.security.authorizer;
-    let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
+    let server = start_broker(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
+    if !broker_wait.is_zero() {
+        server.wait_ready_for(broker_wait);
+    }
     hosts.push(server.advertised().host.clone());
     let host = Host { server: &server, rules: Rules { auth: &auth, hosts: &hosts }, has_authorizer };
     let mut services = Services::start(pending, &host)?;
@@ -277,7 +302,7 @@ pub(super) fn run_with(
     services.urls.splice(..0, console_url.clone().map(|url| ("Web console", url)));
     let mut banner = banner(&server, &options, &services.urls);
     banner.extend(wants_ready_line.then(|| kafka_ready_line(options.node)));
-    serve(server, services.stop(), |server| on_ready(server, Ready { services, console_url, banner }))
+    Ok(Started { server, services, console_url, banner, creates_topics })
 }
 
 /// Returns a line with the phrases for which the modules of Testcontainers and many scripts search a broker's log.
@@ -290,8 +315,12 @@ fn kafka_ready_line(node: NodeId) -> String {
     if log::is_json() { log::json_line(Level::INFO, &text) } else { format!("{text}\n") }
 }
 
-/// Runs a separate controller, which has no client port, and so no console.
-fn run_controller(options: &Options, broker: broker::Options, network: NetworkOptions) -> Result<(), CommandError> {
+/// Starts a separate controller, which has no client port, and so no console.
+fn start_controller(
+    options: &Options,
+    broker: broker::Options,
+    network: NetworkOptions,
+) -> Result<Started, CommandError> {
     let server = server::start_with_network(options, broker, network).map_err(|error| error.to_string())?;
     let summary = format!(
         "tidelog {} runs as a controller on {}, data in {}",
@@ -303,31 +332,7 @@ fn run_controller(options: &Options, broker: broker::Options, network: NetworkOp
         true => json_banner(&summary),
         false => format!("{summary}.\n\n{}Ctrl-C stops the controller.\n", build_info::notice()),
     };
-    serve(server, async {}, |_| {
-        print_banner(&banner);
-        Ok(())
-    })
-}
-
-/// Calls `on_ready` once the node is ready, and waits until it stops.
-fn serve(
-    server: Server,
-    before_stop: impl Future<Output = ()> + Send + 'static,
-    on_ready: impl FnOnce(&Server) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
-    server
-        .stop_on_signals(before_stop)
-        .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
-    let result = if wait_ready(&server) { on_ready(&server) } else { Ok(()) };
-    if result.is_err() {
-        server.stop();
-    }
-    let ended = server.wait();
-    if let Some(message) = ended.failure() {
-        return Err(message.into());
-    }
-    info!("stopped");
-    result
+    Ok(Started { server, services: Services::default(), console_url: None, banner, creates_topics: false })
 }
 
 fn print_banner(banner: &str) {
@@ -339,7 +344,7 @@ fn print_banner(banner: &str) {
 }
 
 /// Starts the broker. With `wants_admin_port`, a single-node cluster gets the default admin port if that is free.
-fn start(
+fn start_broker(
     options: &Options,
     broker: broker::Options,
     network: NetworkOptions,

@@ -99,6 +99,7 @@ impl Service for Bound {
         let callers = CallerTarget { bootstrap, identity, has_acls: *has_authorizer };
         let plan = Plan { config: self.config, endpoint, callers, host, local_registry: running.registry.clone() };
         let (url, proxy) = rest_service::started(SERVICE, url, tidelog_proxy_server::start(plan))?;
+        running.proxy_url = Some(url.clone());
         running.urls.push(("REST proxy", url));
         running.metrics.push(Box::new(proxy.metrics));
         Ok(())

@@ -41,6 +41,7 @@ pub(crate) struct Services {
     pub(crate) stops: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
     pub(crate) registry: Option<LocalRegistry>,
     pub(crate) schemas: Option<Reader>,
+    pub(crate) proxy_url: Option<String>,
     pub(crate) connect: Option<RestApi>,
     pub(crate) sql: Option<tidelog_sql_client::Client>,
 }

@@ -1,6 +1,7 @@
 //! Adapts the HTTP client to the requests of the built-in connectors and of commands.
 
 use std::io::Read;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use tidelog_connect::builtin::{HttpClient, Request, Response, Secret};
@@ -12,6 +13,14 @@ use crate::tls::{CERT_FILE_VAR, ClientTls, TlsSettings};
 
 /// Bounds the memory that a misbehaving server can consume.
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+static IS_LOOPBACK_DIRECT: AtomicBool = AtomicBool::new(false);
+
+/// Makes all clients of this process ignore the proxy variables for `http://127.0.0.1`, where its own services are.
+#[doc(hidden)]
+pub fn bypass_proxy_for_loopback() {
+    IS_LOOPBACK_DIRECT.store(true, Ordering::Relaxed);
+}
 
 /// An HTTP client that reuses connections. It reads `SSL_CERT_FILE` and the proxy variables as curl does.
 #[derive(Debug)]
@@ -92,7 +101,8 @@ impl UreqClient {
             head = head.header(name, value);
         }
         let invalid = |error| format!("cannot send a request to this URL: {error}");
-        self.0.exchange(head.body(&request.body[..]).map_err(invalid)?, bypass_proxy, read)
+        let is_direct = IS_LOOPBACK_DIRECT.load(Ordering::Relaxed) && request.url.starts_with("http://127.0.0.1:");
+        self.0.exchange(head.body(&request.body[..]).map_err(invalid)?, bypass_proxy || is_direct, read)
     }
 }
 

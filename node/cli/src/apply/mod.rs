@@ -14,6 +14,7 @@ mod schema_file;
 mod schema_plan;
 mod sql_file;
 mod sql_plan;
+mod test_broker;
 mod topic_file;
 mod topic_plan;
 
@@ -36,6 +37,7 @@ use super::sql::connection;
 use super::{log, output};
 use declarations::Declarations;
 use group_plan::GroupPlan;
+pub(super) use test_broker::run_on_test_broker;
 use topic_file::DeclaredTopic;
 use topic_plan::TopicPlan;
 
@@ -75,12 +77,22 @@ pub struct ApplyArgs {
 }
 
 pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
+    let report = Report { json: args.client.json, dry_run: args.dry_run, is_silent: false };
+    apply(args, read(args)?, &report)
+}
+
+fn read(args: &ApplyArgs) -> Result<Declarations, CommandError> {
+    let mut errors = Vec::new();
+    let declared = Declarations::read(&files::find(&args.files, args.sql_url.is_some())?, &mut errors);
+    require_valid(&errors)?;
+    Ok(declared)
+}
+
+fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(args.client.timeout.into());
     let properties = args.client.properties()?;
     let mut worker = RestClient::new(&args.url, &properties)?.retrying_rebalances(timeout);
     let mut errors = Vec::new();
-    let declared = Declarations::read(&files::find(&args.files, args.sql_url.is_some())?, &mut errors);
-    require_valid(&errors)?;
     let topics = plan_topics(&args.client, declared.topics, &mut errors)?;
     let mut groups = Vec::new();
     if !declared.groups.is_empty() {
@@ -103,7 +115,6 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     }
     require_valid(&errors)?;
 
-    let report = Report { json: args.client.json, dry_run: args.dry_run };
     let mut effects = topics.iter().map(|topic| topic.effect).chain(groups.iter().map(GroupPlan::effect));
     if args.dry_run || effects.all(|effect| effect == Effect::Unchanged) {
         groups.iter().try_for_each(|group| report.group(group))?;
@@ -208,6 +219,7 @@ fn plan_connectors(
 struct Report {
     json: bool,
     dry_run: bool,
+    is_silent: bool,
 }
 
 impl Report {
@@ -226,6 +238,9 @@ impl Report {
         effect: Effect,
         changes: &[Change],
     ) -> Result<(), CommandError> {
+        if self.is_silent {
+            return Ok(());
+        }
         let mut out = output::stdout();
         if self.json {
             let (result, dry_run) = (effect.name(), self.dry_run);

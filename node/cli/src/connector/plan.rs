@@ -97,6 +97,19 @@ impl DeclaredConnector {
         Ok(Self { name, file, class, content })
     }
 
+    /// Makes the connector's converters use the schema registry at `url`, whichever the file names.
+    pub(crate) fn set_registry(&mut self, url: &str) {
+        let settings = &mut self.content.settings;
+        for converter in ["key.converter", "value.converter"] {
+            let key = format!("{converter}.schema.registry.url");
+            let class = settings.get(converter).unwrap_or_default();
+            let needs_registry = ["Avro", "Protobuf", "JsonSchema"].iter().any(|format| class.contains(format));
+            if needs_registry || settings.get(&key).is_some() {
+                settings.set(&key, url);
+            }
+        }
+    }
+
     /// Has the worker validate the settings, and compares them with the current ones. Changes nothing.
     pub(crate) fn plan(self, client: &mut RestClient) -> Result<ConnectorPlan, String> {
         let file = self.file.clone();

@@ -1,14 +1,14 @@
 //! The statements that the demo runs, and the text that it prints.
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use tidelog_sql_client::Client;
 
 use crate::error::CommandError;
-use crate::node::{Ready, program_name};
+use crate::node::program_name;
 use crate::sql::Runner;
-use tidelog_server::server::Server;
+use crate::temporary::Addresses;
 
 const CREATE_STREAM: &str = "\
 ASSERT SCHEMA SUBJECT 'orders-value' TIMEOUT 60 SECONDS;
@@ -28,27 +28,11 @@ const FOLLOW_TABLE: &str =
 
 /// The addresses of a running demo.
 pub(super) struct Tour {
-    broker: String,
-    console_url: String,
-    registry_url: String,
-    connect_url: String,
-    sql: Client,
-    directory: PathBuf,
+    pub(super) addresses: Addresses,
+    pub(super) directory: PathBuf,
 }
 
 impl Tour {
-    /// Returns `None` if the node lacks a service.
-    pub(super) fn new(server: &Server, ready: Ready, directory: &Path) -> Option<Self> {
-        Some(Self {
-            broker: server.advertised().to_string(),
-            console_url: ready.console_url?,
-            registry_url: ready.services.registry?.url,
-            connect_url: format!("http://{}", ready.services.connect?.address),
-            sql: ready.services.sql?,
-            directory: directory.to_owned(),
-        })
-    }
-
     /// Prints and runs each step, and then prints the addresses and the commands to try.
     pub(super) fn run(&self) -> Result<(), CommandError> {
         let steps = [
@@ -57,7 +41,7 @@ impl Tour {
             ("A query adds up the small and the large orders of every 10 seconds.", CREATE_TABLE.to_owned()),
             ("Each order updates a row of the result.", format!("{FOLLOW_TABLE} LIMIT 6;")),
         ];
-        let mut runner = Runner::new(self.sql.clone(), false, Vec::new())?;
+        let mut runner = Runner::new(Client::new(&self.addresses.sql_url, None), false, Vec::new())?;
         for (number, (explanation, script)) in (1..).zip(steps) {
             print(&format!("{number}. {explanation}\n\n    {}\n\n", script.replace('\n', "\n    ")))?;
             runner.run_script(&script, None)?;
@@ -72,15 +56,21 @@ impl Tour {
   'connector.class'='DatagenSource', 'quickstart'='orders', 'kafka.topic'='orders', 'max.interval'='100',
   'value.converter'='io.confluent.connect.avro.AvroConverter',
   'value.converter.schema.registry.url'='{}');",
-            self.registry_url
+            self.addresses.schema_registry_url
         )
     }
 
     /// The commands state every address, because a variable or a profile may name another cluster.
     fn summary(&self) -> String {
-        let Self { broker, console_url, registry_url, connect_url, .. } = self;
+        let Addresses {
+            bootstrap_servers: broker,
+            schema_registry_url: registry_url,
+            connect_url,
+            sql_url,
+            console_url,
+            ..
+        } = &self.addresses;
         let program = program_name();
-        let sql_url = self.sql.url();
         let directory = self.directory.display();
         let notice = tidelog_service::build_info::notice();
         format!(
