@@ -1,6 +1,7 @@
 //! Adapts the HTTP client to the requests of the built-in connectors and of commands.
 
 use std::io::Read;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
@@ -39,13 +40,17 @@ impl UreqClient {
     /// Creates a client. The `response` timeout applies separately to the headers and to the body.
     pub fn new(connect: Duration, response: Duration) -> Self {
         let file = std::env::var_os(CERT_FILE_VAR).filter(|file| !file.is_empty());
-        let tls = file.map(|file| ClientTls::load(&TlsSettings::trusting(CERT_FILE_VAR, file.into())));
-        Self::with(tls, connect, response)
+        let tls = file.map(|file| {
+            // Parsing a system's bundle is slow, and most clients never use TLS. If it fails, each TLS connection does.
+            let tls = LazyLock::new(move || ClientTls::load(&TlsSettings::trusting(CERT_FILE_VAR, file.into())));
+            Tls::new(move || tls.clone().map(|tls| tls.config()))
+        });
+        Self::with(&tls.unwrap_or_default(), connect, response)
     }
 
     /// Like [`Self::new`], with this trust store and client certificate.
     pub fn with_tls(tls: ClientTls, connect: Duration, response: Duration) -> Self {
-        Self::with(Some(Ok(tls)), connect, response)
+        Self::with(&Tls::new(move || Ok(tls.config())), connect, response)
     }
 
     /// Like [`Self::with_tls`] if there are TLS settings, otherwise like [`Self::new`].
@@ -53,11 +58,9 @@ impl UreqClient {
         tls.map_or_else(|| Self::new(connect, response), |tls| Self::with_tls(tls, connect, response))
     }
 
-    /// If the trust store could not be loaded, every TLS connection fails with that error.
-    fn with(tls: Option<Result<ClientTls, String>>, connect: Duration, response: Duration) -> Self {
+    fn with(tls: &Tls, connect: Duration, response: Duration) -> Self {
         let wait = |time: Duration| std::time::Duration::from_micros(time.as_micros());
-        let tls = tls.map(|tls| Tls::new(move || tls.clone().map(|tls| tls.config()))).unwrap_or_default();
-        Self(Client::new(Proxies::from_env(), &tls, wait(connect), wait(response)))
+        Self(Client::new(Proxies::from_env(), tls, wait(connect), wait(response)))
     }
 
     /// Sends a request and reads the whole response.
