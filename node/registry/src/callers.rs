@@ -11,7 +11,7 @@ use tidelog_registry::{Right, Settings};
 use tidelog_service::caller::{Access, LoginError, Sessions};
 use tidelog_service::client::{Driver, Security};
 use tidelog_service::rest::CallerTarget;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 const SESSIONS_MAX: usize = 1_000;
@@ -36,6 +36,7 @@ pub(crate) struct Callers {
     topic: String,
     checks: Semaphore,
     last_outage: Mutex<Option<Instant>>,
+    cluster_id: OnceCell<String>,
 }
 
 impl Callers {
@@ -49,6 +50,7 @@ impl Callers {
             topic: settings.topic.clone(),
             checks: Semaphore::new(CONCURRENT_CHECKS_MAX),
             last_outage: Mutex::default(),
+            cluster_id: OnceCell::new(),
         }
     }
 
@@ -99,6 +101,15 @@ impl Callers {
             }
         }
         Ok(false)
+    }
+
+    /// Returns the id of the Kafka cluster, if the brokers respond soon.
+    pub(crate) async fn cluster_id(&self, session: &Session) -> Option<&String> {
+        let describe = async || {
+            let mut driver = Box::new(Driver::with_security(self.config.clone(), session.security.clone()));
+            driver.request(call::describe(Some(Vec::new()))).await.ok().and_then(|it| it.cluster_id).ok_or(())
+        };
+        timeout(CONFIRMATION_MAX, self.cluster_id.get_or_try_init(describe)).await.ok()?.ok()
     }
 
     /// Names the ACL that grants a right.

@@ -77,7 +77,19 @@ impl Port {
         let parse = parser(request);
         let is_large = body.len() > INLINE_BODY_BYTES_MAX;
         let call = if is_large { run_blocking(move || parse(&body)).await } else { parse(&body) }?;
-        let Some(change) = call.change() else { return self.forward(call, memory).await };
+        let Some(change) = call.change() else {
+            let mut reply = self.forward(call, memory).await?;
+            // Clients tell by this id which cluster the registry belongs to. Only the host knows it.
+            if request.head.uri.path() == "/v1/metadata/id"
+                && let Ok(mut body) = reply.body.parse::<serde_json::Value>()
+                && let Some(serde_json::Value::Object(clusters)) = body.pointer_mut("/scope/clusters")
+                && let Some(id) = self.callers.cluster_id(&session).await
+            {
+                clusters.insert("kafka-cluster".to_owned(), id.as_str().into());
+                reply.body = body.to_string();
+            }
+            return Ok(reply);
+        };
         let action = Action {
             api: change.name,
             operation: "Write",
