@@ -41,7 +41,7 @@ cli_consumes() {
     cmp "$tmp/cli.lines" "$tmp/got"
     cli consume b --offset 2990 --exit-at-end | cmp <(tail -n 10 "$tmp/cli.lines") -
     cli consume b --offset 100 --max-messages 5 | cmp <(sed -n 101,105p "$tmp/cli.lines") -
-    expect_equal "" "$(cli consume b --exit-at-end)"
+    expect_equal "" "$(cli consume b --offset end --exit-at-end)"
 }
 
 cli_consumes_by_time() {

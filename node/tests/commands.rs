@@ -5,8 +5,10 @@ mod apply;
 mod causes;
 mod export;
 mod habits;
+mod interruption;
 mod plugin_install;
 mod profiles;
+mod state_topics;
 mod transactions;
 
 use std::io::{BufRead, BufReader};

@@ -5,6 +5,7 @@ pub(super) mod profiles;
 mod properties;
 pub(super) mod reach;
 mod server_source;
+mod service_url;
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -32,6 +33,7 @@ use tidelog_service::limits;
 pub(super) use properties::{ProfileArgs, PropertySource};
 pub(super) use reach::wait_for_broker;
 use server_source::ServerSource;
+pub(super) use service_url::{Service, UrlSource};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 pub(crate) const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
@@ -96,7 +98,11 @@ impl ClientArgs {
             Some(name) if config.bootstrap.is_empty() => format!("bootstrap.servers in profile {name}"),
             _ => "--bootstrap-server HOST:PORT".to_owned(),
         };
-        let security = apply_properties(&source, &mut config)?;
+        let properties = source.read()?;
+        if config.bootstrap.is_empty() && properties.get("bootstrap.servers").is_none() {
+            source.allow_default(&properties, DEFAULT_SERVER)?;
+        }
+        let security = apply_properties(&source, &properties, &mut config)?;
         security.prefetch()?;
         let timeout = limits::CLIENT_REACH_MAX.min(std::time::Duration::from_secs(self.timeout.into()));
         wait_for_broker(&config.bootstrap, timeout, &setting)?;
@@ -117,17 +123,22 @@ impl ClientArgs {
 
     /// Selects the client properties.
     pub(super) fn properties(&self) -> Result<PropertySource, String> {
-        self.profile.source(self.command_config.as_deref(), !self.servers().is_empty())
+        let mut source = self.profile.source(self.command_config.as_deref(), !self.servers().is_empty())?;
+        source.brokers = self.servers();
+        Ok(source)
     }
 }
 
 /// Completes `config` from the client properties, and loads their security settings.
-fn apply_properties(source: &PropertySource, config: &mut Config) -> Result<Security, String> {
-    let properties = source.read()?;
+fn apply_properties(
+    source: &PropertySource,
+    properties: &ClientProperties,
+    config: &mut Config,
+) -> Result<Security, String> {
     let mut errors = ConfigErrors::default();
     if config.bootstrap.is_empty() {
         let with_default = ClientProperties::default().overlay([("bootstrap.servers", DEFAULT_SERVER)].into_iter());
-        let chosen = if properties.get("bootstrap.servers").is_some() { &properties } else { &with_default };
+        let chosen = if properties.get("bootstrap.servers").is_some() { properties } else { &with_default };
         config.bootstrap = errors.ok_at("bootstrap.servers", chosen.bootstrap()).unwrap_or_default();
     }
     if let Some(id) = properties.get("client.id") {
@@ -137,7 +148,7 @@ fn apply_properties(source: &PropertySource, config: &mut Config) -> Result<Secu
         }
         id.clone_into(&mut config.client_id);
     }
-    let security = errors.ok_at("security.protocol", Security::load(&properties)).unwrap_or_default();
+    let security = errors.ok_at("security.protocol", Security::load(properties)).unwrap_or_default();
     errors.or_value(security).map_err(|why| source.locate_error(&why.to_string()))
 }
 

@@ -10,6 +10,8 @@ mod share;
 mod source;
 mod table;
 
+use std::io::{self, IsTerminal as _};
+
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args};
 use tidelog_core::client::call::{self, Call, Polled};
@@ -20,9 +22,11 @@ use tidelog_core::time::{Duration, Timestamp};
 use super::client::ClientArgs;
 use super::error::CommandError;
 use super::format::Format;
+use super::grammar::Added;
 use super::names::MoreTopics;
 use super::schema::records::DecodeArgs;
-use super::values;
+use super::topic::Regex;
+use super::{log, topic_pattern, values};
 use bounds::{Bounds, Start, Stop};
 pub(super) use print::Destination;
 use print::Printer;
@@ -110,8 +114,8 @@ pub struct ConsumeArgs {
     /// Exit after this many records
     #[arg(short = 'n', long, visible_short_alias = 'c', alias = "num", value_name = "N")]
     pub max_messages: Option<usize>,
-    /// Exit on reaching the end offsets that the partitions had when the command started; with --share-group, once no
-    /// record is available
+    /// Exit on reaching the end offsets that the partitions had when the command started; without a group, the default
+    /// start is then the beginning; with --share-group, exit once no record is available
     #[arg(short, long)]
     pub exit_at_end: bool,
     /// Select which records of transactions to print; read_committed omits aborted ones, and ends each partition before
@@ -142,6 +146,16 @@ pub struct ConsumeArgs {
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+/// The added flags of `tidelog consume`.
+#[derive(Default, Args)]
+pub(super) struct AddedFlags {
+    #[command(flatten)]
+    regex: Regex,
+    /// Omit the records of aborted and open transactions, as --isolation-level read_committed does
+    #[arg(long, conflicts_with_all = ["isolation_level", "share_group", "acknowledge"])]
+    read_committed: bool,
 }
 
 fn isolation_level_parser() -> impl TypedValueParser<Value = IsolationLevel> {
@@ -178,10 +192,38 @@ impl ConsumeArgs {
             (Some(offset @ 0..), ..) => Start::At(OffsetSpec::Offset(Offset(offset))),
             (_, Some(start), _) => start,
             (.., Some(at)) => Start::At(OffsetSpec::Timestamp(Timestamp(at))),
-            // A read that stops at a time in the past would find nothing from the end.
             _ if self.from_beginning || self.bounds.stop.is_some() => Start::At(OffsetSpec::Earliest),
+            // This read would find nothing from the end. A group would commit that end, which a script may rely on.
+            _ if self.exit_at_end && self.group.is_none() => Start::At(OffsetSpec::Earliest),
             _ => Start::At(OffsetSpec::Latest),
         }
+    }
+
+    /// Whether the read starts at the end although no flag says so.
+    fn skips_by_default(&self) -> bool {
+        self.bounds.start.is_none() && self.start() == Start::At(OffsetSpec::Latest)
+    }
+
+    /// Replaces the patterns among the topics with the topics that match now. As in librdkafka, a name that starts with
+    /// `^` is a pattern for the start of a name.
+    async fn expand_patterns(&mut self, driver: &mut Driver, is_regex: bool) -> Result<(), CommandError> {
+        let (mut patterns, mut names): (Vec<_>, Vec<_>) =
+            self.topics().into_iter().partition(|name| is_regex || name.starts_with('^'));
+        topic_pattern::warn_of_patterns(&names);
+        if patterns.is_empty() {
+            return Ok(());
+        }
+        if !is_regex {
+            patterns = patterns.iter().map(|start| format!("(?:{start}).*")).collect();
+        }
+        let pattern = topic_pattern::any_of(&patterns);
+        names.extend(topic_pattern::find(driver, &pattern).await?);
+        if names.is_empty() {
+            return Err(topic_pattern::no_match(&pattern).into());
+        }
+        self.topic.clear();
+        self.more_topics = MoreTopics::matching(names, pattern);
+        Ok(())
     }
 
     /// Applies `-X group.id`, with the checks that clap makes for `--group`.
@@ -203,8 +245,10 @@ impl ConsumeArgs {
     }
 
     /// Refuses topics and times that cannot be meant, and warns of unlikely times.
-    fn check_selection(&self) -> Result<(), CommandError> {
-        if let Some(list) = self.topics().iter().find(|topic| topic.contains(',')) {
+    fn check_selection(&self, is_regex: bool) -> Result<(), CommandError> {
+        if let Some(list) =
+            self.topics().iter().find(|topic| topic.contains(',') && !is_regex && !topic.starts_with('^'))
+        {
             let names = list.replace(',', " ");
             return Err(format!(
                 "invalid topic name {list}: separate topics with spaces, as in `tidelog consume {names}`"
@@ -247,6 +291,14 @@ impl ConsumeArgs {
         }
         match properties.take("auto.offset.reset").as_deref() {
             Some("earliest" | "smallest" | "beginning") => self.from_beginning = true,
+            Some("latest" | "largest" | "end")
+                if !self.from_beginning
+                    && self.from_timestamp.is_none()
+                    && self.until.is_none()
+                    && self.bounds.stop.is_none() =>
+            {
+                self.bounds.start.get_or_insert(Start::At(OffsetSpec::Latest));
+            }
             Some("latest" | "largest" | "end") | None => {}
             Some(other) => return Err(format!("-X auto.offset.reset={other} is invalid: use earliest or latest")),
         }
@@ -268,11 +320,12 @@ impl ConsumeArgs {
     }
 }
 
-pub(super) fn run(mut args: ConsumeArgs) -> Result<(), CommandError> {
+pub(super) fn run(mut args: ConsumeArgs, added: Added<'_>) -> Result<(), CommandError> {
+    let AddedFlags { regex: Regex { regex }, read_committed } = added.flags()?;
     args.resolve()?;
-    args.check_selection()?;
-    if args.table {
-        return table::run(&args);
+    args.check_selection(regex)?;
+    if read_committed {
+        args.isolation_level = IsolationLevel::ReadCommitted;
     }
     if let Some(group) = &args.share_group
         && args.from_beginning
@@ -290,12 +343,23 @@ pub(super) fn run(mut args: ConsumeArgs) -> Result<(), CommandError> {
         seed: u64::from_le_bytes(tidelog_service::host::random()),
         ..args.client.config()
     };
-    args.client.run_on_brokers(config, async |mut driver| match (&args.group, &args.share_group, args.last) {
-        (None, Some(name), _) => share::consume(&args, name, &mut driver).await,
-        (None, None, Some(count)) => last::consume(&args, count, &mut driver).await,
-        _ => {
-            let mut printer = printer(&args)?;
-            read_into(&args, &mut driver, &mut printer).await
+    args.client.clone().run_on_brokers(config, async |mut driver| {
+        args.expand_patterns(&mut driver, regex).await?;
+        match (&args.group, &args.share_group, args.last) {
+            _ if args.table => table::consume(&args, &mut driver).await,
+            (None, Some(name), _) => share::consume(&args, name, &mut driver).await,
+            (None, None, Some(count)) => last::consume(&args, count, &mut driver).await,
+            (group, ..) => {
+                let mut printer = printer(&args)?;
+                if group.is_none()
+                    && args.skips_by_default()
+                    && io::stdout().is_terminal()
+                    && io::stderr().is_terminal()
+                {
+                    log::report_notice("waiting for new records: for the existing ones, pass --from-beginning");
+                }
+                read_into(&args, &mut driver, &mut printer).await
+            }
         }
     })
 }

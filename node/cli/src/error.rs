@@ -18,6 +18,8 @@ pub(super) enum CommandError {
     BrokenPipe,
     /// An error message for the user.
     Failed(String),
+    /// An error message about arguments that the parser cannot check.
+    Usage(String),
     /// The command already printed its findings and only needs to exit with status 1, like `diff`.
     Reported,
 }
@@ -44,6 +46,10 @@ impl CommandError {
         match self {
             Self::BrokenPipe => EXIT_BROKEN_PIPE.into(),
             Self::Reported => ExitCode::FAILURE,
+            Self::Usage(message) => {
+                log::report_error(&message);
+                super::EXIT_USAGE.into()
+            }
             Self::Failed(message) => {
                 log::report_error(&message);
                 ExitCode::FAILURE

@@ -3,6 +3,7 @@
 mod configs;
 mod progress;
 mod reset;
+mod seek;
 mod share;
 mod show;
 
@@ -12,6 +13,7 @@ use tidelog_core::client::{GroupOperation, GroupType, Operation, call};
 
 pub(super) use self::progress::committed_offsets;
 pub(super) use self::reset::{ResetArgs, ResetPlan, plan_reset};
+pub(super) use self::seek::{SeekArgs, seek};
 pub(super) use self::show::list_all;
 use super::client::{ClientArgs, operation_error, print_result, request};
 use super::error::{CommandError, Failures};
@@ -70,6 +72,7 @@ pub enum GroupCommand {
         client: ClientArgs,
     },
     /// Delete a group's offsets in whole topics, so that it starts anew there
+    #[command(alias = "offset-delete")]
     DeleteOffsets {
         /// Name of the group
         #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]

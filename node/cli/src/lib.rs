@@ -18,6 +18,7 @@ mod create_topics;
 mod demo;
 mod error;
 mod format;
+mod grammar;
 mod group;
 mod http_auth;
 mod kafka_scripts;
@@ -41,6 +42,7 @@ mod sql;
 mod temporary;
 mod test_broker;
 mod topic;
+mod topic_pattern;
 mod txn;
 mod user;
 mod values;
@@ -49,9 +51,10 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{ArgMatches, FromArgMatches as _, Parser, Subcommand};
 pub use console::ConsoleArgs;
 use error::CommandError;
+use grammar::Added;
 use tidelog_service::build_info;
 
 pub use acl::AclArgs;
@@ -65,6 +68,7 @@ pub use connector::{ConnectorArgs, ConnectorCommand};
 pub use consume::ConsumeArgs;
 pub use demo::DemoArgs;
 pub use format::Format;
+pub use grammar::command;
 pub use group::{GroupArgs, GroupCommand};
 pub use kafka_scripts::KafkaScriptArgs;
 pub use log::LogFormat;
@@ -119,7 +123,7 @@ pub enum Command {
     /// Move replicas, elect leaders, and recover partitions that have lost their majority
     #[command(alias = "partitions")]
     Partition(PartitionArgs),
-    /// Write each line of stdin to a topic as a record
+    /// Write each line of stdin to a topic as a record, or write files
     Produce(ProduceArgs),
     /// Print the records of topics
     Consume(ConsumeArgs),
@@ -151,6 +155,7 @@ pub enum Command {
     /// Create a certificate authority and TLS certificates for a trial
     Cert(CertArgs),
     /// Register, check and copy schemas, or run a schema registry
+    #[command(alias = "registry")]
     Schema(SchemaArgs),
     /// Run a REST proxy, to produce and consume over HTTP
     RestProxy(RestProxyArgs),
@@ -172,8 +177,8 @@ pub enum Command {
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
 pub fn main() -> ExitCode {
-    match Cli::try_parse() {
-        Ok(cli) => run(cli),
+    match grammar::parse(std::env::args_os().collect()).and_then(|matches| run_matches(&matches)) {
+        Ok(status) => status,
         Err(text) => {
             let printed = text.print().and_then(|()| io::stdout().flush());
             if printed.is_ok() && text.kind() == ErrorKind::DisplayVersion {
@@ -190,8 +195,22 @@ pub fn main() -> ExitCode {
     }
 }
 
+fn run_matches(matches: &ArgMatches) -> Result<ExitCode, clap::Error> {
+    let Some((run, arguments)) = grammar::added_command(matches) else {
+        let cli = Cli::from_arg_matches(matches).map_err(|error| error.format(&mut command()))?;
+        return Ok(run_with(cli, Added::of(matches)));
+    };
+    let filter = matches.get_one::<String>("log").map_or("info", String::as_str);
+    log::start(filter, matches.get_one("log_format").copied().unwrap_or_default());
+    Ok(run(arguments).map_or_else(CommandError::exit_code, |()| ExitCode::SUCCESS))
+}
+
 /// Runs a parsed command and returns the exit status.
 pub fn run(cli: Cli) -> ExitCode {
+    run_with(cli, Added::default())
+}
+
+fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
     let filter = match &cli.command {
         Command::Demo(args) => temporary::log_filter(&cli.log, args.verbose),
         Command::TestBroker(args) => temporary::log_filter(&cli.log, args.verbose),
@@ -202,7 +221,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Node(args) => node::run(args),
         Command::KafkaScript(args) => kafka_scripts::run(&args),
         Command::Cert(args) => cert::run(&args),
-        Command::Topic(args) => topic::run(args),
+        Command::Topic(args) => topic::run(args, added),
         Command::Partition(args) => partition::run(args),
         Command::Group(args) => group::run(args),
         Command::Profile(args) => profile::run(args),
@@ -215,8 +234,8 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Apply(args) => apply::run(&args),
         Command::Plugin(args) => plugin::run(args),
         Command::Cluster(args) => cluster::run(args),
-        Command::Produce(args) => produce::run(args),
-        Command::Consume(args) => consume::run(args),
+        Command::Produce(args) => produce::run(args, added),
+        Command::Consume(args) => consume::run(args, added),
         Command::Schema(args) => schema::run(args),
         Command::RestProxy(args) => rest_proxy::run(&args),
         Command::Sql(args) => sql::run(args),
@@ -240,7 +259,7 @@ fn print_completions(args: &CompletionsArgs) -> Result<(), CommandError> {
 
 /// The generators of completion scripts include hidden commands, and clap cannot remove one.
 fn without_hidden_commands() -> clap::Command {
-    let all = Cli::command();
+    let all = command();
     clap::Command::new("tidelog")
         .about(all.get_about().cloned().unwrap_or_default())
         .version(build_info::version())

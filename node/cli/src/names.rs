@@ -2,6 +2,8 @@
 //!
 //! The first name is a field of each command, and is empty if only a flag names the topic or group.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 
 /// The flag that replaces the topic of a command that takes one.
@@ -14,6 +16,10 @@ pub struct TopicFlag {
 }
 
 impl TopicFlag {
+    pub(super) fn is_set(&self) -> bool {
+        self.topic_flag.is_some()
+    }
+
     /// Returns the topic, of which `argument` is the other form.
     pub(super) fn or_argument(&self, argument: &str) -> String {
         self.topic_flag.as_deref().unwrap_or(argument).to_owned()
@@ -30,9 +36,16 @@ pub struct MoreTopics {
     /// Name topics with a flag instead; can be repeated
     #[arg(short = 't', long = "topic", value_name = "TOPIC,...", value_delimiter = ',')]
     topic_flags: Vec<String>,
+    /// The regular expression that has selected some of the topics.
+    #[arg(skip)]
+    pub(super) pattern: Option<String>,
 }
 
 impl MoreTopics {
+    pub(super) fn matching(topics: Vec<String>, pattern: String) -> Self {
+        Self { more_topics: topics, topic_flags: Vec::new(), pattern: Some(pattern) }
+    }
+
     /// Returns all topics. There is at least one.
     pub(super) fn after(&self, first: &str) -> Vec<String> {
         distinct(first, &self.more_topics, &self.topic_flags)
@@ -64,10 +77,7 @@ fn distinct(first: &str, arguments: &[String], flags: &[String]) -> Vec<String> 
     if !first.is_empty() || (arguments.is_empty() && flags.is_empty()) {
         names.push(first.to_owned());
     }
-    for name in arguments.iter().chain(flags) {
-        if !names.contains(name) {
-            names.push(name.clone());
-        }
-    }
+    let mut seen: BTreeSet<String> = names.iter().cloned().collect();
+    names.extend(arguments.iter().chain(flags).filter(|name| seen.insert((*name).clone())).cloned());
     names
 }

@@ -1,10 +1,13 @@
-//! `tidelog produce`: writes each line of stdin to a topic as a record.
+//! `tidelog produce`: writes the lines of stdin or of a file, or whole files, to a topic as records.
 
+mod feed;
 mod input;
+mod stop;
 mod transaction;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
+use std::sync::atomic::Ordering;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
@@ -18,10 +21,12 @@ use tidelog_service::warn;
 
 use super::client::{ClientArgs, ProfileArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
+use super::grammar::Added;
 use super::names::TopicFlag;
 use super::schema::records::{EncodeArgs, Encoder};
 use super::values;
-use input::{Input, Parser, ReadLine, read_lines};
+pub(super) use feed::{Feed, FileFlags, Source};
+use input::{Input, Parser, ReadLine};
 use tidelog_service::client::{Driver, OperationResult};
 use tidelog_service::limits;
 use transaction::{Transaction, as_uncommitted};
@@ -162,8 +167,8 @@ fn apply_batching(properties: &mut ProfileArgs, config: &mut Config) -> Result<(
     Ok(())
 }
 
-pub(super) fn run(mut args: ProduceArgs) -> Result<(), CommandError> {
-    args.topic = args.named.or_argument(&args.topic);
+pub(super) fn run(mut args: ProduceArgs, added: Added<'_>) -> Result<(), CommandError> {
+    let source = added.flags::<FileFlags>()?.open(&mut args)?;
     apply_properties(&mut args)?;
     for header in args.headers.iter().filter(|header| header.contains(':') && !header.contains('=')) {
         // The rest may be a token, so it is not logged.
@@ -179,11 +184,14 @@ pub(super) fn run(mut args: ProduceArgs) -> Result<(), CommandError> {
     let mut config = args.client.config();
     configure(&args, &mut config);
     apply_batching(&mut args.client.profile, &mut config)?;
-    let encoder = args.encode.encoder(&args.client)?;
-    args.client.run_on_brokers(config, async |mut driver| {
-        driver.set_compressor(compressor);
-        LineProducer::new(&args, driver).run(&encoder, None).await
-    })
+    let mut feed = Feed::start(source, args.transactional_id.is_some())?;
+    let result = args.encode.encoder(&args.client).and_then(|encoder| {
+        args.client.run_on_brokers(config, async |mut driver| {
+            driver.set_compressor(compressor);
+            LineProducer::new(&args, driver, &mut feed).run(&encoder, None).await
+        })
+    });
+    feed.finish(result)
 }
 
 /// Applies the producer's settings to the configuration of a client.
@@ -198,14 +206,15 @@ pub(super) fn configure(args: &ProduceArgs, config: &mut Config) {
     config.batch_bytes = limits::CLIENT_BATCH_BYTES;
 }
 
-/// Writes stdin with a client that [`configure`] has set up, and lets `read_line` turn each line into a record.
+/// Writes `feed` with a client that [`configure`] has set up, and lets `read_line` turn each line into a record.
 pub(super) async fn write_with(
     args: &ProduceArgs,
     mut driver: Driver,
+    feed: &mut Feed,
     read_line: ReadLine<'_>,
 ) -> Result<(), CommandError> {
     driver.set_compressor(compressor(args.compression, args.compression_level)?);
-    LineProducer::new(args, driver).run(&Encoder::default(), Some(read_line)).await
+    LineProducer::new(args, driver, feed).run(&Encoder::default(), Some(read_line)).await
 }
 
 /// A record that was sent.
@@ -217,10 +226,11 @@ struct InFlight {
     timestamp: Option<Timestamp>,
 }
 
-/// Sends the lines of stdin with a bounded number in flight, and reports the results in input order.
+/// Sends the lines of the input with a bounded number in flight, and reports the results in input order.
 struct LineProducer<'a> {
     args: &'a ProduceArgs,
     driver: Driver,
+    feed: &'a mut Feed,
     /// The unreported records in input order.
     in_flight: VecDeque<InFlight>,
     has_lost_timestamp: bool,
@@ -232,10 +242,11 @@ struct LineProducer<'a> {
 }
 
 impl<'a> LineProducer<'a> {
-    fn new(args: &'a ProduceArgs, driver: Driver) -> Self {
+    fn new(args: &'a ProduceArgs, driver: Driver, feed: &'a mut Feed) -> Self {
         Self {
             args,
             driver,
+            feed,
             has_lost_timestamp: false,
             in_flight: VecDeque::new(),
             completed: BTreeMap::new(),
@@ -256,7 +267,7 @@ impl<'a> LineProducer<'a> {
             )));
         }
         if self.args.from_json || encoder.is_active() {
-            Parser::new(self.args, encoder, topic.partitions.len()).check_file()?;
+            Parser::new(self.args, encoder, topic.partitions.len()).check_file(self.feed)?;
         }
         let mut parser = Parser::new(self.args, encoder, topic.partitions.len());
         parser.read_line = read_line;
@@ -287,9 +298,8 @@ impl<'a> LineProducer<'a> {
         }
     }
 
-    /// Produces all lines of stdin, and waits for their results.
+    /// Produces all lines, and waits for their results.
     async fn write_lines(&mut self, mut parser: Parser<'_>) -> Result<(), CommandError> {
-        let mut lines = read_lines();
         // The reason that the input ends early. It is reported once the earlier lines have been written.
         let mut invalid = None;
         let mut more = true;
@@ -305,19 +315,19 @@ impl<'a> LineProducer<'a> {
                         self.report()?;
                     }
                 }
-                line = lines.recv(), if has_capacity => {
+                line = self.feed.items.recv(), if has_capacity => {
                     let number = parser.line + 1;
                     let Some(line) = line else {
                         more = false;
                         continue;
                     };
                     let bytes = line.as_ref().map_or(0, Vec::len);
-                    let line = line.map_err(|error| format!("could not be read from stdin ({error})"));
+                    let line = line.map_err(|error| format!("could not be read ({error})"));
                     match line.and_then(|line| parser.parse(line)) {
                         Ok(Some(input)) => self.send(input, number, bytes),
-                        Ok(None) => {}
+                        Ok(None) => _ = self.feed.progress.done.fetch_add(1, Ordering::SeqCst),
                         Err(why) => {
-                            invalid = Some(format!("line {number} {why}{}", self.earlier_lines(number)));
+                            invalid = Some(format!("{} {why}{}", self.feed.name(number), self.earlier_lines(number)));
                             more = false;
                         }
                     }
@@ -332,11 +342,12 @@ impl<'a> LineProducer<'a> {
     }
 
     /// Says what became of the input before a line that failed. A transaction reports its own outcome.
-    fn earlier_lines(&self, line: u64) -> &'static str {
+    fn earlier_lines(&self, line: u64) -> String {
+        let unit = self.feed.unit();
         match (line, &self.args.transactional_id, self.args.acks) {
-            (1, ..) | (_, Some(_), _) => "",
-            (.., Acks::None) => "; the lines before it may have been written",
-            _ => "; the lines before it were written",
+            (1, ..) | (_, Some(_), _) => String::new(),
+            (.., Acks::None) => format!("; the {unit}s before it may have been written"),
+            _ => format!("; the {unit}s before it were written"),
         }
     }
 
@@ -362,9 +373,13 @@ impl<'a> LineProducer<'a> {
                 if self.args.transactional_id.is_some() {
                     return error;
                 }
-                let later = if self.in_flight.is_empty() { "" } else { "; later lines may have been written" };
-                format!("{error}; the record is line {line}{}{later}", self.earlier_lines(line))
+                let later = match self.in_flight.is_empty() {
+                    true => String::new(),
+                    false => format!("; later {}s may have been written", self.feed.unit()),
+                };
+                format!("{error}; the record is {}{}{later}", self.feed.name(line), self.earlier_lines(line))
             })?;
+            self.feed.progress.done.fetch_add(1, Ordering::SeqCst);
             if original.is_some_and(|it| it != timestamp) && !std::mem::replace(&mut self.has_lost_timestamp, true) {
                 warn!("topic {topic} replaces the timestamps, because its message.timestamp.type is LogAppendTime");
             }

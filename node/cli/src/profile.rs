@@ -117,6 +117,7 @@ pub(super) fn run(ProfileCommandArgs { command, json }: ProfileCommandArgs) -> R
         ProfileCommand::List => list(&profiles, json),
         ProfileCommand::Use { name } => {
             profiles.find(&name)?;
+            warn_of_missing_brokers(&profiles, &name);
             make_current(&profiles, Some(name.as_str()))?;
             print_result(json, &json!({"profile": name, "current": true}), &format!("using profile {name}"))
         }
@@ -214,6 +215,7 @@ fn create(profiles: &Profiles, mut args: CreateArgs, json: bool) -> Result<(), C
     }
     let name = args.name.as_str();
     profiles.create(name, &with_properties(text, &args.properties)?)?;
+    warn_of_missing_brokers(profiles, name);
     let message = if args.makes_current {
         make_current(profiles, Some(name))?;
         format!("created profile {name}, and using it")
@@ -221,6 +223,16 @@ fn create(profiles: &Profiles, mut args: CreateArgs, json: bool) -> Result<(), C
         format!("created profile {name}: pass --profile {name}, or run `tidelog profile use {name}`")
     };
     print_result(json, &json!({"profile": name, "created": true, "current": args.makes_current}), &message)
+}
+
+fn warn_of_missing_brokers(profiles: &Profiles, name: &str) {
+    let is_brokers =
+        |(key, value): (&String, &String)| ClientProperties::canonical_key(key) == BROKERS && !value.is_empty();
+    if read_entries(&profiles.path(name)).is_ok_and(|entries| !entries.iter().any(is_brokers)) {
+        tidelog_service::warn!(
+            "profile {name} names no brokers: run `tidelog profile set --profile {name} {BROKERS}=HOST:PORT`"
+        );
+    }
 }
 
 fn change(

@@ -1,9 +1,12 @@
 //! `tidelog topic`: creates, lists, describes, alters and deletes topics, and deletes their oldest records.
 
+mod add_partitions;
 mod delete_records;
 mod describe;
+mod guard;
 mod sizes;
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
@@ -17,13 +20,17 @@ use super::client::lookup::find_topic;
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::consume::{self, ConsumeArgs};
 use super::error::{CommandError, Failures};
+use super::grammar::Added;
 use super::names::{MoreTopics, TopicFlag};
 use super::output::{self, Rows, or_dash};
 use super::produce::{self, ProduceArgs};
 use super::risks::warn_of_two_replicas;
-use super::values;
+use super::{topic_pattern, values};
+pub(super) use add_partitions::{AddPartitionsArgs, add_partitions};
 use delete_records::Before;
+pub(super) use delete_records::{TrimArgs, trim_prefix};
 pub use describe::TopicFilters;
+pub(super) use guard::Force;
 use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog topic`.
@@ -164,7 +171,50 @@ pub enum TopicCommand {
     Consume(Box<ConsumeArgs>),
 }
 
-pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
+/// The flag that selects topics by patterns.
+#[derive(Clone, Copy, Default, Args)]
+pub(super) struct Regex {
+    /// Take each TOPIC as a regular expression that must match a whole name; none matches an internal topic
+    #[arg(short, long)]
+    pub(super) regex: bool,
+}
+
+impl Regex {
+    /// Returns the topics that the arguments stand for. An empty one stands for all, and is kept.
+    async fn select(self, driver: &mut Driver, names: Vec<String>) -> Result<Vec<String>, CommandError> {
+        if !self.regex || names.iter().all(String::is_empty) {
+            topic_pattern::warn_of_patterns(&names);
+            return Ok(names);
+        }
+        let pattern = topic_pattern::any_of(&names);
+        let found = topic_pattern::find(driver, &pattern).await?;
+        if found.is_empty() {
+            tidelog_service::warn!("{}", topic_pattern::no_match(&pattern));
+        }
+        Ok(found)
+    }
+}
+
+/// The added arguments of `tidelog topic list`.
+#[derive(Default, Args)]
+pub(super) struct ListFlags {
+    /// List only these topics [default: all topics]
+    #[arg(value_name = "TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    names: Vec<String>,
+    #[command(flatten)]
+    regex: Regex,
+}
+
+/// The added flags of `tidelog topic delete`.
+#[derive(Default, Args)]
+pub(super) struct DeleteFlags {
+    #[command(flatten)]
+    regex: Regex,
+    #[command(flatten)]
+    force: Force,
+}
+
+pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError> {
     match args.command {
         TopicCommand::Create { name, more, partitions, replication_factor, configs, if_not_exists, client } => {
             let partitions = partitions.unwrap_or(-1);
@@ -181,11 +231,11 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
             })
         }
         TopicCommand::List { client } => {
-            client.run(client.config(), async |mut driver| list(&mut driver, client.json).await)
+            client.run(client.config(), async |mut driver| list(&mut driver, added.flags()?, client.json).await)
         }
         TopicCommand::Describe { name, more, sizes, all, filters, client } => {
-            let names = more.after(&name);
             client.run(client.config(), async |mut driver| {
+                let names = added.flags::<Regex>()?.select(&mut driver, more.after(&name)).await?;
                 let mut failures = Failures::default();
                 for name in &names {
                     let name = Some(name.as_str()).filter(|name| !name.is_empty());
@@ -204,29 +254,59 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
                 return Err(CommandError::Failed(format!("no change was given for topic {name}: {hint}")));
             }
             let set = configs.into_iter().map(|(key, value)| (key, Some(value)));
-            let configs = set.chain(defaults.into_iter().map(|key| (key, None))).collect();
+            let configs: Vec<_> = set.chain(defaults.into_iter().map(|key| (key, None))).collect();
+            let force: Force = added.flags()?;
             client.run(client.config(), async |mut driver| {
+                if partitions.is_some() {
+                    force.check(&mut driver, "add partitions to", &name).await?;
+                }
+                force.check_configs(&mut driver, &name, &configs).await?;
                 let changed = alter(&mut driver, &name, partitions, configs, if_exists).await?;
                 print_change(client.json, &name, "changed", changed)
             })
         }
         TopicCommand::DeleteRecords { name, named, before, partition, client } => {
             client.run_on_brokers(client.config(), async |mut driver| {
-                delete_records::run(&mut driver, &named.or_argument(&name), (partition, before), client.json).await
+                let name = named.or_argument(&name);
+                delete_records::run(&mut driver, &name, (partition.as_slice(), before), added.flags()?, client.json)
+                    .await
             })
         }
         TopicCommand::Delete { name, more, if_exists, client } => client.run(client.config(), async |mut driver| {
-            let mut failures = Failures::default();
-            for name in more.after(&name) {
-                let operation = Operation::DeleteTopic { name: name.clone() };
-                let deleted = change(&mut driver, operation, &format!("delete topic {name}"), if_exists).await;
-                failures.report(deleted.and_then(|deleted| print_change(client.json, &name, "deleted", deleted)))?;
-            }
-            failures.finish()
+            delete(&mut driver, more.after(&name), added.flags()?, if_exists, client.json).await
         }),
-        TopicCommand::Produce(args) => produce::run(*args),
-        TopicCommand::Consume(args) => consume::run(*args),
+        TopicCommand::Produce(args) => produce::run(*args, added),
+        TopicCommand::Consume(args) => consume::run(*args, added),
     }
+}
+
+async fn delete(
+    driver: &mut Driver,
+    names: Vec<String>,
+    DeleteFlags { regex, force }: DeleteFlags,
+    if_exists: bool,
+    json: bool,
+) -> Result<(), CommandError> {
+    let mut failures = Failures::default();
+    for name in regex.select(driver, names).await? {
+        if regex.regex && !force.allows_match(driver, &name).await {
+            continue;
+        }
+        let deleted = async {
+            if !regex.regex {
+                force.check(driver, "delete", &name).await?;
+            }
+            let operation = Operation::DeleteTopic { name: name.clone() };
+            print_change(
+                json,
+                &name,
+                "deleted",
+                change(driver, operation, &format!("delete topic {name}"), if_exists).await?,
+            )
+        };
+        failures.report(deleted.await)?;
+    }
+    failures.finish()
 }
 
 async fn create(
@@ -299,8 +379,16 @@ async fn alter(
     change(driver, Operation::AlterTopic { name: name.to_owned(), configs }, &action, if_exists).await
 }
 
-async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let topics = request(driver, "list the topics", call::describe(None)).await?.topics;
+async fn list(driver: &mut Driver, ListFlags { names, regex }: ListFlags, json: bool) -> Result<(), CommandError> {
+    let mut topics = request(driver, "list the topics", call::describe(None)).await?.topics;
+    let mut failures = Failures::default();
+    if !names.is_empty() {
+        let mut missing: BTreeSet<String> = regex.select(driver, names).await?.into_iter().collect();
+        topics.retain(|topic| missing.remove(&topic.name));
+        for name in missing {
+            failures.report(find_topic(driver, &name).await.map(|topic| topics.push(topic)))?;
+        }
+    }
     let mut out = output::stdout();
     let mut rows = Rows::new(["TOPIC", "PARTITIONS", "REPLICAS"]);
     for topic in topics {
@@ -313,5 +401,6 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         }
     }
     rows.print(&mut out)?;
-    Ok(out.flush()?)
+    out.flush()?;
+    failures.finish()
 }

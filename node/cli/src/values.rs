@@ -93,6 +93,17 @@ pub(super) fn time(text: &str) -> Result<i64, String> {
     time_at(text, i64::try_from(now.as_millis()).unwrap_or(i64::MAX))
 }
 
+/// Like [`time`], but as in rpk, the digits of a number tell seconds from milliseconds and nanoseconds.
+pub(super) fn rpk_time(text: &str) -> Option<i64> {
+    match (text.parse::<i64>(), text.len()) {
+        (Ok(seconds @ 0..), 10) => Some(seconds * 1_000),
+        (Ok(millis @ 0..), 13) => Some(millis),
+        (Ok(nanos @ 0..), 19) => Some(nanos / 1_000_000),
+        (Ok(_), _) => None,
+        (Err(_), _) => time(text).ok(),
+    }
+}
+
 fn time_at(text: &str, now: i64) -> Result<i64, String> {
     let age = if text == "now" { Some(0) } else { duration_ms(text.strip_prefix('-').unwrap_or(text)) };
     match age {

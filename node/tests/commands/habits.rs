@@ -1,7 +1,7 @@
 //! The flags, values and aliases that users know from Kafka's scripts, kcat and rpk.
 
 use serde_json::{Value, json};
-use tidelog_testkit::{eventually, free_address};
+use tidelog_testkit::{Scratch, eventually, free_address};
 
 use super::Cluster;
 use crate::common::tidelog;
@@ -48,6 +48,78 @@ fn commands_accept_the_habits_of_other_tools() {
     check_topics(&cluster);
     check_cluster(&cluster);
     check_mistakes(&cluster);
+}
+
+#[test]
+fn commands_and_flags_of_rpk_and_kcat_work() {
+    let cluster = Cluster::start();
+    cluster.prints("topic create tide-a tide-b other -p 1");
+    cluster.produce_at("tide-a", &[(0, 1), (0, 2), (0, 3)]);
+    cluster.produce_at("tide-b", &[(0, 4)]);
+    check_reads(&cluster);
+    check_seek(&cluster);
+    check_files(&cluster);
+
+    assert_eq!(cluster.prints("topic trim-prefix tide-a -o 1 -p 0 --no-confirm"), "tide-a-0 now starts at offset 1\n");
+    assert_eq!(cluster.prints("topic trim tide-a -o @0000000003"), "tide-a-0 now starts at offset 2\n");
+    assert_eq!(cluster.prints("topic add-partitions tide-a --num 2"), "topic tide-a now has 3 partitions\n");
+    assert_eq!(cluster.prints("topic list -r tide.* x"), "tide-a\ntide-b\n");
+    assert_eq!(cluster.prints("topic describe -r o.*"), cluster.prints("topic describe other"));
+    assert!(cluster.exits(1, "topic delete tide.*", "").1.contains("pass --regex"));
+    assert!(cluster.exits(0, "topic delete -r tide", "").1.contains("no topic matches"));
+    assert_eq!(cluster.prints("topic delete -r tide.* __.*"), "deleted topic tide-a\ndeleted topic tide-b\n");
+    let output = tidelog().args(["-b", &cluster.address, "topic", "--timeout=9", "list", "other"]).output();
+    assert_eq!(output.stdout, b"other\n", "{output:?}");
+    assert_eq!(tidelog().arg("version").output().stdout, tidelog().arg("--version").output().stdout);
+}
+
+fn check_reads(cluster: &Cluster) {
+    for (flags, expected) in [
+        ("-t tide-a -e", "1 2 3"),
+        ("-t tide-a -e -o end", ""),
+        ("-t tide-a -e -X auto.offset.reset=latest", ""),
+        ("-r tide-.{1,2} -e --read-committed", "1 2 3 4"),
+        ("-G patterned -t ^tide -o beginning -e", "1 2 3 4"),
+    ] {
+        assert_eq!(cluster.prints_sorted(&format!("consume {flags}")), expected, "{flags}");
+    }
+    assert!(cluster.exits(1, "consume -r tide -e", "").1.contains("no topic matches tide"));
+    assert!(cluster.exits(0, "consume tide-b -g new -e", "").1.contains("--from-beginning"));
+}
+
+fn check_seek(cluster: &Cluster) {
+    assert!(cluster.exits(1, "group seek g --to start --topics tide-a", "").1.contains("--allow-new-topics"));
+    assert_eq!(cluster.prints("group seek g --to end --topics tide-a --allow-new-topics"), "tide-a 0  - -> 3\n");
+    assert_eq!(cluster.prints("group seek g --to 0000000002"), "tide-a 0  3 -> 1\n");
+    assert_eq!(cluster.prints("group seek copy --to-group g"), "tide-a 0  - -> 1\n");
+    let from_file = |status, text| cluster.exits(status, "group seek g --to-file /dev/stdin", text);
+    assert!(from_file(1, "tide-a 0 0\ntide-a 1 0\n").1.contains("has no partition 1"));
+    assert_eq!(from_file(0, "\u{feff}tide-a\t0 2\r\n\r\n").0, "tide-a 0  1 -> 2\n");
+    assert!(cluster.exits(2, "group seek g --to 5", "").1.contains("--to-offset"));
+}
+
+fn check_files(cluster: &Cluster) {
+    let scratch = Scratch::new();
+    std::fs::write(scratch.join("lines"), "a\r\nb\n").expect("the directory is writable");
+    let file = scratch.join("lines").display().to_string();
+    cluster.prints(&format!("produce -t other -l {file}"));
+    assert!(cluster.exits(0, &format!("produce other {file}"), "").1.contains("pass --lines"));
+    cluster.exits(2, &format!("produce -t other {file} missing"), "");
+    assert_eq!(cluster.prints("consume other -e -f [%s]"), "[a][b][a\r\nb\n]");
+}
+
+#[test]
+fn tips_name_a_destructive_command_only_after_a_typo() {
+    let stderr = |line: &str| String::from_utf8(tidelog().args(line.split(' ')).output().stderr).expect("text");
+    for line in ["group trim", "schema trim", "topic rename", "topic delete-config", "topic delete t --format json"] {
+        let text = stderr(line);
+        assert!(text.starts_with("error: "), "{text}");
+        assert!(
+            ["'rm'", "'delete", "'--force'"].iter().all(|name| !text.split_once('\n').expect("lines").1.contains(name)),
+            "{text}"
+        );
+    }
+    assert!(stderr("topic delte").contains("'delete'"));
 }
 
 fn check_mistakes(cluster: &Cluster) {

@@ -113,6 +113,36 @@ fn current_profile_applies_only_to_its_own_registry() {
 }
 
 #[test]
+fn profile_without_brokers_does_not_mean_this_machine() {
+    let user = User { home: Scratch::new() };
+    user.prints("profile create empty --use");
+    for line in ["topic ls", "sql -e ;", "connector ls", "schema ls"] {
+        user.fails(line, "profile empty names no brokers");
+    }
+}
+
+#[test]
+fn profile_names_the_services_of_its_cluster() {
+    let user = User { home: Scratch::new() };
+    user.prints(&format!("profile create other -b {} --use", free_address()));
+    fs::write(user.home.join("a.sql"), "CREATE STREAM a (n INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');")
+        .expect("a file");
+    for (key, line) in [
+        ("sql.url", "sql -f a.sql"),
+        ("sql.url", "apply -f a.sql --sql-url"),
+        ("connect.url", "connector ls"),
+        ("schema.registry.url", "schema ls"),
+    ] {
+        let address = free_address().to_string();
+        user.prints(&format!("profile set {key}=http://{address}"));
+        user.fails(line, &address);
+        let named = free_address().to_string();
+        let flag = if line.starts_with("apply") { "" } else { " --url" };
+        user.fails(&format!("{line}{flag} http://{named}"), &named);
+    }
+}
+
+#[test]
 fn profile_is_private_and_its_secrets_are_not_shown() {
     let user = User { home: Scratch::new() };
     fs::write(user.home.join("client.properties"), "ssl.ca.location=ca.crt\nclient.id=me\n").expect("a file");

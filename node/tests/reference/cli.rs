@@ -1,9 +1,6 @@
 //! Renders `cli.md` from the clap definitions.
 
-use clap::CommandFactory;
-
 use super::{Page, commands};
-use tidelog::cli::Cli;
 
 #[test]
 fn cli_page_is_current() {
@@ -22,11 +19,11 @@ fn cli_page_is_current() {
                  to report.",
             ],
             ["2", "The arguments are invalid."],
-            ["130", "A second stop signal interrupted a graceful shutdown."],
+            ["130", "Ctrl-C ended `produce`, or a second stop signal interrupted a graceful shutdown."],
             ["141", "The reader of stdout closed the pipe."],
         ]
         .map(|row| row.map(str::to_owned)),
     );
-    commands::render(&mut page, Cli::command());
+    commands::render(&mut page, tidelog::cli::command());
     page.check("cli.md");
 }

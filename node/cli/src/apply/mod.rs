@@ -28,12 +28,13 @@ use serde_json::json;
 use tidelog_service::warn;
 
 use super::change::{Change, Effect};
-use super::client::{ClientArgs, print_json};
+use super::client::{ClientArgs, Service, UrlSource, print_json};
 use super::connector::plan::{ConnectorPlan, DeclaredConnector};
 use super::connector::rest::{self, RestClient};
 use super::error::CommandError;
 use super::schema::rest::RegistryClient;
 use super::sql::connection;
+use super::topic::Force;
 use super::{log, output};
 use declarations::Declarations;
 use group_plan::GroupPlan;
@@ -41,10 +42,15 @@ pub(super) use test_broker::run_on_test_broker;
 use topic_file::DeclaredTopic;
 use topic_plan::TopicPlan;
 
+/// The value of a `--sql-url` without a URL.
+const NO_URL: &str = "default";
+
 /// Arguments of `tidelog apply`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ApplyArgs {
+    #[command(flatten)]
+    url_source: UrlSource,
     /// Apply this file, or the .properties and .json files in this directory and below it; can be repeated
     #[arg(short, long = "file", required = true, num_args = 1.., value_name = "PATH")]
     pub files: Vec<PathBuf>,
@@ -52,13 +58,14 @@ pub struct ApplyArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Send connectors to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the
-    /// host
+    /// host [default: connect.url of the client properties, or http://127.0.0.1:8083]
     #[arg(
         long,
         env = "TIDELOG_CONNECT_URL",
         hide_env_values = true,
         value_name = "URL",
         default_value = rest::DEFAULT_URL,
+        hide_default_value = true,
         value_parser = rest::url
     )]
     pub url: String,
@@ -67,10 +74,12 @@ pub struct ApplyArgs {
     #[arg(long, value_name = "URL", value_parser = rest::url)]
     pub schema_registry: Option<String>,
     /// Also apply the .sql files in directories, and send statements to the SQL server at this URL [default:
-    /// http://127.0.0.1:8088]
-    #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = rest::url)]
-    #[arg(default_missing_value = connection::DEFAULT_URL)]
+    /// TIDELOG_SQL_URL, sql.url of the client properties, or http://127.0.0.1:8088]
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = NO_URL)]
+    #[arg(value_parser = |text: &str| if text == NO_URL { Ok(text.to_owned()) } else { rest::url(text) })]
     pub sql_url: Option<String>,
+    #[command(flatten)]
+    force: Force,
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -91,9 +100,11 @@ fn read(args: &ApplyArgs) -> Result<Declarations, CommandError> {
 fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(args.client.timeout.into());
     let properties = args.client.properties()?;
-    let mut worker = RestClient::new(&args.url, &properties)?.retrying_rebalances(timeout);
+    let named = if declared.connectors.is_empty() { Some(args.url.as_str()) } else { args.url_source.named(&args.url) };
+    let mut worker =
+        RestClient::new(&Service::CONNECT.url(named, &properties)?, &properties)?.retrying_rebalances(timeout);
     let mut errors = Vec::new();
-    let topics = plan_topics(&args.client, declared.topics, &mut errors)?;
+    let topics = plan_topics(args, declared.topics, &mut errors)?;
     let mut groups = Vec::new();
     if !declared.groups.is_empty() {
         args.client.run(args.client.config(), async |mut driver| {
@@ -109,8 +120,8 @@ fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<()
     let connectors = plan_connectors(&mut worker, declared.connectors, &mut errors)?;
     let mut statements = None;
     if !declared.statements.is_empty() {
-        let url = args.sql_url.as_deref().unwrap_or(connection::DEFAULT_URL);
-        let server = connection::connect(url, &properties)?;
+        let server =
+            connection::connect(&Service::SQL.url(named_sql_url(args)?.as_deref(), &properties)?, &properties)?;
         statements = Some((sql_plan::plan_all(&server, declared.statements, &mut errors)?, server));
     }
     require_valid(&errors)?;
@@ -158,6 +169,14 @@ fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<()
     Ok(())
 }
 
+fn named_sql_url(args: &ApplyArgs) -> Result<Option<String>, CommandError> {
+    match (args.sql_url.as_deref(), std::env::var("TIDELOG_SQL_URL")) {
+        (Some(url), _) if url != NO_URL => Ok(Some(url.to_owned())),
+        (_, Ok(url)) if !url.is_empty() => Ok(Some(rest::url(&url).map_err(|why| format!("TIDELOG_SQL_URL: {why}"))?)),
+        _ => Ok(None),
+    }
+}
+
 /// Prints each error, and fails if there are any.
 fn require_valid(errors: &[String]) -> Result<(), CommandError> {
     errors.iter().for_each(|error| log::report_error(error));
@@ -174,7 +193,7 @@ fn incomplete(why: String) -> String {
 
 /// Connects to the brokers only if there are topics.
 fn plan_topics(
-    client: &ClientArgs,
+    ApplyArgs { client, force, .. }: &ApplyArgs,
     topics: Vec<DeclaredTopic>,
     errors: &mut Vec<String>,
 ) -> Result<Vec<TopicPlan>, CommandError> {
@@ -182,6 +201,9 @@ fn plan_topics(
     if !topics.is_empty() {
         client.run(client.config(), async |mut driver| {
             plans = topic_plan::plan_all(&mut driver, topics, errors).await?;
+            for plan in &plans {
+                force.check_operations(&mut driver, &plan.operations).await?;
+            }
             Ok(())
         })?;
     }

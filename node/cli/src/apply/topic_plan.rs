@@ -22,7 +22,7 @@ pub(super) struct TopicPlan {
     pub(super) name: String,
     pub(super) effect: Effect,
     pub(super) changes: Vec<Change>,
-    operations: Vec<Operation>,
+    pub(super) operations: Vec<Operation>,
     /// The changes of the replication factor, which follow the operations.
     reassignments: Vec<(String, i32, Reassignment)>,
 }

@@ -8,7 +8,9 @@ use std::sync::OnceLock;
 
 use clap::Args;
 
+use super::UrlSource;
 use super::profiles::{Profiles, named_by_variable, profile_name};
+use crate::error::CommandError;
 use crate::values;
 use tidelog_service::client::ClientProperties;
 use tidelog_service::tls::ClientTls;
@@ -29,6 +31,8 @@ pub struct ProfileArgs {
     /// Set a client property, over that of the profile or of --command-config; can be repeated
     #[arg(short = 'X', long = "command-property", value_name = "KEY=VALUE", value_parser = values::client_property)]
     command_properties: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) url_source: UrlSource,
 }
 
 impl ProfileArgs {
@@ -64,7 +68,7 @@ impl ProfileArgs {
             None => command_config.map(Path::to_owned),
         };
         let is_current = profile.is_some() && self.profile.is_none() && named_by_variable()?.is_none();
-        Ok(PropertySource { file, profile, is_current, overrides })
+        Ok(PropertySource { file, profile, is_current, overrides, brokers: Vec::new() })
     }
 }
 
@@ -76,6 +80,8 @@ pub(crate) struct PropertySource {
     /// Whether the profile applies only because it is the current one.
     is_current: bool,
     overrides: Vec<(String, String)>,
+    /// The brokers of `--bootstrap-server`.
+    pub(super) brokers: Vec<(String, u16)>,
 }
 
 impl PropertySource {
@@ -97,6 +103,18 @@ impl PropertySource {
                 .to_owned());
         }
         Ok(properties)
+    }
+
+    /// Decides whether `properties` without brokers may mean `default`, which is on this machine. A profile may only
+    /// with a warning, and only if it has a setting that says how to connect.
+    pub(super) fn allow_default(&self, properties: &ClientProperties, default: &str) -> Result<(), CommandError> {
+        let Some(name) = &self.profile else { return Ok(()) };
+        let hint = format!("run `tidelog profile set --profile {name} bootstrap.servers=HOST:PORT`");
+        if ["security.protocol", "client.id", REGISTRY_URL].iter().all(|key| properties.get(key).is_none()) {
+            return Err(format!("profile {name} names no brokers: {hint}").into());
+        }
+        tidelog_service::warn!("profile {name} names no brokers, so this command uses {default}: {hint}");
+        Ok(())
     }
 
     /// Like [`Self::read`], for a schema registry, whose `url` the user may have named. The current profile applies

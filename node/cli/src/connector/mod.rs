@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::client::{ProfileArgs, print_result};
+use super::client::{ProfileArgs, Service, print_result};
 use super::error::CommandError;
 use super::values;
 use lifecycle::Action;
@@ -33,7 +33,12 @@ pub struct ConnectorArgs {
 #[command(mut_arg("profile", |arg| arg.global(true)))]
 #[command(mut_arg("command_properties", |arg| arg.global(true)))]
 pub struct WorkerArgs {
+    /// The profile, and single client properties.
+    // It reads the source of `url`, so it must come first.
+    #[command(flatten)]
+    pub profile: ProfileArgs,
     /// Connect to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the host
+    /// [default: connect.url of the client properties, or http://127.0.0.1:8083]
     #[arg(
         long,
         global = true,
@@ -41,15 +46,13 @@ pub struct WorkerArgs {
         hide_env_values = true,
         value_name = "URL",
         default_value = rest::DEFAULT_URL,
+        hide_default_value = true,
         value_parser = rest::url
     )]
     pub url: String,
     /// Read the trust store and the client certificate for an HTTPS URL from this file of client properties
     #[arg(long, global = true, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
     pub command_config: Option<PathBuf>,
-    /// The profile, and single client properties.
-    #[command(flatten)]
-    pub profile: ProfileArgs,
     /// Print one JSON object per line
     #[arg(long, global = true)]
     pub json: bool,
@@ -144,8 +147,10 @@ pub(super) fn run(args: ConnectorArgs) -> Result<(), CommandError> {
 }
 
 impl WorkerArgs {
-    fn client(&self) -> Result<RestClient, String> {
-        RestClient::new(&self.url, &self.profile.source(self.command_config.as_deref(), false)?)
+    fn client(&self) -> Result<RestClient, CommandError> {
+        let source = self.profile.source(self.command_config.as_deref(), false)?;
+        let url = Service::CONNECT.url(self.profile.url_source.named(&self.url), &source)?;
+        Ok(RestClient::new(&url, &source)?)
     }
 }
 

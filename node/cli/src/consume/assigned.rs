@@ -50,7 +50,7 @@ pub(super) async fn consume(
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
     let mut stalls = StallWatch::default();
-    let mut new_partitions = NewPartitions::new(from);
+    let mut new_partitions = NewPartitions::new(from, args.more_topics.pattern.clone());
     let follows_new_partitions = !args.exit_at_end && args.selected_partitions().is_empty();
     while left > 0 && destination.wants_more() {
         if args.exit_at_end && ends.unreached.is_empty() {

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::source::{Ends, assignment, offsets, partition_of};
 use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, explain_unavailable};
 use crate::error::CommandError;
+use crate::topic_pattern;
 use tidelog_service::client::Driver;
 
 /// A partition may fail for this long without a warning, which is enough for an election.
@@ -44,17 +45,18 @@ impl StallWatch {
     }
 }
 
-/// Extends the assignment of a consumer without a group when a topic gains partitions.
+/// Extends the assignment of a consumer without a group when a topic gains partitions, or a new topic matches.
 pub(super) struct NewPartitions {
     /// Where the original partitions start.
     from: OffsetSpec,
+    pattern: Option<String>,
     added: BTreeSet<TopicPartition>,
     checked: Instant,
 }
 
 impl NewPartitions {
-    pub(super) fn new(from: OffsetSpec) -> Self {
-        Self { from, added: BTreeSet::new(), checked: Instant::now() }
+    pub(super) fn new(from: OffsetSpec, pattern: Option<String>) -> Self {
+        Self { from, pattern, added: BTreeSet::new(), checked: Instant::now() }
     }
 
     pub(super) async fn assign(
@@ -67,7 +69,16 @@ impl NewPartitions {
             return Ok(());
         }
         // A failure only postpones the check.
-        let described = driver.request_all([call::describe(Some(topics.to_vec()))], UNREACHABLE_MAX).await;
+        let mut topics = topics.to_vec();
+        if let Some(pattern) = &self.pattern
+            && let Some(Some(Ok(mut cluster))) = driver.request_all([call::describe(None)], UNREACHABLE_MAX).await.pop()
+        {
+            cluster.topics.retain(|topic| !topic_pattern::is_internal(topic));
+            topics.extend(topic_pattern::matching(cluster.topics, pattern).into_iter().flatten().map(|it| it.name));
+            topics.sort_unstable();
+            topics.dedup();
+        }
+        let described = driver.request_all([call::describe(Some(topics))], UNREACHABLE_MAX).await;
         self.checked = Instant::now();
         let mut all: Vec<TopicPartition> = Vec::new();
         for topic in described.into_iter().flatten().flatten().flat_map(|cluster| cluster.topics) {

@@ -1,14 +1,15 @@
 //! `tidelog consume --group`: reads as a member of a consumer group, and commits the records that it has printed.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use tidelog_core::client::call::Polled;
+use tidelog_core::client::call::{self, Polled};
 use tidelog_core::client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation};
 use tokio::time::Instant;
 
 use super::bounds::Start;
 use super::follow::{StallWatch, warn_of_resets, warn_of_truncations};
-use super::source::{Ends, Source, partition_of};
+use super::source::{Ends, Source, offsets, partition_of};
 use super::{ConsumeArgs, Destination, poll, warn_of_leaderless};
 use crate::client::operation_error;
 use crate::error::CommandError;
@@ -33,6 +34,9 @@ pub(super) async fn consume(
     let subscribe = args.group_protocol.subscribe(args.topics(), config);
     // The records that retention has left are still unread.
     driver.client().set_out_of_range_reset(OffsetSpec::Earliest);
+    if args.exit_at_end && args.skips_by_default() {
+        warn_of_skipped(driver, &source, group).await;
+    }
     let mut signals = Signals::new()?;
     let joined = tokio::select! {
         joined = driver.run(subscribe) => Some(joined),
@@ -46,6 +50,27 @@ pub(super) async fn consume(
     let left = signals.run_to_completion(driver.run(Operation::Unsubscribe { for_good: false })).await;
     read?;
     left.map(drop).map_err(failed)
+}
+
+/// Warns if the group starts after the records of a partition, which would then look empty.
+async fn warn_of_skipped(driver: &mut Driver, source: &Source, group: &str) {
+    // The read itself reports any failure of these requests.
+    let Some(Some(Ok(committed))) =
+        driver.request_all([call::group_positions(group)], limits::CLIENT_TOPIC_MAX).await.pop()
+    else {
+        return;
+    };
+    let committed: BTreeSet<_> = committed.into_iter().map(|(topic, partition, _)| (topic, partition)).collect();
+    let new: Vec<_> = source.partitions.iter().filter(|it| !committed.contains(*it)).cloned().collect();
+    if !new.is_empty()
+        && let Ok(ends) = offsets(driver, &new, OffsetSpec::Latest).await
+        && let Some(((topic, partition), _)) = ends.iter().find(|(_, end)| **end > 0)
+    {
+        tidelog_service::warn!(
+            "group {group} has no committed offset in {topic}-{partition}, so it starts after the existing records: a \
+             new group reads them with --from-beginning"
+        );
+    }
 }
 
 async fn poll_group(

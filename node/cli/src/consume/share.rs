@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use tidelog_core::client::call::{self, Acquired};
 use tidelog_core::client::{Acknowledgement, Failure, ShareConfig, ShareConsumerOperation};
+use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tokio::time::Instant;
 
@@ -25,6 +26,12 @@ pub(super) async fn consume(args: &ConsumeArgs, group: &str, driver: &mut Driver
     }
     let failed = |failure| operation_error(&format!("read {} in share group {group}", label(&topics)), &failure);
     let subscribe = ShareConsumerOperation::Subscribe(ShareConfig::new(group, topics.clone()));
+    if args.exit_at_end && starts_at_end(driver, group).await {
+        tidelog_service::warn!(
+            "share group {group} is new, so it starts after the existing records: to read them, stop its consumers and \
+             run `tidelog group reset-offsets {group} --to-earliest --execute`"
+        );
+    }
     let mut signals = Signals::new()?;
     let joined = tokio::select! {
         joined = driver.run(subscribe.into()) => Some(joined),
@@ -38,6 +45,16 @@ pub(super) async fn consume(args: &ConsumeArgs, group: &str, driver: &mut Driver
     let left = signals.run_to_completion(driver.run(ShareConsumerOperation::Unsubscribe.into())).await;
     read?;
     left.map(drop).map_err(failed)
+}
+
+/// Whether the group does not exist yet, and has the default start.
+async fn starts_at_end(driver: &mut Driver, group: &str) -> bool {
+    let described = driver.request(call::describe_any_group(group)).await;
+    if !matches!(described, Err(Failure::Definite { error: ErrorCode::GroupIdNotFound, .. })) {
+        return false;
+    }
+    let Ok(configs) = driver.request(call::describe_group_configs(group)).await else { return false };
+    configs.entries.iter().any(|it| it.name == "share.auto.offset.reset" && it.value.as_deref() == Some("latest"))
 }
 
 async fn poll(

@@ -59,13 +59,11 @@ impl Table {
 }
 
 /// Prints the table of each topic in turn.
-pub(super) fn run(args: &ConsumeArgs) -> Result<(), CommandError> {
-    args.client.run_on_brokers(args.client.config(), async |mut driver| {
-        for topic in args.topics() {
-            read(args, &topic, &mut driver).await?;
-        }
-        Ok(())
-    })
+pub(super) async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandError> {
+    for topic in args.topics() {
+        read(args, &topic, driver).await?;
+    }
+    Ok(())
 }
 
 async fn read(args: &ConsumeArgs, topic: &str, driver: &mut Driver) -> Result<(), CommandError> {

@@ -163,6 +163,15 @@ impl ResetPlan {
 
 /// Looks up the new offsets, each of which is within its partition's log.
 pub(crate) async fn plan_reset(driver: &mut Driver, args: &ResetArgs) -> Result<ResetPlan, CommandError> {
+    plan_reset_to(driver, args, None).await
+}
+
+/// Like [`plan_reset`]. `offsets` selects some partitions of the topics, and has the offset of each.
+pub(super) async fn plan_reset_to(
+    driver: &mut Driver,
+    args: &ResetArgs,
+    offsets: Option<&BTreeMap<TopicPartition, i64>>,
+) -> Result<ResetPlan, CommandError> {
     let name = &args.name;
     let is_share = is_idle_share_group(driver, args).await?;
     let committed =
@@ -174,6 +183,13 @@ pub(crate) async fn plan_reset(driver: &mut Driver, args: &ResetArgs) -> Result<
     if rows.is_empty() {
         let why = format!("group {name} has no committed offsets: choose the topics to reset with --topic TOPIC");
         return Err(CommandError::Failed(why));
+    }
+    if let Some(offsets) = offsets {
+        rows.retain(|partition| offsets.contains_key(partition));
+        rows.sort_unstable();
+        if let Some((topic, partition)) = offsets.keys().find(|it| rows.binary_search(it).is_err()) {
+            return Err(format!("topic {topic} has no partition {partition}, so no offset was changed").into());
+        }
     }
     let starts = list_all_offsets(driver, name, &rows, OffsetSpec::Earliest).await?;
     let ends = list_all_offsets(driver, name, &rows, OffsetSpec::Latest).await?;
@@ -187,7 +203,7 @@ pub(crate) async fn plan_reset(driver: &mut Driver, args: &ResetArgs) -> Result<
         let first = starts[&key].unwrap_or(0);
         let end = ends[&key].unwrap_or(0);
         let now = committed.get(&key).copied();
-        let to = match (args.to_offset, &by_time, args.shift_by) {
+        let to = match (offsets.and_then(|it| it.get(&key).copied()).or(args.to_offset), &by_time, args.shift_by) {
             (Some(offset), ..) => offset,
             (_, Some(by_time), _) => by_time[&key].unwrap_or(end),
             (.., Some(by)) => now.map(|now| now.saturating_add(by)).ok_or_else(|| {
@@ -222,7 +238,7 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
 }
 
 /// Prints the old and the new offset of each partition.
-fn print_plan(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<(), CommandError> {
+pub(super) fn print_plan(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<(), CommandError> {
     let mut out = output::stdout();
     let mut rows = Rows::new(["TOPIC", "PARTITION", "FROM", "TO"]);
     for (topic, partition, now, to) in plan {

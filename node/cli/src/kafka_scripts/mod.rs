@@ -20,7 +20,6 @@ mod script;
 mod server_start;
 mod server_stop;
 mod storage;
-mod topic_pattern;
 mod topics;
 
 use std::ffi::OsString;

@@ -11,11 +11,11 @@ use super::connection::ConnectionFlags;
 use super::print::{self, numbers};
 use super::replica_assignment::ReplicaAssignment;
 use super::script::Script;
-use super::topic_pattern;
 use crate::client::lookup::select_topics;
 use crate::client::{find_topic, operation_error, request};
 use crate::error::CommandError;
-use crate::topic::TopicFilters;
+use crate::topic::{Force, TopicFilters};
+use crate::topic_pattern;
 use crate::values::key_value;
 use tidelog_service::client::Driver;
 
@@ -77,6 +77,8 @@ struct Flags {
     #[command(flatten)]
     filters: TopicFilters,
     #[command(flatten)]
+    force: Force,
+    #[command(flatten)]
     connection: ConnectionFlags,
 }
 
@@ -123,7 +125,14 @@ async fn act(driver: &mut Driver, flags: &Flags) -> Result<(), CommandError> {
     for Topic { name, .. } in topics {
         if flags.list {
             print::line(&name)?;
-        } else if let Some(partitions) = flags.partitions {
+            continue;
+        }
+        if flags.topic.as_ref() == Some(&name) {
+            flags.force.check(driver, if flags.delete { "delete" } else { "add partitions to" }, &name).await?;
+        } else if !flags.force.allows_match(driver, &name).await {
+            continue;
+        }
+        if let Some(partitions) = flags.partitions {
             let action = format!("add partitions to topic {name}");
             request(driver, &action, Operation::CreatePartitions { name, partitions }.into()).await?;
         } else if flags.delete {

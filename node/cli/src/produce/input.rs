@@ -1,21 +1,17 @@
-//! Reads the lines of stdin, and turns them into records.
+//! Turns the lines of the input into records.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek as _, SeekFrom};
-use std::os::fd::AsFd as _;
 
 use bytes::Bytes;
 use tidelog_core::client::{Consumed, Record};
 use tidelog_service::warn;
 use tidelog_text::{UTF8_BOM, is_utf16};
-use tokio::sync::mpsc;
 
 use super::ProduceArgs;
+use super::feed::Feed;
 use crate::error::CommandError;
 use crate::schema::records::Encoder;
 use crate::values::unescape;
-use tidelog_service::limits;
 use tidelog_service::record_json::{self, Exported};
 
 /// A record of the input, and the partition that it must go to.
@@ -84,7 +80,9 @@ impl<'a> Parser<'a> {
             }
             false => {
                 if self.line == 1 && record_json::parse(&line).is_ok_and(|it| it.offset.is_some()) {
-                    warn!("stdin looks like an export, but each line becomes a value: to restore it, pass --from-json");
+                    warn!(
+                        "the input looks like an export, but each line becomes a value: to restore it, pass --from-json"
+                    );
                 }
                 let record = self.parse_plain(line.into());
                 Input { partition: self.args.partition, record }
@@ -161,19 +159,12 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// If stdin is a file, parses all of it and rewinds it, so that a mistake does not leave a partial import.
-    pub(super) fn check_file(mut self) -> Result<(), CommandError> {
-        let unreadable = |error| format!("could not read stdin ({error}): nothing was written");
-        let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
-        if !file.metadata().map_err(unreadable)?.is_file() {
-            return Ok(());
+    /// If the input is in files, parses all of it, so that a mistake does not leave a partial import.
+    pub(super) fn check_file(mut self, feed: &Feed) -> Result<(), CommandError> {
+        for item in feed.preview() {
+            let item = item.map_err(|error| format!("could not read the input ({error}): nothing was written"))?;
+            self.parse(item).map_err(|why| format!("{} {why}; nothing was written", feed.name(self.line)))?;
         }
-        let start = file.stream_position().map_err(unreadable)?;
-        let mut reader = BufReader::new(&file);
-        while let Some(line) = read_line(&mut reader, false).map_err(unreadable)? {
-            self.parse(line).map_err(|why| format!("line {} {why}; nothing was written", self.line))?;
-        }
-        file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
         Ok(())
     }
 }
@@ -197,49 +188,6 @@ fn to_record(line: Bytes, separator: Option<&[u8]>) -> Record {
         }
         None => Record { value: Some(line), ..Record::default() },
     }
-}
-
-/// Reads the lines of stdin on a separate thread, because stdin cannot be read asynchronously.
-pub(super) fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (sender, receiver) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
-    std::thread::spawn(move || {
-        let mut stdin = io::stdin().lock();
-        let mut is_first = true;
-        while let Some(line) = read_line(&mut stdin, std::mem::take(&mut is_first)).transpose() {
-            let failed = line.is_err();
-            if sender.blocking_send(line).is_err() || failed {
-                return;
-            }
-        }
-    });
-    receiver
-}
-
-/// Reads a line without its LF or CRLF, and the first line without a byte order mark. Returns `None` at the end.
-fn read_line(input: &mut impl BufRead, is_first: bool) -> io::Result<Option<Vec<u8>>> {
-    let mut line = Vec::new();
-    let read = input.take(limits::CLIENT_LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-    if is_first {
-        if line.starts_with(UTF8_BOM) {
-            line.drain(..UTF8_BOM.len());
-        } else if is_utf16(&line) {
-            warn!(
-                "stdin appears to be UTF-16, so the records will be garbled: convert it with `iconv -f UTF-16 -t UTF-8`"
-            );
-        } else if line.contains(&b'\r') && !line.ends_with(b"\n") {
-            warn!(
-                "stdin has CR but no LF, so it is produced as one record: convert its line ends with `tr '\\r' '\\n'`"
-            );
-        }
-    }
-    if line.pop_if(|last| *last == b'\n').is_some() {
-        line.pop_if(|last| *last == b'\r');
-        return Ok(Some(line));
-    }
-    if read as u64 == limits::CLIENT_LINE_BYTES_MAX {
-        return Err(io::Error::other("a line exceeds the maximum record size"));
-    }
-    Ok(Some(line).filter(|line| !line.is_empty()))
 }
 
 #[cfg(test)]

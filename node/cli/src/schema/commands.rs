@@ -31,13 +31,13 @@ pub(super) struct ConnectionArgs {
     profile: ProfileArgs,
     /// Print one JSON object per line
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
 }
 
 impl ConnectionArgs {
-    fn client(&self) -> Result<RegistryClient, CommandError> {
+    pub(super) fn client(&self) -> Result<RegistryClient, CommandError> {
         let properties = self.profile.source(self.command_config.as_deref(), self.url.is_some())?;
-        Ok(RegistryClient::new(self.url.as_deref(), &properties)?)
+        RegistryClient::new(self.url.as_deref(), &properties)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `tidelog schema`: runs a schema registry, and manages the schemas of any registry with Confluent's REST API.
 
 mod commands;
+mod compatibility;
 mod copy;
 pub(super) mod file;
 pub(super) mod records;
@@ -87,6 +88,9 @@ enum SchemaCommand {
         #[command(flatten)]
         registry: ConnectionArgs,
     },
+    /// Show or set the compatibility level of subjects, or of the whole registry
+    #[command(subcommand, visible_alias = "compatibility")]
+    CompatibilityLevel(compatibility::LevelCommand),
     /// Copy all schemas, configs and modes to another registry, with the same ids and versions
     Copy {
         /// Read from the registry at this URL; for basic authentication, put USER:PASSWORD@ before the host
@@ -124,6 +128,7 @@ pub(super) fn run(args: SchemaArgs) -> Result<(), CommandError> {
         SchemaCommand::Copy { from, to, command_config, profile, json } => {
             copy::run(&from, &to, &profile.source(command_config.as_deref(), true)?, json)
         }
+        SchemaCommand::CompatibilityLevel(command) => compatibility::run(&command),
         SchemaCommand::Server(args) => server::run(&args),
     }
 }

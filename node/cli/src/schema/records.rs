@@ -77,7 +77,7 @@ struct Registry {
 }
 
 impl Registry {
-    fn new(url: Option<&str>, args: &ClientArgs) -> Result<Self, String> {
+    fn new(url: Option<&str>, args: &ClientArgs) -> Result<Self, CommandError> {
         let mut expiry = Expiry::doubting();
         // A missing subject fails the command, which loses nothing.
         expiry.subject_doubt_ms = None;

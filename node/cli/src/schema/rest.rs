@@ -9,10 +9,9 @@ use tidelog_schemas::client::encoded;
 use tidelog_service::registry_client::{RegistryHttp, is_passing};
 use tidelog_service::warn;
 
-use crate::client::PropertySource;
+use crate::client::{PropertySource, Service};
 use crate::error::CommandError;
 
-const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 /// How long a request is repeated: after 429, after another failure, and after a 404 that is probably stale.
 const RATE_LIMIT_TIMEOUT: StdDuration = StdDuration::from_secs(300);
@@ -21,12 +20,16 @@ const DOUBT_TIMEOUT: StdDuration = StdDuration::from_secs(3);
 const RETRY_PAUSE: StdDuration = StdDuration::from_millis(250);
 
 /// Selects the registry and the login for a command whose `--schema-registry` may be missing or without a value.
-pub(super) fn connect(given: Option<&str>, source: &PropertySource, timeout: Duration) -> Result<RegistryHttp, String> {
+pub(super) fn connect(
+    given: Option<&str>,
+    source: &PropertySource,
+    timeout: Duration,
+) -> Result<RegistryHttp, CommandError> {
     let from_environment = std::env::var("TIDELOG_SCHEMA_REGISTRY_URL").ok().filter(|url| !url.is_empty());
     let named = given.or(from_environment.as_deref());
     let properties = source.read_for_registry(named)?;
-    let url = named.or(properties.get("schema.registry.url")).unwrap_or(DEFAULT_URL);
-    RegistryHttp::new(url, &properties, timeout).map_err(|error| error.to_string())
+    let url = Service::REGISTRY.url(named.or(properties.get("schema.registry.url")), source)?;
+    Ok(RegistryHttp::new(&url, &properties, timeout).map_err(|error| error.to_string())?)
 }
 
 /// Adds the next step to the reason that a request got no response.
@@ -60,7 +63,7 @@ pub(crate) struct RegistryClient {
 }
 
 impl RegistryClient {
-    pub(crate) fn new(url: Option<&str>, source: &PropertySource) -> Result<Self, String> {
+    pub(crate) fn new(url: Option<&str>, source: &PropertySource) -> Result<Self, CommandError> {
         let http = connect(url, source, RESPONSE_TIMEOUT)?;
         Ok(Self { url: http.urls(), http, has_responded: false })
     }

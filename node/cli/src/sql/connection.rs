@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use tidelog_sql_client::{Client, Failure};
 
-use crate::client::{ProfileArgs, PropertySource};
+use crate::client::{ProfileArgs, PropertySource, Service};
 use crate::connector::rest::url;
+use crate::error::CommandError;
 use crate::user::read_password;
 
 pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8088";
@@ -14,10 +15,10 @@ pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8088";
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConnectionArgs {
     /// Connect to the SQL server at this URL; for basic authentication, put USER:PASSWORD@ before the host, or pass
-    /// --user
+    /// --user [default: sql.url of the client properties, or http://127.0.0.1:8088]
     #[arg(long, env = "TIDELOG_SQL_URL", hide_env_values = true, value_name = "URL")]
-    #[arg(default_value = DEFAULT_URL, value_parser = url)]
-    url: String,
+    #[arg(value_parser = url)]
+    url: Option<String>,
     /// Log in as this user
     #[arg(long, value_name = "NAME", requires = "password_file")]
     user: Option<String>,
@@ -32,14 +33,15 @@ pub(super) struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    pub(super) fn client(&self) -> Result<Client, String> {
-        let mut url = self.url.clone();
+    pub(super) fn client(&self) -> Result<Client, CommandError> {
+        let source = self.profile.source(self.command_config.as_deref(), false)?;
+        let mut url = Service::SQL.url(self.url.as_deref(), &source)?;
         if let Some((user, file)) = self.user.as_ref().zip(self.password_file.as_ref()) {
-            let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
+            let (scheme, rest) = url.split_once("://").unwrap_or_default();
             let host = rest.rsplit('@').next().unwrap_or_default();
             url = format!("{scheme}://{user}:{}@{host}", String::from_utf8_lossy(read_password(file)?.expose()));
         }
-        connect(&url, &self.profile.source(self.command_config.as_deref(), false)?)
+        Ok(connect(&url, &source)?)
     }
 }
 

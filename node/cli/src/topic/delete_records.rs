@@ -1,16 +1,18 @@
-//! `tidelog topic delete-records`: deletes the oldest records of a topic.
+//! `tidelog topic delete-records` and `trim-prefix`: delete the oldest records of a topic.
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde_json::json;
 use tidelog_core::client::{OffsetSpec, call};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
+use super::Force;
 use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
-use crate::client::{print_result, request};
+use crate::client::{ClientArgs, print_result, request};
 use crate::error::CommandError;
-use crate::values;
+use crate::{risks, values};
 use tidelog_service::client::Driver;
 use tidelog_service::limits;
 
@@ -32,6 +34,48 @@ pub(super) fn before(text: &str) -> Result<Before, String> {
         Err(_) => values::time(text).ok().map(Before::Time),
     };
     parsed.ok_or_else(|| "expected an offset of 0 or more, `end`, a date, or an age such as 7d".to_owned())
+}
+
+/// Delete the oldest records of a topic, as `delete-records` does, with the flags of rpk
+#[derive(Args)]
+#[command(alias = "trim")]
+pub(crate) struct TrimArgs {
+    /// Name of the topic
+    #[arg(value_name = "TOPIC")]
+    name: String,
+    /// Delete the records before this offset, before @TIME, or all current records with `end`
+    #[arg(short, long, value_name = "OFFSET", value_parser = trim_offset)]
+    offset: Before,
+    /// Delete from these partitions only [default: all partitions]
+    #[arg(short, long, alias = "partition", value_name = "N,...", value_delimiter = ',')]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    partitions: Vec<i32>,
+    /// Do not ask for confirmation on a terminal
+    #[arg(long)]
+    no_confirm: bool,
+    #[command(flatten)]
+    force: Force,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+fn trim_offset(text: &str) -> Result<Before, &'static str> {
+    let parsed = match text.strip_prefix('@') {
+        Some(time) => values::rpk_time(time).map(Before::Time),
+        None => before(text).ok(),
+    };
+    parsed
+        .ok_or("expected an offset of 0 or more, `end`, or @ and a date, an age or a Unix time of 10, 13 or 19 digits")
+}
+
+pub(crate) fn trim_prefix(args: &TrimArgs) -> Result<(), CommandError> {
+    let TrimArgs { name, offset, partitions, no_confirm, force, client } = args;
+    if !no_confirm {
+        risks::confirm(&format!("the records of topic {name} before --offset will be deleted"), client.json)?;
+    }
+    client.run_on_brokers(client.config(), async |mut driver| {
+        run(&mut driver, name, (partitions, *offset), *force, client.json).await
+    })
 }
 
 /// Returns the new log start offset of each partition that has a leader. `None` is its end.
@@ -62,19 +106,21 @@ async fn new_starts(
 pub(super) async fn run(
     driver: &mut Driver,
     name: &str,
-    (partition, before): (Option<i32>, Before),
+    (partitions, before): (&[i32], Before),
+    force: Force,
     json: bool,
 ) -> Result<(), CommandError> {
     let topic = find_topic(driver, name).await?;
-    let all = topic.partitions.iter().map(|it| it.partition);
-    let chosen = all.filter(|it| partition.is_none_or(|partition| partition == *it));
-    let chosen: Vec<_> = chosen.map(|partition| (name.to_owned(), partition)).collect();
-    if chosen.is_empty() {
-        let count = topic.partitions.len();
+    let count = topic.partitions.len();
+    if partitions.iter().any(|partition| usize::try_from(*partition).is_ok_and(|it| it >= count)) {
         return Err(CommandError::Failed(format!(
             "topic {name} has no such partition: --partition must be less than {count}"
         )));
     }
+    force.check(driver, "delete records from", name).await?;
+    let all = topic.partitions.iter().map(|it| it.partition);
+    let chosen = all.filter(|it| partitions.is_empty() || partitions.contains(it));
+    let chosen: Vec<_> = chosen.map(|partition| (name.to_owned(), partition)).collect();
     let available = new_starts(driver, &chosen, before).await?;
     for (&(_, partition), start) in &available {
         let action = format!("delete records from {name}-{partition}");

@@ -101,7 +101,7 @@ impl ClientProperties {
         for (key, _) in settings.clone().filter(is_setting) {
             match nearest(key, &known) {
                 _ if Self::is_known(key.strip_prefix(REST_PREFIX).unwrap_or(key)) => {}
-                _ if is_for_registry(key) => {}
+                _ if is_for_registry(key) || matches!(key, "connect.url" | "sql.url") => {}
                 Some(other) => warn!("{origin}: {key} is unknown and will be ignored; did you mean {other}?"),
                 None => unused.push(key),
             }

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use tidelog_core::client::{Consumed, call};
 
 use super::connection::Connection;
+use super::print;
 use super::script::{Script, tidelog_args};
-use super::{print, topic_pattern};
 use crate::client::lookup::select_topics;
 use crate::client::reach::require_advertised;
 use crate::consume::{self, ConsumeArgs, Destination};
 use crate::error::CommandError;
 use crate::signals::{EXIT_INTERRUPTED, Signals};
+use crate::topic_pattern;
 use flags::Flags;
 use formatter::Formatter;
 use tidelog_service::client::Driver;

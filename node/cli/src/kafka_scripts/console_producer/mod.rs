@@ -13,7 +13,7 @@ use super::properties::Properties;
 use super::script::{Script, tidelog_args};
 use crate::client::reach::require_advertised;
 use crate::error::CommandError;
-use crate::produce::{self, Acks, ProduceArgs};
+use crate::produce::{self, Acks, Feed, ProduceArgs, Source};
 use crate::values::key_value;
 use reader::Reader;
 
@@ -95,9 +95,11 @@ pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
         }
     };
     let read_line = |line: Bytes| reader.read(line).inspect(|_| prompt());
-    connection.run(async |mut driver| {
+    let mut feed = Feed::start(Source::stdin()?, false)?;
+    let result = connection.run(async |mut driver| {
         require_advertised(&mut driver).await?;
         prompt();
-        produce::write_with(&args, driver, &read_line).await
-    })
+        produce::write_with(&args, driver, &mut feed, &read_line).await
+    });
+    feed.finish(result)
 }
