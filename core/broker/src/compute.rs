@@ -1,5 +1,6 @@
 //! Pure computations that are too slow for the thread that drives the broker: timestamp lookups, which decompress
-//! batches, compaction, the recompression of produced batches, and the assignments and patterns of groups.
+//! batches, compaction, the recompression of produced batches, the assignments and patterns of groups, and the
+//! hashes of uploads.
 
 use bytes::Bytes;
 
@@ -7,6 +8,7 @@ pub use crate::coordinator::groups::jobs::{GroupJob, GroupJobOutput};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
+use crate::store::ChunkDigest;
 use crate::time::Timestamp;
 
 /// A computation for the host to run on another thread.
@@ -53,6 +55,13 @@ pub enum Job {
     },
     /// Assigns the partitions of a group, or finds the topics that match a member's pattern.
     Group(GroupJob),
+    /// Hashes a chunk of a segment for its upload.
+    Digest {
+        /// The chunk.
+        bytes: Bytes,
+        /// The size of the blocks that get a checksum each.
+        block_bytes: u32,
+    },
 }
 
 /// The result of a [`Job`].
@@ -68,6 +77,8 @@ pub enum Output {
     Recompressed(Result<Batch, ErrorCode>),
     /// The result for a group coordinator.
     Group(GroupJobOutput),
+    /// The chunk and its digest.
+    Digest(Bytes, ChunkDigest),
 }
 
 impl Job {
@@ -84,6 +95,7 @@ impl Job {
                 Output::Recompressed(batch.recompressed(compressor, bytes_max))
             }
             Job::Group(job) => Output::Group(job.run()),
+            Job::Digest { bytes, block_bytes } => Output::Digest(bytes.clone(), ChunkDigest::of(&bytes, block_bytes)),
         }
     }
 }

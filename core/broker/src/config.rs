@@ -15,6 +15,7 @@ use crate::mutants::Mutants;
 use crate::partition::producers::Bounds;
 use crate::security::{Endpoint, SecuritySettings};
 use crate::slices::SLICE_UNITS;
+use crate::store::StoreSettings;
 use crate::time::Duration;
 
 /// The identity and settings of a broker, which persist across restarts.
@@ -95,6 +96,8 @@ pub struct Options {
     /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a
     /// step fall with it. Recordings do not store it.
     pub slice_units: usize,
+    /// The settings of tiered storage, if the host has an object store.
+    pub store: Option<StoreSettings>,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -161,6 +164,7 @@ impl Default for Options {
             groups: GroupProtocolSettings::default(),
             scrub_bytes_per_second: None,
             slice_units: SLICE_UNITS,
+            store: None,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::kafka::{Request, Response};
 use crate::membership::PeerTable;
 use crate::peer::Envelope;
 use crate::security::Identity;
+use crate::store::{StoreCommand, StoreResult};
 use crate::time::Instant;
 
 /// An external event that the host passes to the broker.
@@ -98,6 +99,13 @@ pub enum Input {
         /// That node's id.
         node: NodeId,
     },
+    /// A request to the object store completed. Delivered exactly once per [`Effect::Store`].
+    StoreDone {
+        /// The id from the [`Effect::Store`].
+        op: OpId,
+        /// The request's result.
+        result: StoreResult,
+    },
 }
 
 /// An action that the host must perform for the broker.
@@ -167,6 +175,14 @@ pub enum Effect {
     /// [peer address](crate::membership::MembershipSettings::peer_address), for the first time in the step in which it
     /// learns whether it is a member. The host should apply it before that step's [`Effect::Send`].
     Peers(Box<PeerTable>),
+    /// Send a request to the object store, then deliver [`Input::StoreDone`] exactly once, unless the process dies.
+    /// Emitted only by a broker that has a [store](crate::broker::Options::store).
+    Store {
+        /// The id to return with the result. It is unrelated to those of disk operations.
+        op: OpId,
+        /// The request.
+        command: StoreCommand,
+    },
 }
 
 /// The output of a step: effects for the host to perform, and events for checkers, traces and logs.

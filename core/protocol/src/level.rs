@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -91,6 +91,9 @@ impl FeatureLevel {
     /// The first level at which nodes pass on what they know about other members, and store the scrub's progress.
     #[doc(hidden)]
     pub const MEMBER_GOSSIP: Self = Self(12);
+    /// The first level with tiered storage (KIP-405).
+    #[doc(hidden)]
+    pub const TIERED_STORAGE: Self = Self(13);
 
     /// Returns the formats written at this level.
     ///
@@ -147,6 +150,7 @@ impl FeatureLevel {
             10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.formats() },
             11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.formats() },
             12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.formats() },
+            13 => Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -529,6 +529,22 @@ pub enum Mutant {
     ShareSkipsRecord,
     /// A share session acquires records of a topic that its principal may no longer read.
     ShareSessionUnauthorized,
+    /// A leader lists a remote segment before the store has its summary.
+    UploadedBeforeSummary,
+    /// An upload does not compare what it read with the segment's checksum.
+    UploadWithoutCrc,
+    /// Replicas drop expired local segments that are not uploaded.
+    LocalStartAboveTieredEnd,
+    /// A summary omits the aborted transactions whose markers are in later segments.
+    SummaryWithoutLaterAborts,
+    /// A read continues after tiering has dropped its local segment.
+    ReadNotRestartedAfterDrop,
+    /// A replaced leader deletes the objects of the history after a forced recovery.
+    SweepIgnoresRecoveries,
+    /// A topic that is enabled again keeps the generation that is being purged.
+    GenerationReused,
+    /// A failure of the object store is reported as an offset out of range.
+    StoreErrorOutOfRange,
 }
 
 /// Selects the planted bug, if any.

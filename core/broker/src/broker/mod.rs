@@ -58,6 +58,7 @@
 //! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
 //! - `set_aside` keeps the records that a replica accepted after a forced recovery had replaced it.
 //! - `storage` owns the journal and tracks disk operations.
+//! - `tiering` connects tiered storage, and sends each read to the tier that has its offset.
 //! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
 //!   ([`Inspection`]).
 //! - `metrics` reads the values for monitoring ([`Metrics`]).
@@ -82,6 +83,7 @@ mod set_aside;
 mod settle;
 mod status;
 mod storage;
+mod tiering;
 mod view;
 mod work;
 
@@ -111,6 +113,7 @@ pub use self::{audit::DiskUsage as Space, check::BeforeStep as Before};
 use crate::cluster::Cluster;
 use crate::cluster::leaders::Route;
 use crate::collections::sorted_distinct;
+use crate::compute::Output;
 use crate::controller::image::Image;
 use crate::disk::{DiskCommand, DiskError, DiskResult, DiskSpace};
 use crate::effect::{Effect, Effects, Input};
@@ -123,7 +126,8 @@ use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
 use crate::requests::throttle::Buckets;
 use crate::requests::traffic::TrafficCounters;
-use crate::requests::{IdAllocator, Outcome, Requests, Wait, Waiter};
+use crate::requests::{IdAllocator, Outcome, Requests, Search, Wait, Waiter};
+use crate::tiering::{Done, Tiering};
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use storage::{Owner, Storage};
 use view::BrokerView;
@@ -133,6 +137,7 @@ use view::BrokerView;
 enum JobOwner {
     Request(Waiter),
     Log(LogJob),
+    Upload(u64),
 }
 
 /// The stage of the broker's lifecycle.
@@ -174,6 +179,9 @@ pub struct Broker {
     disk_space: Option<DiskSpace>,
     /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
+    /// The searches that wait for the object store.
+    searches: BTreeMap<RaftGroupId, Vec<(Waiter, Search)>>,
+    tiering: Tiering,
     set_aside: Option<set_aside::SetAside>,
     /// Background jobs in flight. Jobs are never cancelled.
     jobs: BTreeMap<JobId, JobOwner>,
@@ -230,6 +238,8 @@ impl Broker {
             credentials: Arc::default(),
             disk_space: None,
             reads: BTreeMap::new(),
+            searches: BTreeMap::new(),
+            tiering: Tiering::default(),
             set_aside: None,
             jobs: BTreeMap::new(),
             throttling: false,
@@ -279,7 +289,12 @@ impl Broker {
             Input::Computed { job, output } => match self.jobs.remove(&job).expect("each job completes exactly once") {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
+                JobOwner::Upload(number) => {
+                    let Output::Digest(bytes, digest) = output else { panic!("an upload's job yields a digest") };
+                    self.with_tiering(out, |tiering, cx| tiering.step_done(number, Done::Digest(bytes, digest), cx));
+                }
             },
+            Input::StoreDone { op, result } => self.with_tiering(out, |tiering, cx| tiering.store_done(op, result, cx)),
             Input::DiskSpace(space) => self.set_disk_space(space),
             Input::Stop => {
                 self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX));
@@ -495,6 +510,7 @@ impl Broker {
         self.replicas.check();
         if matches!(self.phase, Phase::Running) {
             self.replicas.check_tails(self.config.settings.tail_bytes);
+            self.tiering.check();
             self.check_waits();
             self.check_settled();
         }
@@ -546,7 +562,15 @@ impl Broker {
                     broker.is_none_or(|broker| broker.boot == 0)
                 }
                 Wait::Job(waiter) => self.jobs.values().any(|owner| *owner == JobOwner::Request(waiter)),
-                Wait::Replicas | Wait::Recompression | Wait::Verification | Wait::Slice | Wait::Image => true,
+                Wait::Search(waiter, group) => {
+                    self.searches.get(&group).is_some_and(|searches| searches.iter().any(|(it, _)| *it == waiter))
+                }
+                Wait::Download
+                | Wait::Replicas
+                | Wait::Recompression
+                | Wait::Verification
+                | Wait::Slice
+                | Wait::Image => true,
             };
             assert!(known, "{wait:?} is registered with the component that completes it");
         }

@@ -14,12 +14,11 @@ use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::batch::crc::append_batch;
 use crate::kafka::{ErrorCode, Request, RequestBody};
-use crate::log::{Lookup, Read};
-use crate::mutants::Mutant;
+use crate::log::Fetch;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::peer::TxnMessage;
 use crate::requests::connections::Reply;
-use crate::requests::{Action, Caller, Cx, Outcome, Requests, Search, Waiter};
+use crate::requests::{Action, Caller, Cx, Outcome, Requests, Waiter};
 
 /// The size of a marker in the log.
 const MARKER_BYTES: usize = 78;
@@ -138,30 +137,10 @@ impl Broker {
                 None
             }
             Action::Read { group, waiter, from, below, max_bytes, at_least_one, committed } => {
-                let Some(replica) = self.replicas.read(group) else {
-                    return Some((waiter, Outcome::PartitionGone));
-                };
-                replica.serves_as_follower |= !replica.raft.leading();
-                let (read, aborted) = match committed {
-                    true => replica.machine.log.read_committed(from, below, max_bytes, at_least_one),
-                    false => (replica.machine.log.read(from, below, max_bytes, at_least_one), Vec::new()),
-                };
-                let read = match read {
-                    Read::Ready(mut records) if self.config.mutants.planted(Mutant::FetchPastWatermark) => {
-                        records.extend(replica.uncommitted());
-                        Read::Ready(records)
-                    }
-                    Read::AtEnd if self.config.mutants.planted(Mutant::FetchPastWatermark) => {
-                        Read::Ready(replica.uncommitted())
-                    }
-                    read => read,
-                };
-                if let Read::Pending(read) = read {
-                    self.reads.insert((group, read), waiter);
-                }
-                Some((waiter, Outcome::Read(read, aborted)))
+                let fetch = Fetch { from, below, max_bytes, at_least_one };
+                Some((waiter, self.read(group, waiter, fetch, committed, out)))
             }
-            Action::Find { group, waiter, search } => Some((waiter, self.find(group, waiter, search))),
+            Action::Find { group, waiter, search } => Some((waiter, self.find(group, waiter, search, out))),
             Action::Compute { waiter, job: job_input } => {
                 let job = self.numbers.next_job_id();
                 self.jobs.insert(job, JobOwner::Request(waiter));
@@ -173,22 +152,6 @@ impl Broker {
                 None
             }
         }
-    }
-
-    /// Starts a search of a partition's log by timestamp.
-    fn find(&mut self, group: RaftGroupId, waiter: Waiter, search: Search) -> Outcome {
-        let Some(replica) = self.replicas.read(group) else {
-            return Outcome::PartitionGone;
-        };
-        let log = &mut replica.machine.log;
-        let found = match search {
-            Search::Since(from, at_least) => log.find_timestamp(from, at_least),
-            Search::MaxTimestamp(from) => log.find_max_timestamp_from(from),
-        };
-        if let Lookup::Pending(read) = found {
-            self.reads.insert((group, read), waiter);
-        }
-        Outcome::Found(found)
     }
 
     /// Proposes a batch to a partition that this broker leads.

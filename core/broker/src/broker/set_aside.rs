@@ -70,7 +70,7 @@ impl Broker {
                 group,
                 file: FileId::set_aside(group, recovery.term),
                 len: 0,
-                next: first.max(Offset(end.0 - (end.0 - log.log_start().0) / parts)),
+                next: first.max(Offset(end.0 - (end.0 - log.first_readable().0) / parts)),
                 unapplied: late.map(|entry| entry.data).filter(|data| Batch::parse(data.clone()).is_ok()).collect(),
                 step: Step::Idle,
             }

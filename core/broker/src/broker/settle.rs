@@ -21,6 +21,7 @@ use crate::peer::Envelope;
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
 use crate::requests::view::View;
 use crate::requests::{self, Requests, Waiter};
+use crate::tiering::{self, UPLOAD_READS};
 use crate::time::Instant;
 
 impl Broker {
@@ -83,6 +84,8 @@ impl Broker {
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
+            let store = self.options.store.unwrap_or_default();
+            self.with_tiering(out, |tiering, cx| tiering.tick(&store, cx));
             self.replicas.reconfigure();
             self.moves_tick(out);
             let stopping = self.stopping.is_some();
@@ -177,7 +180,9 @@ impl Broker {
                 self.with_requests(out, Requests::metadata_changed);
                 self.follow_security_state(out);
             }
-            if matches!(self.phase, Phase::Halted) || (!self.replicas.is_dirty() && !self.cluster.commands.has_unsent) {
+            let has_woken = self.options.store.is_some() && self.settle_tiering(out);
+            let has_work = has_woken || self.replicas.is_dirty() || self.cluster.commands.has_unsent;
+            if matches!(self.phase, Phase::Halted) || !has_work {
                 return;
             }
         }
@@ -224,6 +229,7 @@ impl Broker {
                         self.resume(waiter, requests::Outcome::ShareApplied(results), out);
                     }
                 }
+                (Outcome::Tier(change), _) => self.with_tiering(out, |tiering, cx| tiering.applied(group, *change, cx)),
                 (Outcome::Nothing, _) | (_, None) => {}
             }
         }
@@ -369,6 +375,10 @@ impl Broker {
                 }
                 log::Done::CheckpointReady(manifest) => {
                     self.with_replicas(out, |replicas, cx| replicas.checkpoint_ready(group, &manifest, cx));
+                }
+                log::Done::Copied(copy, bytes) if copy.0 & UPLOAD_READS != 0 => {
+                    let read = tiering::Done::Read(bytes);
+                    self.with_tiering(out, |tiering, cx| tiering.step_done(copy.0 ^ UPLOAD_READS, read, cx));
                 }
                 log::Done::Copied(copy, bytes) => {
                     self.replicas.piece_read(copy, bytes);

@@ -127,6 +127,8 @@ impl View for BrokerView<'_> {
             && !full_disk::majority_has_space(raft.conf(), |node| peers.has_full_disk(node));
         Ok(PartitionView {
             config: replica.config,
+            local_start: log.first_readable(),
+            tiered_end: log.remote.end(),
             term: raft.term(),
             leading: raft.leading(),
             serving_term: match raft.serves_in() {

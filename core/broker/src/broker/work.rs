@@ -54,6 +54,7 @@ impl Inspection<'_> {
         Some(match self.broker.jobs.get(&job)? {
             JobOwner::Request(_) => Work { group: None, purpose: "a request" },
             JobOwner::Log(job) => Work { group: Some(job.group()), purpose: "compaction" },
+            JobOwner::Upload(_) => Work { group: None, purpose: "an upload" },
         })
     }
 

@@ -136,6 +136,10 @@ impl Peers {
         self.peers.iter().filter(|(_, peer)| peer.disk_full).map(|(node, _)| *node)
     }
 
+    pub(crate) fn can_use_store(&self, _node: NodeId) -> bool {
+        true // STUB(control)
+    }
+
     pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.disk_full)
     }

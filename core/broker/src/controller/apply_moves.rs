@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::image::{Image, PartitionInfo, Rejection};
-use super::moves::{Cause, History, Move, MoveChange, MoveOutcome, MovesApplied, MovesCommand, Recovery};
+use super::moves::{
+    Cause, History, Move, MoveChange, MoveOutcome, MovesApplied, MovesCommand, RECOVERY_INDEXES_SKIPPED, Recovery,
+};
 use crate::collections::{SharedSort, sorted_distinct};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 
-/// Each forced recovery skips this many log indexes. Transaction sequence numbers derive from indexes, and must exceed
-/// those that the lost replicas may have issued.
-const RECOVERY_INDEXES_SKIPPED: u64 = 1 << 40;
 /// Each forced recovery skips this many terms, because clients reject a leader epoch below one that they have seen.
 const RECOVERY_TERMS_SKIPPED: u64 = 1 << 17;
 /// No recovery starts above this term, which leaves room for elections within Kafka's 31-bit leader epochs.

@@ -46,6 +46,7 @@ pub mod responses;
 mod security;
 pub mod snapshot;
 pub(crate) mod survivors;
+pub(crate) mod tiering;
 pub mod topics;
 
 pub use apply::TopicShape;

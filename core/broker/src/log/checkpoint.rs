@@ -110,6 +110,7 @@ impl Log {
             epochs: self.epochs.clone(),
             compacted: self.compacted,
             segments: self.segments.iter().map(captured).collect(),
+            remote: self.remote.clone(),
             extra,
         };
         self.checkpoint = Checkpoint::Gathering(Capture { state, appended_bytes: self.appended_bytes });
@@ -180,7 +181,7 @@ impl Log {
         self.removal_recorded(manifest);
     }
 
-    /// Drops the segments that end at or below the log start offset, even unwritten ones. A segment with a command in
+    /// Drops the segments that have expired or moved to the object store, even unwritten ones. A segment with a command in
     /// flight is dropped later. Files are removed once no checkpoint references them.
     pub(super) fn drop_expired_segments(&mut self) {
         let before = self.segments.len();
@@ -207,7 +208,7 @@ impl Log {
     }
 
     fn has_expired_segment(&self) -> bool {
-        let below = self.log_start.max(self.deleted_below);
+        let below = self.dropped_below();
         let Some(first) = self.segments.front().filter(|first| first.sealed && first.next <= below) else {
             return false;
         };
@@ -376,6 +377,7 @@ impl Log {
         self.epochs = state.epochs;
         self.compacted = state.compacted;
         self.segments = state.segments;
+        self.remote = state.remote;
         self.written = self.next_offset;
         self.flush_to = self.next_offset;
         self.condition = Condition::Usable;

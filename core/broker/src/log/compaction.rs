@@ -259,7 +259,7 @@ impl Log {
                 None
             }
             Output::LastOffsets(Err(damage)) | Output::Compacted(Err(damage)) => Some(damage),
-            Output::FoundTimestamp(_) | Output::Recompressed(_) | Output::Group(_) => {
+            Output::FoundTimestamp(_) | Output::Recompressed(_) | Output::Group(_) | Output::Digest(..) => {
                 unreachable!("compaction starts no such job")
             }
         };

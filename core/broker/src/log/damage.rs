@@ -134,7 +134,7 @@ impl Log {
     }
 
     /// Records `file` as damaged if `error` is a failed or corrupt read.
-    pub(super) fn record_damage(&mut self, file: FileId, error: &ReadError) {
+    pub(crate) fn record_damage(&mut self, file: FileId, error: &ReadError) {
         let what = match error {
             ReadError::OutOfRange => {
                 self.reached.insert(coverage::READ_OVERTAKEN);

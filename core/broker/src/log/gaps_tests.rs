@@ -95,6 +95,7 @@ impl Fixture {
         let epochs = Epochs::restored(vec![(1, Offset(0))]).expect("the epochs are sorted");
         let log_start = segments.first().map_or(next, |first| first.base);
         let state = State {
+            remote: Default::default(),
             version: 2,
             log_start,
             next_offset: next,

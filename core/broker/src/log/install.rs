@@ -32,6 +32,7 @@ impl Log {
         self.next_offset = state.next_offset;
         self.epochs = state.epochs;
         self.compacted = state.compacted;
+        self.remote = state.remote;
         self.replaced = false;
         for old in std::mem::replace(&mut self.segments, state.segments) {
             self.references.drop_segment(old);

@@ -11,6 +11,7 @@ use prost::Message;
 use super::aborted::{SegmentAborts, decode_aborted, encode_aborted};
 use super::epochs::Epochs;
 use super::extent_map::{ExtentMap, Extents, MapContent, StoredExtents};
+use super::remote::{RemoteLog, WireLog};
 use super::segment::{Appended, Companion, Entry, Index, Segment};
 use crate::disk::FileRange;
 use crate::halt::decode_exact;
@@ -19,9 +20,12 @@ use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
 /// The newest state blob version. Version 2 added append times, the `sparse` flag and the list of companion files.
-/// Version 3 added the compaction progress, version 4 the aborted transactions, and version 5 the extent maps.
-const STATE_VERSION: u32 = 5;
-/// The newest version that is written for a log without extent maps.
+/// Version 3 added the compaction progress, version 4 the aborted transactions, version 5 the extent maps, and version 6
+/// the remote segments.
+const STATE_VERSION: u32 = 6;
+/// The newest version that is written for a log that was never tiered.
+const STATE_VERSION_WITHOUT_REMOTE: u32 = 5;
+/// The newest version that is written for a log without extent maps either.
 const STATE_VERSION_WITHOUT_MAPS: u32 = 4;
 /// The newest version that is written for a log without aborted transactions either.
 const STATE_VERSION_WITHOUT_ABORTS: u32 = 3;
@@ -143,6 +147,8 @@ struct StateRecord {
     /// The aborted transactions of the last segment, if that is not sealed. They are encoded as in an index file.
     #[prost(bytes = "bytes", tag = "10")]
     active_aborted: Bytes,
+    #[prost(message, optional, tag = "11")]
+    remote: Option<WireLog>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -276,6 +282,7 @@ pub(super) struct State {
     pub(super) epochs: Epochs,
     pub(super) compacted: Compacted,
     pub(super) segments: VecDeque<Segment>,
+    pub(super) remote: RemoteLog,
     pub(super) extra: Bytes,
 }
 
@@ -291,10 +298,13 @@ impl State {
             self.version >= 3 || compacted == Compacted::default(),
             "compaction progress requires state blob version 3"
         );
-        // A map or an abort marker proves that the cluster supports its version, even if this broker's metadata is
-        // behind.
-        let version = if self.segments.iter().any(|segment| segment.map.is_some()) {
+        // A list, a map or an abort marker proves that the cluster supports its version, even if this broker's metadata
+        // is behind.
+        let remote = WireLog::of(&self.remote);
+        let version = if remote.is_some() {
             STATE_VERSION
+        } else if self.segments.iter().any(|segment| segment.map.is_some()) {
+            STATE_VERSION_WITHOUT_REMOTE
         } else if self.segments.iter().any(|segment| segment.aborts.count > 0) {
             STATE_VERSION_WITHOUT_MAPS
         } else {
@@ -305,6 +315,7 @@ impl State {
             encode_aborted(&active.aborts.entries, &mut active_aborted);
         }
         let record = StateRecord {
+            remote,
             active_aborted: active_aborted.freeze(),
             compacted_to: compacted.to.0,
             tombstones_to: compacted.tombstones_to.0,
@@ -367,7 +378,13 @@ impl State {
         }
         restore_active_aborts(segments.back_mut(), &record.active_aborted)
             .ok_or("the state blob has malformed aborted transactions")?;
+        let remote = record.remote.as_ref().map_or(Some(RemoteLog::default()), WireLog::parse);
+        let is_valid = |remote: &RemoteLog| {
+            remote.is_valid(manifest.log_start, manifest.next_offset)
+                && record.remote.is_some() == (record.version > STATE_VERSION_WITHOUT_REMOTE)
+        };
         let mut state = Self {
+            remote: remote.filter(is_valid).ok_or("the state blob has an invalid list of remote segments")?,
             version: record.version,
             log_start: manifest.log_start,
             next_offset: manifest.next_offset,

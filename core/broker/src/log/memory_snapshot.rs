@@ -66,6 +66,7 @@ impl Log {
             epochs: self.epochs.clone(),
             compacted: self.compacted,
             segments: self.segments.iter().map(|segment| self.as_if_written(segment, ids, &mut unwritten)).collect(),
+            remote: self.remote.clone(),
             extra,
         };
         let blob = state.encode();

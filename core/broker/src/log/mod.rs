@@ -61,9 +61,11 @@ mod read;
 mod read_committed;
 mod receive;
 mod references;
+mod remote;
 mod scrub;
 mod segment;
 mod tail;
+mod upload;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -81,10 +83,14 @@ pub use compaction::CompactionNotStarted;
 pub use manifest::{Compacted, Manifest, ManifestError};
 pub use op::SnapshotReadId;
 pub use pins::PinnedSnapshot;
+pub(crate) use plan::Fetch;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub use read::Read;
 pub(crate) use read_committed::end_offset;
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
+pub(crate) use remote::{RemoteLog, RemoteSegment, TierChange, TierOperation, WireOperation};
+pub(crate) use segment::{IndexFile, floor};
+pub(crate) use upload::SealedSegment;
 
 // Former names, kept for compatibility.
 #[doc(hidden)]
@@ -177,6 +183,8 @@ pub struct Log {
     next_offset: Offset,
     epochs: Epochs,
     segments: VecDeque<Segment>,
+    /// The segments in the object store, which may reach back further than `segments`.
+    pub(crate) remote: RemoteLog,
     tail: Tail,
     /// The first offset that is not yet written to a file.
     written: Offset,
@@ -270,6 +278,7 @@ impl Log {
             next_offset: Offset(0),
             epochs: Epochs::default(),
             segments: VecDeque::new(),
+            remote: RemoteLog::default(),
             tail: Tail::default(),
             written: Offset(0),
             unwritten_bytes: 0,
@@ -433,10 +442,29 @@ impl Log {
         self.log_start
     }
 
-    /// Returns the first readable offset. It equals the log start offset, except after a crash or on a follower
-    /// without disk space: it can then be higher until the entries that moved the log start offset are applied.
+    /// Returns the first offset that can be read from the local segments. Without tiered storage it equals the log start
+    /// offset, except after a crash or on a follower without disk space: it can then be higher until the entries that
+    /// moved the log start offset are applied.
     pub fn first_readable(&self) -> Offset {
         self.log_start.max(self.first_base())
+    }
+
+    /// Returns whether `offset` must be read from the object store. A replica that has dropped segments which its list
+    /// does not have yet serves nothing from there.
+    pub(crate) fn is_remote(&self, offset: Offset) -> bool {
+        let first_base = self.first_base();
+        (self.log_start..first_base).contains(&offset) && self.remote.end().is_some_and(|end| end >= first_base)
+    }
+
+    /// Returns the offset below which sealed segments are dropped.
+    fn dropped_below(&self) -> Offset {
+        self.log_start.max(self.deleted_below).max(self.remote.local_start())
+    }
+
+    /// Returns the base offset of the first segment that is not about to be dropped.
+    pub(crate) fn first_kept(&self) -> Offset {
+        let is_kept = |segment: &&Segment| !segment.sealed || segment.next > self.dropped_below();
+        self.segments.iter().find(is_kept).map_or(self.next_offset, |segment| segment.base)
     }
 
     /// Advances the log start offset to `to`, unless it is already higher. The files of segments below it are removed
@@ -448,9 +476,10 @@ impl Log {
         assert!(to <= self.next_offset, "the log start offset cannot exceed the log end offset");
         self.log_start = self.log_start.max(to);
         self.epochs.cut_below(self.log_start);
+        self.remote.trim(self.log_start);
     }
 
-    /// Drops the segments that end at or below `offset`, which a committed entry has made the log start offset. A
+    /// Drops the segments that end at or below `offset`, which a committed entry has released. A
     /// follower whose disk is full may need their space before it can receive that entry.
     pub(crate) fn delete_ahead(&mut self, offset: Offset) {
         if self.next_offset <= offset {
@@ -540,14 +569,13 @@ impl Log {
 
     /// Returns the segments that end above the log start offset, oldest first.
     pub fn extents(&self) -> impl Iterator<Item = Extent> + '_ {
+        self.segments.iter().filter(|segment| segment.next > self.log_start).map(Segment::extent)
+    }
+
+    /// Like [`Log::extents`], for both tiers. No byte is counted twice.
+    pub(crate) fn extents_in_both_tiers(&self) -> Vec<Extent> {
         let live = self.segments.iter().filter(|segment| segment.next > self.log_start);
-        live.map(|segment| Extent {
-            end: segment.next,
-            bytes: segment.len,
-            sealed: segment.sealed,
-            max_timestamp: segment.max_timestamp,
-            appended: segment.appended.map(|appended| appended.last),
-        })
+        self.remote.followed_by(live.map(|segment| (segment.base, segment.extent())))
     }
 
     /// Returns the base offset of the active segment, if there is one.
@@ -609,6 +637,11 @@ impl Log {
             return;
         }
         assert!(self.epochs.entries().is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "epochs ascend");
+        let is_planted = self.mutants.planted(Mutant::LocalStartAboveTieredEnd);
+        assert!(
+            is_planted || self.remote.is_valid(self.log_start, self.next_offset),
+            "the remote segments leave no gap"
+        );
         let mut end = None;
         for segment in &self.segments {
             assert!(end.is_none_or(|end| end == segment.base), "segments are contiguous");

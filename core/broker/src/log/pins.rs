@@ -33,13 +33,13 @@ impl PinnedSnapshot {
     }
 }
 
-/// A read of a pinned file that was not issued yet.
+/// A read for a snapshot transfer or an upload that was not issued yet.
 #[derive(Debug)]
 pub(super) struct QueuedRead {
-    copy: SnapshotReadId,
-    file: FileId,
-    at: u64,
-    len: u64,
+    pub(super) copy: SnapshotReadId,
+    pub(super) file: FileId,
+    pub(super) at: u64,
+    pub(super) len: u64,
 }
 
 impl Log {

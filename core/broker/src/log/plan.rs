@@ -5,7 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::aborted::AbortedTxn;
-use super::segment::Companion;
+use super::op::SnapshotReadId;
+use super::segment::{Companion, Entry};
+use super::upload::SealedSegment;
 use crate::disk::DiskError;
 use crate::id::{FileId, Offset};
 use crate::time::Timestamp;
@@ -56,7 +58,7 @@ impl From<Vec<Bytes>> for Fetched {
 /// The reason a pending read failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadError {
-    /// The log start offset moved past the requested offset during the read.
+    /// The requested offset was deleted during the read, or moved to the object store.
     OutOfRange,
     /// The file's content differs from what was written.
     Damaged {
@@ -88,15 +90,26 @@ pub(super) enum Goal {
     Find(Search),
     /// The aborted transactions of a compaction's input.
     Aborted(AbortScan),
+    RemoteIndex(Box<RemoteIndex>),
+}
+
+/// The state of a read of a segment's index and aborted transactions, for its upload.
+#[derive(Clone, Debug)]
+pub(super) struct RemoteIndex {
+    pub(super) copy: SnapshotReadId,
+    pub(super) segment: SealedSegment,
+    /// Empty until the index is read.
+    pub(super) entries: Vec<Entry>,
+    pub(super) scan: AbortScan,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fetch {
-    pub(super) from: Offset,
+pub(crate) struct Fetch {
+    pub(crate) from: Offset,
     /// Batches that start at or after this offset are not returned.
-    pub(super) below: Offset,
-    pub(super) max_bytes: u64,
-    pub(super) at_least_one: bool,
+    pub(crate) below: Offset,
+    pub(crate) max_bytes: u64,
+    pub(crate) at_least_one: bool,
 }
 
 /// The state of a `read_committed` read.

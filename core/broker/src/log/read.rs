@@ -59,6 +59,7 @@ impl Reads {
             Some(Goal::Committed(_)) => "a read_committed fetch",
             Some(Goal::Find(_)) => "a search by timestamp",
             Some(Goal::Aborted(_)) => "the aborted transactions of a compaction",
+            Some(Goal::RemoteIndex(_)) => "an upload",
         }
     }
 
@@ -140,10 +141,7 @@ impl Log {
         if fetch.from < self.first_readable() || fetch.from > self.next_offset {
             return Some(Read::OutOfRange);
         }
-        if fetch.from >= fetch.below.min(self.next_offset) {
-            return Some(Read::AtEnd);
-        }
-        (fetch.max_bytes == 0 && !fetch.at_least_one).then(|| Read::Ready(Vec::new()))
+        Fetch { below: fetch.below.min(self.next_offset), ..*fetch }.without_batches()
     }
 
     /// Issues the next disk command of each queued read.
@@ -165,7 +163,12 @@ impl Log {
         if matches!(&goal, Goal::Committed(read) if read.replacements != self.replacements) {
             self.reached.insert(coverage::COMMITTED_READ_RESTARTED);
         }
+        // A search would skip the offsets that have moved to the object store.
+        let is_overtaken = matches!(&goal, Goal::Find(search) if self.is_remote(search.start.max(self.log_start)));
         let outcome = match result {
+            _ if is_overtaken && !self.mutants.planted(Mutant::ReadNotRestartedAfterDrop) => {
+                Outcome::Failed(ReadError::OutOfRange)
+            }
             Ok(output) => self.advance(&mut goal, &need, bytes_of(output)),
             Err(error) => Outcome::Failed(ReadError::Disk(error)),
         };
@@ -180,6 +183,10 @@ impl Log {
             }
             (Outcome::Batches(batches), _) => Some(Done::Read(id, Ok(batches))),
             (Outcome::Committed(fetched), _) => Some(Done::ReadCommitted(id, Ok(fetched))),
+            (Outcome::Aborted(aborted), Goal::RemoteIndex(read)) => {
+                Some(Done::Copied(read.copy, Some(read.encode(&aborted))))
+            }
+            (Outcome::Failed(_), Goal::RemoteIndex(read)) => Some(Done::Copied(read.copy, None)),
             (Outcome::Aborted(aborted), _) => {
                 self.input_aborts_read(id, Some(aborted));
                 None
@@ -208,6 +215,7 @@ impl Log {
                         Goal::Committed(read) => self.plan_committed(read),
                         Goal::Find(search) => self.plan_find(search),
                         Goal::Aborted(scan) => self.scan_aborted(scan).map_or_else(Outcome::Need, Outcome::Aborted),
+                        Goal::RemoteIndex(read) => self.plan_remote_index(read),
                     }
                 }
                 Err(what) => {
@@ -224,7 +232,9 @@ impl Log {
                     self.continue_committed(read, outcome)
                 }
                 Goal::Find(search) => self.scan(search, need, range, bytes),
-                Goal::Aborted(_) => unreachable!("a scan for aborted transactions reads only index files"),
+                Goal::Aborted(_) | Goal::RemoteIndex(_) => {
+                    unreachable!("a scan for aborted transactions reads only index files")
+                }
             },
         }
     }
@@ -276,6 +286,14 @@ impl Log {
 }
 
 impl Fetch {
+    /// Returns the result if the read's own limits rule out any batch.
+    pub(crate) fn without_batches(&self) -> Option<Read> {
+        if self.from >= self.below {
+            return Some(Read::AtEnd);
+        }
+        (self.max_bytes == 0 && !self.at_least_one).then(|| Read::Ready(Vec::new()))
+    }
+
     fn chunk_bytes(&self) -> u64 {
         self.max_bytes.saturating_add(HEADER_BYTES as u64)
     }

@@ -15,6 +15,7 @@ use super::read::Read;
 use super::segment::{Index, Segment};
 use crate::id::Offset;
 use crate::kafka::batch::Header;
+use crate::mutants::Mutant;
 
 impl Log {
     /// Like [`Log::read`], but also returns the aborted transactions that overlap the batches, in marker order. No
@@ -54,8 +55,9 @@ impl Log {
             let outcome = self.plan_fetch(&read.fetch);
             return self.continue_committed(read, outcome);
         };
-        // Retention may have dropped index entries that the batches need.
-        if read.fetch.from < self.first_readable() {
+        // Retention or tiering may have dropped index entries that the batches need.
+        let is_planted = self.mutants.planted(Mutant::ReadNotRestartedAfterDrop);
+        if read.fetch.from < if is_planted { self.log_start } else { self.first_readable() } {
             return Outcome::Failed(ReadError::OutOfRange);
         }
         match self.scan_aborted(scan) {

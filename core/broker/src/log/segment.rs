@@ -3,6 +3,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::Extent;
 use super::aborted::{ABORTED_BYTES, AbortedTxn, SegmentAborts, decode_aborted, encode_aborted};
 use super::extent_map::{ExtentMap, Extents};
 use crate::id::{FileId, Offset};
@@ -11,13 +12,13 @@ use crate::time::Timestamp;
 
 /// An index entry. It describes an interval: the batches from its position up to the next entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// The base offset of the interval's first batch.
-    pub(super) offset: Offset,
+    pub(crate) offset: Offset,
     /// The file position of that batch.
-    pub(super) position: u64,
+    pub(crate) position: u64,
     /// The largest timestamp in the interval.
-    pub(super) max_timestamp: Timestamp,
+    pub(crate) max_timestamp: Timestamp,
 }
 
 /// The location of a segment's index.
@@ -116,6 +117,16 @@ impl Segment {
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
     }
 
+    pub(super) fn extent(&self) -> Extent {
+        Extent {
+            end: self.next,
+            bytes: self.len,
+            sealed: self.sealed,
+            max_timestamp: self.max_timestamp,
+            appended: self.appended.map(|appended| appended.last),
+        }
+    }
+
     /// Returns the extents of the map, unless there is none or it has moved to the index file.
     pub(super) fn bulk_extents(&self) -> Option<&Extents> {
         self.map.as_ref()?.in_memory()
@@ -178,7 +189,7 @@ impl Segment {
 }
 
 /// Returns the index of the entry whose interval contains `offset`, or 0 if `offset` precedes all entries.
-pub(super) fn floor(entries: &[Entry], offset: Offset) -> usize {
+pub(crate) fn floor(entries: &[Entry], offset: Offset) -> usize {
     entries.partition_point(|entry| entry.offset <= offset).saturating_sub(1)
 }
 
@@ -192,9 +203,9 @@ const UNKNOWN_FORMAT: &str = "the index has an unknown format";
 
 /// The content of an index file.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct IndexFile {
-    pub(super) entries: Vec<Entry>,
-    pub(super) aborted: Vec<AbortedTxn>,
+pub(crate) struct IndexFile {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) aborted: Vec<AbortedTxn>,
 }
 
 /// Encodes an index file: a magic number, a version, then 24 bytes per entry, all big-endian. Version 2 has the number
@@ -218,30 +229,40 @@ pub(super) fn encode_index(entries: &[Entry], aborted: &[AbortedTxn]) -> Bytes {
 }
 
 /// Decodes an index file and verifies its length and CRC against `expected`.
-pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<IndexFile, &'static str> {
+pub(super) fn decode_index(bytes: Bytes, expected: &Companion) -> Result<IndexFile, &'static str> {
     if bytes.len() as u64 != expected.len || crc32c::crc32c(&bytes) != expected.crc {
         return Err("the index has a checksum or length mismatch");
     }
-    if bytes.len() < INDEX_HEAD_BYTES || bytes.get_u32() != INDEX_MAGIC {
-        return Err(UNKNOWN_FORMAT);
+    IndexFile::parse(bytes)
+}
+
+impl IndexFile {
+    pub(crate) fn encode(&self) -> Bytes {
+        encode_index(&self.entries, &self.aborted)
     }
-    let aborted = match bytes.get_u32() {
-        INDEX_VERSION => Vec::new(),
-        INDEX_VERSION_ABORTS => take_aborted(&mut bytes).ok_or("the index has malformed aborted transactions")?,
-        _ => return Err(UNKNOWN_FORMAT),
-    };
-    if bytes.is_empty() || !bytes.len().is_multiple_of(ENTRY_BYTES) {
-        return Err("the index is empty or ends with a partial entry");
+
+    pub(crate) fn parse(mut bytes: Bytes) -> Result<Self, &'static str> {
+        if bytes.len() < INDEX_HEAD_BYTES || bytes.get_u32() != INDEX_MAGIC {
+            return Err(UNKNOWN_FORMAT);
+        }
+        let aborted = match bytes.get_u32() {
+            INDEX_VERSION => Vec::new(),
+            INDEX_VERSION_ABORTS => take_aborted(&mut bytes).ok_or("the index has malformed aborted transactions")?,
+            _ => return Err(UNKNOWN_FORMAT),
+        };
+        if bytes.is_empty() || !bytes.len().is_multiple_of(ENTRY_BYTES) {
+            return Err("the index is empty or ends with a partial entry");
+        }
+        let mut entries = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
+        while bytes.has_remaining() {
+            entries.push(Entry {
+                offset: Offset(bytes.get_i64()),
+                position: bytes.get_u64(),
+                max_timestamp: Timestamp(bytes.get_i64()),
+            });
+        }
+        Ok(Self { entries, aborted })
     }
-    let mut entries = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
-    while bytes.has_remaining() {
-        entries.push(Entry {
-            offset: Offset(bytes.get_i64()),
-            position: bytes.get_u64(),
-            max_timestamp: Timestamp(bytes.get_i64()),
-        });
-    }
-    Ok(IndexFile { entries, aborted })
 }
 
 fn take_aborted(bytes: &mut Bytes) -> Option<Vec<AbortedTxn>> {

@@ -7,6 +7,7 @@ use super::compaction::{self, Goal};
 use crate::coordinator::sequence::{TxnSequence, WireSequence};
 use crate::id::{Offset, ProducerId};
 use crate::kafka::batch::Marker;
+use crate::log::{TierOperation, WireOperation};
 use crate::time::Timestamp;
 
 /// The kind of a Raft entry.
@@ -34,6 +35,8 @@ pub(crate) enum EntryKind {
     TxnEnd(Bytes),
     /// Operations of share groups ([`Operation`](super::share::Operation)).
     Share,
+    /// Changes the list of remote segments. The entry has no data.
+    Tier(Box<TierOperation>),
 }
 
 /// The header of a Raft entry.
@@ -66,6 +69,8 @@ struct Wire {
     marker: Option<WireMarker>,
     #[prost(bytes = "bytes", optional, tag = "8")]
     write: Option<Bytes>,
+    #[prost(message, optional, boxed, tag = "9")]
+    tier: Option<Box<WireOperation>>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -100,6 +105,7 @@ impl EntryHead {
             EntryKind::TxnWrite => of(9),
             EntryKind::TxnEnd(ref write) => Wire { write: Some(write.clone()), ..of(10) },
             EntryKind::Share => of(11),
+            EntryKind::Tier(ref operation) => Wire { tier: Some(Box::new(WireOperation::of(operation))), ..of(12) },
         };
         wire.encode_to_vec().into()
     }
@@ -111,7 +117,7 @@ impl EntryHead {
         if head.encoded_len() < bytes.len() {
             return None;
         }
-        let Wire { kind, stamp, rolls, log_start, compact, sequence, marker, write } = head;
+        let Wire { kind, stamp, rolls, log_start, compact, sequence, marker, write, mut tier } = head;
         let kind = match (kind, compact, sequence, marker, write) {
             (1, None, None, None, None) => EntryKind::Produce,
             (2, None, None, None, None) => EntryKind::Command,
@@ -133,9 +139,10 @@ impl EntryHead {
             (9, None, None, None, None) => EntryKind::TxnWrite,
             (10, None, None, None, Some(write)) => EntryKind::TxnEnd(write),
             (11, None, None, None, None) => EntryKind::Share,
+            (12, None, None, None, None) => EntryKind::Tier(Box::new(tier.take()?.parse()?)),
             _ => return None,
         };
-        if log_start != 0 && !matches!(kind, EntryKind::LogStart(_)) {
+        if tier.is_some() || (log_start != 0 && !matches!(kind, EntryKind::LogStart(_))) {
             return None;
         }
         let rolls = match rolls {

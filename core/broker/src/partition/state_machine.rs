@@ -6,6 +6,7 @@
 
 mod checkpoint;
 mod share;
+mod tiering;
 mod transactions;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use crate::id::{Index, Offset, ProducerId, Term};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Marker, NO_TIMESTAMP};
 use crate::level::FeatureLevel;
-use crate::log::Log;
+use crate::log::{Log, TierChange, TierOperation};
 use crate::mutants::{Mutant, Mutants};
 use crate::partition::producers::{Bounds, Producers, Verdict};
 use crate::raft::Committed;
@@ -78,6 +79,8 @@ pub(crate) enum Outcome {
     Transaction(Result<(), ErrorCode>),
     /// The result of each share group operation in the entry.
     Share(Vec<OperationResult>),
+    /// This change to the list of remote segments was applied or ignored.
+    Tier(Box<TierChange>),
 }
 
 impl Outcome {
@@ -92,7 +95,8 @@ impl Outcome {
             | Self::Command(..)
             | Self::GroupChanges(_)
             | Self::Transaction(_)
-            | Self::Share(_) => None,
+            | Self::Share(_)
+            | Self::Tier(_) => None,
             Self::LogStart(_) => Some(coverage::LOG_START_MOVED),
         }
     }
@@ -127,6 +131,8 @@ enum Content {
     TxnWrite(Timestamp, bool, Box<TxnWrite>),
     /// Operations of share groups.
     Share(Vec<Operation>),
+    /// A change to the list of remote segments.
+    Tier(Box<TierOperation>),
 }
 
 impl Content {
@@ -163,6 +169,8 @@ impl Content {
             EntryKind::ExpireProducers => Self::ExpireProducers(stamp),
             EntryKind::Share if newest < FeatureLevel::SHARE_GROUPS => return None,
             EntryKind::Share => Self::Share(Operation::decode(entry.data.clone()).ok()?),
+            EntryKind::Tier(_) if newest < FeatureLevel::TIERED_STORAGE || !entry.data.is_empty() => return None,
+            EntryKind::Tier(operation) => Self::Tier(operation),
             _ if !has_transactions => return None,
             EntryKind::TxnProduce(sequence) => Self::Batch(stamp, rolls, Some(sequence)),
             EntryKind::TxnWrite => txn_write(entry.data.clone())?,
@@ -330,6 +338,7 @@ impl Machine {
                 self.apply_txn_write(entry, rolls, *write)
             }
             Content::Share(operations) => self.apply_share_operations(entry.index, &operations),
+            Content::Tier(operation) => self.apply_tier_operation(entry.index, *operation),
         };
         let result_hash = match &outcome {
             Outcome::Nothing => 0,
@@ -344,6 +353,9 @@ impl Machine {
                 mix(self.last_stable().0 as u64) ^ result.err().map_or(0, |it| it.code() as u16 as u64)
             }
             Outcome::Share(results) => share::hash(results),
+            Outcome::Tier(_) => {
+                mix(self.log.remote.end().unwrap_or_default().0 as u64) ^ self.log.remote.local_start().0 as u64
+            }
         };
         self.digest =
             [entry.index.0, entry.term.0, crate::raft::digest(entry), result_hash, self.log.next_offset().0 as u64]
@@ -502,8 +514,9 @@ impl Machine {
     /// Stores a higher compaction goal that does not pass the last stable offset. The replica compacts its log later.
     fn set_compaction_goal(&mut self, index: Index, goal: Goal) -> Outcome {
         let end = self.last_stable();
+        let is_tiered = self.log.remote.generation().is_some();
         let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
-        if goal.compacted.to <= end && goal.compacted.to > partition.goal.compacted.to {
+        if !is_tiered && goal.compacted.to <= end && goal.compacted.to > partition.goal.compacted.to {
             partition.goal = goal;
         }
         Outcome::Nothing

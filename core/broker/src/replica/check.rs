@@ -117,10 +117,12 @@ impl Replica {
     /// Asserts that the entries after `last`, which a leader appended during its retention pass, are exactly the
     /// retention and compaction proposals that were due.
     pub(crate) fn check_cleanup_proposals(&self, last: Index, now: Option<Timestamp>) {
-        let segments: Vec<Extent> = self.machine.log.extents().collect();
+        let segments = self.machine.log.extents_in_both_tiers();
         let (mut start, mut compact) = (None, None);
         for head in self.raft.entries_after(last).iter().filter_map(|entry| EntryHead::decode(&entry.context)) {
             match head.kind {
+                // Tiering seals an idle segment with an entry that deletes nothing.
+                EntryKind::LogStart(offset) if offset == self.machine.log.log_start() => {}
                 EntryKind::LogStart(offset) => {
                     let active = segments.last().is_some_and(|last| last.end == offset && !last.sealed);
                     assert_eq!(head.rolls, Some(active), "the active segment is sealed exactly when it expires");
@@ -131,7 +133,9 @@ impl Replica {
             }
         }
         self.check_retained(&segments, start, now);
-        self.check_compacted(&segments, compact, now);
+        if self.machine.log.remote.generation().is_none() {
+            self.check_compacted(&segments, compact, now);
+        }
     }
 
     /// Asserts that every deleted segment exceeds the time or size retention, and that the first retained segment

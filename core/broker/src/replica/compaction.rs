@@ -167,7 +167,7 @@ impl Replica {
     /// Proposes a new compaction target if one is due. Returns whether it did.
     fn propose_compaction(&mut self, tombstones_to: Offset, now: Option<Timestamp>, stamp: Timestamp) -> bool {
         let log = &self.machine.log;
-        if !self.compacts() || !self.raft.serving() || !log.is_usable() {
+        if !self.compacts() || !self.raft.serving() || !log.is_usable() || log.remote.generation().is_some() {
             return false;
         }
         // `due` leaves out the last segment, so the first one with unstable records takes that place.
@@ -184,7 +184,7 @@ impl Replica {
     }
 
     /// Returns whether the log has yet to reach the committed compaction target.
-    pub(super) fn is_compaction_behind(&self) -> bool {
+    pub(crate) fn is_compaction_behind(&self) -> bool {
         self.machine.goal().compacted.to > self.machine.log.compacted().to
     }
 }

@@ -13,7 +13,7 @@ use crate::controller::moves::Recovery;
 use crate::controller::survivors::ReplicaReport;
 use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
-use crate::id::{Offset, RaftGroupId};
+use crate::id::{Index, Offset, RaftGroupId};
 use crate::kafka::batch::Batch;
 use crate::raft::Conf;
 
@@ -49,6 +49,8 @@ impl Replicas {
     /// Returns false if the replica is not ready for it.
     fn begin_recovery(&mut self, group: RaftGroupId, recovery: Recovery, cx: &mut Cx<'_>) -> bool {
         let level = self.level();
+        let name = self.name_of(group);
+        let tiering = self.image().and_then(|image| image.tiering().topic(image.partition_of(group)?.0.id));
         self.abort_download(group, cx);
         let Some(replica) = self.running.get_mut(&group) else { return false };
         let id = replica.raft.replica();
@@ -65,6 +67,19 @@ impl Replicas {
         if let Some(unknown) = replica.unknown {
             self.newer = Some((group, Some(unknown)));
             return true;
+        }
+        // A generation that has ended serves too, because its end then moves the log start offset.
+        let generation = tiering.map(|it| it.generation.unwrap_or(Index(it.ended_below.0.saturating_sub(1))));
+        let log = &mut replica.machine.log;
+        let (log_start, first_kept) = (log.log_start(), log.first_kept());
+        if let Some(generation) = log.remote.generation().or(generation)
+            && let Some(lost) = log.remote.adopt(generation, log_start, first_kept)
+        {
+            cx.out.event(Event::Note(format!(
+                "the survivor of {name} has offsets {lost} to {} in neither tier, so consumers skip them; `tidelog topic \
+                 restore` can read them from the object store",
+                first_kept.0 - 1
+            )));
         }
         (replica.machine.applied, replica.machine.applied_term) = (recovery.index, recovery.term);
         replica.recovery = Some(recovery);

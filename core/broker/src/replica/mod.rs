@@ -58,7 +58,7 @@ pub(crate) use scrub::ProgressFile;
 pub(crate) use set::{Message, Part, Replicas};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};
 pub(crate) use start::Assignment;
-pub(crate) use transfer::Installed;
+pub(crate) use transfer::{Bucket, Installed};
 
 /// The broker resources that replicas borrow for one call.
 pub(crate) struct Cx<'a> {

@@ -38,7 +38,7 @@ impl Replica {
         if !log.is_usable() || !config.deletes || self.machine.is_coordinator() {
             return None;
         }
-        expired(&log.extents().collect::<Vec<_>>(), &config, now)
+        expired(&log.extents_in_both_tiers(), &config, now)
     }
 
     /// Returns the config for retention and compaction. Only planted bugs make it differ from the topic's config.

@@ -35,6 +35,7 @@ use crate::kafka::{ErrorCode, Records};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::log::{AbortedTxn, Fetched, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
+use crate::tiering::Miss;
 use crate::time::{Duration, Instant};
 
 /// The first Fetch version that identifies topics by id (KIP-516).
@@ -73,6 +74,8 @@ struct Part {
     redirect: Option<NodeId>,
     /// Whether this broker serves the partition as a follower.
     is_follower: bool,
+    /// Whether the latest read concerned an offset in the object store.
+    is_remote: bool,
 }
 
 /// The progress of one pass over the partitions.
@@ -121,6 +124,7 @@ impl Fetch {
             match part.state {
                 State::Reading(read) => Some(Wait::Disk(waiter, group, read)),
                 State::Barrier => Some(Wait::Group(waiter, group)),
+                State::Done if self.waiting && part.is_remote => Some(Wait::Download),
                 // With a larger `min_bytes`, the fetch may wait even though some records are available.
                 State::Done if self.waiting && self.min_bytes <= 1 && !part.is_follower => {
                     Some(Wait::Records(group, Offset(part.request.fetch_offset)))
@@ -235,6 +239,7 @@ impl Fetches {
             {
                 part.state = State::Requested;
                 let partition = cx.view.partition(group);
+                part.is_remote = partition.is_ok_and(|partition| from < partition.local_start);
                 part.read_watermark = partition.map_or(Offset(0), |partition| partition.next_offset);
                 let below = partition.map(|partition| partition.bound(fetch.isolation_level));
                 cx.actions.push(Action::Read {
@@ -362,6 +367,13 @@ impl Handler for Fetches {
                 self.memory.set(fetch.caller.conn, fetch.round.taken);
                 self.continue_round(cx, key);
             }
+            Outcome::Remote(miss) if part.state == State::Requested => {
+                part.state = State::Done;
+                if miss == Miss::Failed {
+                    part.error = ErrorCode::KafkaStorageError;
+                }
+                self.continue_round(cx, key);
+            }
             Outcome::ReadDone(read, result) if part.state == State::Reading(read) => {
                 part.state = State::Done;
                 match result {
@@ -372,6 +384,8 @@ impl Handler for Fetches {
                         part.set_records(cx, batches, aborted);
                         cx.out.event(Event::Sometimes(coverage::FETCHED_FROM_DISK));
                     }
+                    // The segment has moved to the object store during the read.
+                    Err(ReadError::OutOfRange) if part.is_above_log_start(cx) => fetch.advanced = true,
                     Err(error) => part.error = read_error(&error),
                 }
                 self.progress(cx, key);
@@ -482,6 +496,7 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
             diverging: None,
             redirect: None,
             is_follower: false,
+            is_remote: false,
         }
     };
     topic.partitions.into_iter().map(part).collect()
@@ -490,6 +505,11 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
 impl Part {
     fn bytes(&self) -> u64 {
         self.records.iter().map(|slice| slice.len() as u64).sum()
+    }
+
+    fn is_above_log_start(&self, cx: &Cx<'_>) -> bool {
+        let partition = self.group.and_then(|group| cx.view.partition(group).ok());
+        partition.is_some_and(|partition| partition.log_start.0 <= self.request.fetch_offset)
     }
 
     fn needs_client_action(&self) -> bool {

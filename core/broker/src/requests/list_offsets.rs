@@ -20,17 +20,19 @@ use crate::kafka::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartitionResult,
     OffsetForLeaderTopicResult,
 };
-use crate::log::{Candidate, Lookup, ReadId};
+use crate::log::{Candidate, Lookup, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::slices::Budget;
+use crate::tiering::Miss;
 use crate::time::{Instant, Timestamp};
 
-/// Special timestamps of ListOffsets (KIP-734, KIP-405, KIP-1005).
+/// Special timestamps of ListOffsets (KIP-734, KIP-405, KIP-1005, KIP-1023).
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The work of one partition's read barrier and lookup.
 const PART_UNITS: usize = 8;
@@ -63,6 +65,8 @@ enum State {
     /// A log search was issued. Its outcome arrives in the same step.
     Searching,
     Reading(ReadId),
+    /// The search waits for the object store.
+    Loading,
     /// A job is scanning a batch. Holds the offset at which to continue if the record is not there, and the maximum
     /// timestamp in the batch header.
     Computing(Offset, Timestamp),
@@ -123,6 +127,7 @@ impl OffsetLookup {
                 State::Queued(_) => Some(Wait::Slice),
                 State::Barrier => Some(Wait::Group(waiter, part.group?)),
                 State::Reading(read) => Some(Wait::Disk(waiter, part.group?, read)),
+                State::Loading => Some(Wait::Search(waiter, part.group?)),
                 State::Computing(..) => Some(Wait::Job(waiter)),
                 State::Searching | State::Done(_) => None,
             }
@@ -156,6 +161,7 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
         MAX_TIMESTAMP => version >= 7,
         EARLIEST_LOCAL => version >= 8,
         LATEST_TIERED => version >= 9,
+        EARLIEST_PENDING_UPLOAD => version >= 11,
         _ => false,
     }
 }
@@ -341,7 +347,8 @@ impl Handler for OffsetLookups {
         let Some(part) = self.requests.get(waiter.key).and_then(|lookup| lookup.parts.get(waiter.index())) else {
             return;
         };
-        let (group, query, state) = (part.group, part.query, part.state.clone());
+        let (group, query) = (part.group, part.query);
+        let state = if part.state == State::Loading { State::Searching } else { part.state.clone() };
         let state = match (outcome, state) {
             (Outcome::Confirmed(is_leader), State::Barrier) => match group {
                 Some(group) if is_leader => look_up(cx, waiter, group, query),
@@ -350,9 +357,13 @@ impl Handler for OffsetLookups {
             (Outcome::Found(Lookup::Found(candidate)), State::Searching) => self.search_batch(cx, waiter, candidate),
             (Outcome::Found(Lookup::None), State::Searching) => State::Done(Ok(part.best)),
             (Outcome::Found(Lookup::Pending(read)), State::Searching) => State::Reading(read),
+            (Outcome::Remote(Miss::Loading), State::Searching) => State::Loading,
+            (Outcome::Remote(Miss::Failed), State::Searching) => State::Done(Err(ErrorCode::KafkaStorageError)),
             (Outcome::FindDone(read, result), State::Reading(of)) if read == of => match result {
                 Ok(Some(candidate)) => self.search_batch(cx, waiter, candidate),
                 Ok(None) => State::Done(Ok(part.best)),
+                // Segments have moved to the object store during the search.
+                Err(ReadError::OutOfRange) => look_up(cx, waiter, group.expect("a search has a partition"), query),
                 Err(error) => State::Done(Err(read_error(&error))),
             },
             (Outcome::Computed(output), State::Computing(next, header_max)) => {
@@ -432,8 +443,11 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, query: Query) ->
         Err(error) => return State::Done(Err(error)),
     };
     let found = |offset: Offset| State::Done(Ok(Found { offset: offset.0, timestamp: -1, epoch }));
+    let not_found = State::Done(Ok(NOT_FOUND));
     let search = match query {
-        Query::EpochEnd(..0) | Query::At(LATEST_TIERED) => return State::Done(Ok(NOT_FOUND)),
+        Query::EpochEnd(..0) => return State::Done(Ok(NOT_FOUND)),
+        Query::At(LATEST_TIERED) => return partition.tiered_end.map_or(not_found, |end| found(Offset(end.0 - 1))),
+        Query::At(EARLIEST_PENDING_UPLOAD) => return partition.tiered_end.map_or(not_found, found),
         Query::EpochEnd(epoch) if epoch == leader_epoch::ZERO || cx.planted(Mutant::EpochsEndAtEnd) => {
             return State::Done(Ok(Found { offset: partition.next_offset.0, timestamp: -1, epoch }));
         }
@@ -443,7 +457,8 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, query: Query) ->
             return State::Done(Ok(found.unwrap_or(NOT_FOUND)));
         }
         Query::Latest(isolation_level) => return found(partition.bound(isolation_level)),
-        Query::At(EARLIEST | EARLIEST_LOCAL) => return found(partition.log_start),
+        Query::At(EARLIEST) => return found(partition.log_start),
+        Query::At(EARLIEST_LOCAL) => return found(partition.local_start),
         Query::At(MAX_TIMESTAMP) => Search::MaxTimestamp(partition.log_start),
         Query::At(timestamp) => Search::Since(partition.log_start, Timestamp(timestamp)),
     };
@@ -457,9 +472,7 @@ impl OffsetLookup {
     fn respond(self, cx: &mut Cx<'_>) {
         let results = self.parts.into_iter().map(|part| match part.state {
             State::Done(result) => (part.topic, part.partition, result),
-            State::Queued(_) | State::Barrier | State::Searching | State::Reading(_) | State::Computing(..) => {
-                unreachable!("all parts are done before the response is built")
-            }
+            _ => unreachable!("all parts are done before the response is built"),
         });
         if self.epochs {
             cx.respond(&self.caller, epochs_response(results));

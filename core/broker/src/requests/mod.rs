@@ -85,6 +85,7 @@ use crate::peer::moves::MovesStatus;
 use crate::peer::{CallId, ShareBody, ShareMessage, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
+use crate::tiering::Miss;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use authorize::Authorized;
 use connections::{Connections, Reply};
@@ -266,6 +267,9 @@ pub(crate) enum Outcome {
     ReadDone(ReadId, Result<Fetched, ReadError>),
     Found(Lookup),
     FindDone(ReadId, Result<Option<Candidate>, ReadError>),
+    /// The immediate outcome of a read or search that needs the object store. After [`Miss::Loading`], the partition's
+    /// fetches are woken, and a search yields another immediate outcome.
+    Remote(Miss),
     Computed(Output),
     /// The partition was removed from this broker.
     PartitionGone,

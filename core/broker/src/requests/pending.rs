@@ -18,6 +18,10 @@ pub(super) const NEXT_SLICE: Key = Key(0);
 /// An event that a pending request is waiting for. `Broker::check` verifies that the event can still happen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wait {
+    /// A download from the object store, whose end wakes the fetches of its partition.
+    Download,
+    /// Such a download for a search.
+    Search(Waiter, RaftGroupId),
     /// A segment read.
     Disk(Waiter, RaftGroupId, ReadId),
     /// A read barrier or a proposal in this Raft group.

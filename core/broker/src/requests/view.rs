@@ -40,6 +40,10 @@ pub(crate) struct PartitionView {
     pub(crate) in_sync: usize,
     /// The log start offset.
     pub(crate) log_start: Offset,
+    /// The first offset in the replica's own segments.
+    pub(crate) local_start: Offset,
+    /// The end of the remote segments, unless there are none.
+    pub(crate) tiered_end: Option<Offset>,
     /// The high watermark.
     pub(crate) next_offset: Offset,
     /// The last stable offset. No transaction is open below it.

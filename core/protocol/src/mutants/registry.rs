@@ -706,6 +706,46 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "share-session-unauthorized",
         "a share session acquires records of a topic that its principal may no longer read",
     ),
+    (
+        Mutant::UploadedBeforeSummary,
+        "uploaded-before-summary",
+        "a leader lists a remote segment before the store has its summary",
+    ),
+    (
+        Mutant::UploadWithoutCrc,
+        "upload-without-crc",
+        "an upload does not compare what it read with the segment's checksum",
+    ),
+    (
+        Mutant::LocalStartAboveTieredEnd,
+        "local-start-above-tiered-end",
+        "replicas drop expired local segments that are not uploaded",
+    ),
+    (
+        Mutant::SummaryWithoutLaterAborts,
+        "summary-without-later-aborts",
+        "a summary omits the aborted transactions whose markers are in later segments",
+    ),
+    (
+        Mutant::ReadNotRestartedAfterDrop,
+        "read-not-restarted-after-drop",
+        "a read continues after tiering has dropped its local segment",
+    ),
+    (
+        Mutant::SweepIgnoresRecoveries,
+        "sweep-ignores-recoveries",
+        "a replaced leader deletes the objects of the history after a forced recovery",
+    ),
+    (
+        Mutant::GenerationReused,
+        "generation-reused",
+        "a topic that is enabled again keeps the generation that is being purged",
+    ),
+    (
+        Mutant::StoreErrorOutOfRange,
+        "store-error-out-of-range",
+        "a failure of the object store is reported as an offset out of range",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

@@ -16,6 +16,10 @@ use super::origin::Origin;
 use super::rejection::Rejection;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 
+/// Each forced recovery skips this many log indexes. Transaction sequence numbers derive from indexes, and must exceed
+/// those that the lost replicas may have issued.
+pub(crate) const RECOVERY_INDEXES_SKIPPED: u64 = 1 << 40;
+
 /// The most partitions that a broker puts into one command.
 pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = 500;
 

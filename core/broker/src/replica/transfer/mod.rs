@@ -15,6 +15,8 @@ mod receive;
 mod send;
 mod throttle;
 
+pub(crate) use throttle::Bucket;
+
 use std::collections::BTreeSet;
 
 use super::{Cx, Replica, Replicas};

@@ -33,7 +33,7 @@ pub(crate) enum CopyClass {
 
 /// A token bucket. A piece may overdraw it, and the next one waits until that debt is repaid.
 #[derive(Default, Debug)]
-struct Bucket {
+pub(crate) struct Bucket {
     /// Bytes per second, or `None` for no limit.
     rate: Option<u64>,
     /// In millionths of a byte.
@@ -41,17 +41,17 @@ struct Bucket {
 }
 
 impl Bucket {
-    fn refill(&mut self, rate: Option<u64>, elapsed: Duration) {
+    pub(crate) fn refill(&mut self, rate: Option<u64>, elapsed: Duration) {
         let earned = |time: Duration| i128::from(rate.unwrap_or(0)) * i128::from(time.0);
         self.balance = rate.map_or(0, |_| (self.balance + earned(elapsed.min(BURST))).min(earned(BURST)));
         self.rate = rate;
     }
 
-    fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.rate.is_none() || self.balance > 0
     }
 
-    fn charge(&mut self, bytes: u32) {
+    pub(crate) fn charge(&mut self, bytes: u32) {
         self.balance -= self.rate.map_or(0, |_| i128::from(bytes) * MICROS_PER_SECOND);
     }
 }

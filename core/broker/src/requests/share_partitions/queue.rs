@@ -13,6 +13,7 @@ use super::buffer::{Buffer, Choice, Demand};
 use super::request::{Acquisition, FetchLimits, PendingRequests, Phase, Request};
 use super::writer::{Owner, Writer, new_waiter};
 use crate::controller::group_configs::GroupConfig;
+use crate::disk::DiskError;
 use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::log::{Fetched, Read, ReadError, ReadId};
@@ -21,6 +22,7 @@ use crate::partition::share::{Lock, OffsetRange, OperationKind};
 use crate::requests::pending::{Key, Wait};
 use crate::requests::view::PartitionView;
 use crate::requests::{Action, Cx, Kind, Outcome, Waiter, authorize, fetch, throttle};
+use crate::tiering::Miss;
 use crate::time::{Duration, Instant};
 
 /// The most that one read returns, unless the first batch is larger.
@@ -134,11 +136,12 @@ impl Queue {
             }
             Outcome::Read(Read::Ready(batches), aborted) => Ok(Fetched { batches, aborted }),
             Outcome::ReadDone(_, result) => result,
+            Outcome::Remote(Miss::Failed) => Err(ReadError::Disk(DiskError::Missing)),
             _ => Err(ReadError::OutOfRange),
         };
         match result {
             Ok(fetched) => self.buffer = Buffer::new(read.offsets, read.is_committed, fetched),
-            // Retention has overtaken the read, and the next one starts later.
+            // Retention has overtaken the read, or it waits for the object store. The timer repeats it.
             Err(ReadError::OutOfRange) => {}
             Err(error) => self.fail(fetch::read_error(&error), requests),
         }

@@ -14,6 +14,7 @@ use crate::partition::share::{OperationKind, StateEpoch};
 use crate::peer::{ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 use crate::requests::pending::Wait;
 use crate::requests::{Action, Cx, Kind, Outcome, Search, Waiter, coordinator};
+use crate::tiering::Miss;
 
 /// A request that waits for a read barrier, or for the search of its start offset.
 #[derive(Debug)]
@@ -91,6 +92,7 @@ impl StateRequests {
         };
         request.wait = match outcome {
             Outcome::Found(Lookup::Pending(read)) => Some(Wait::Disk(waiter, partition, read)),
+            Outcome::Remote(Miss::Loading) => Some(Wait::Search(waiter, partition)),
             Outcome::Found(Lookup::Found(Candidate { batch, next, .. }))
             | Outcome::FindDone(_, Ok(Some(Candidate { batch, next, .. }))) => {
                 request.next = next;

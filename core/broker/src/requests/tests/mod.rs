@@ -89,6 +89,8 @@ impl Harness {
         };
         image.apply(Index(u64::from(brokers) + 1), Command::CreateTopic(create)).expect("the topic is created");
         let partition = PartitionView {
+            local_start: Offset(0),
+            tiered_end: None,
             config: TopicConfig::default(),
             term: Term(4),
             leading: true,

@@ -1,0 +1,339 @@
+//! The cache of summaries and blocks, which also downloads them.
+//!
+//! A read is attempted again and again until the cache has what it needs. In between, a *claim* keeps its entries from
+//! being evicted, so downloads are not wasted however many reads compete. While the cache is full of claimed entries,
+//! further claims wait in line. The first in line may exceed the limit, so some read always completes.
+//!
+//! Entries are named by content, so they are never outdated.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::client::{Client, Owner};
+use crate::effect::Effects;
+use crate::id::{Offset, RaftGroupId};
+use crate::replica::Bucket;
+use crate::store::names::ObjectHash;
+use crate::store::summary::Summary;
+use crate::store::{StoreCommand, StoreOutput, StoreResult};
+use crate::time::{Instant, Timestamp};
+
+const DOWNLOADS_MAX: usize = 16;
+const ATTEMPTS_MAX: u8 = 3;
+
+/// Identifies a range of an object.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Key {
+    pub(super) object: ObjectHash,
+    pub(super) at: u64,
+    pub(super) len: u64,
+    /// The checksum of a block. A summary has none, and is verified by its hash.
+    pub(super) crc: Option<u32>,
+}
+
+impl Key {
+    fn range(self) -> Range<u64> {
+        self.at..self.at + self.len
+    }
+}
+
+/// Identifies a read across its attempts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Reader {
+    pub(super) group: RaftGroupId,
+    pub(super) from: Offset,
+    /// Set in a search.
+    pub(super) time: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    Summary(Arc<Summary>),
+    Block(Bytes),
+}
+
+/// Why an attempt to read has no result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Miss {
+    /// A download is needed. Its end wakes the partition's readers.
+    Loading,
+    /// The store is absent or has failed, or its data is damaged.
+    Failed,
+}
+
+#[derive(Debug)]
+enum State {
+    /// It has no memory yet.
+    InLine,
+    Queued,
+    Downloading,
+    Loaded(Content),
+}
+
+#[derive(Debug)]
+struct Entry {
+    name: String,
+    state: State,
+    readers: BTreeSet<Reader>,
+    attempts: u8,
+    /// The position in the order of eviction.
+    last_use: u64,
+}
+
+#[derive(Debug)]
+struct Claim {
+    /// The position in line.
+    number: u64,
+    keys: Vec<Key>,
+    expires: Instant,
+    /// The number of consecutive reads that led to this one.
+    streak: u32,
+}
+
+#[derive(Default, Debug)]
+pub(super) struct Cache {
+    pub(super) limit: u64,
+    entries: BTreeMap<Key, Entry>,
+    /// The loaded entries without a claim, by their last use.
+    evictable: BTreeMap<u64, Key>,
+    /// The size of the entries that have memory, and of those among them with a claim.
+    pub(super) bytes: u64,
+    claimed_bytes: u64,
+    claims: BTreeMap<Reader, Claim>,
+    line: BTreeMap<u64, Reader>,
+    /// The read that may exceed the limit.
+    overdraft: Option<Reader>,
+    queue: VecDeque<Key>,
+    /// The downloads to repeat on the next tick.
+    retries: Vec<Key>,
+    downloads: usize,
+    /// The entries whose attempts have all failed, with the time until which reads fail too.
+    failed: BTreeMap<Key, Instant>,
+    pub(super) throttle: Bucket,
+    clock: u64,
+    /// The partitions whose reads should be attempted again.
+    pub(super) woken: BTreeSet<RaftGroupId>,
+}
+
+impl Cache {
+    pub(super) fn peek(&self, key: Key) -> Option<&Content> {
+        match &self.entries.get(&key)?.state {
+            State::Loaded(content) => Some(content),
+            _ => None,
+        }
+    }
+
+    /// Starts or continues a read, whose claim lasts until `expires`. Returns its streak.
+    pub(super) fn attempt(&mut self, reader: Reader, expires: Instant) -> u32 {
+        self.clock += 1;
+        let claim = Claim { number: self.clock, keys: Vec::new(), expires, streak: 0 };
+        let claim = self.claims.entry(reader).or_insert(claim);
+        claim.expires = expires;
+        claim.streak
+    }
+
+    /// Starts the claim of the read that a sequential reader will make next.
+    pub(super) fn expect(&mut self, reader: Reader, expires: Instant, streak: u32) {
+        self.attempt(reader, expires);
+        self.claims.entry(reader).and_modify(|claim| claim.streak = streak);
+    }
+
+    /// Adds an entry to a read's claim, and returns its content if that is loaded.
+    pub(super) fn get(&mut self, reader: Reader, key: Key, name: impl FnOnce() -> String) -> Result<Content, Miss> {
+        let claim = self.claims.get_mut(&reader).expect("an attempt has a claim");
+        if self.failed.contains_key(&key) {
+            return Err(Miss::Failed);
+        }
+        if !claim.keys.contains(&key) {
+            claim.keys.push(key);
+            let number = claim.number;
+            let new =
+                || Entry { name: name(), state: State::InLine, readers: BTreeSet::new(), attempts: 0, last_use: 0 };
+            let mut entry = self.take(key).unwrap_or_else(new);
+            if matches!(entry.state, State::InLine) {
+                self.line.insert(number, reader);
+            }
+            entry.readers.insert(reader);
+            self.put(key, entry);
+        }
+        self.peek(key).cloned().ok_or(Miss::Loading)
+    }
+
+    /// Returns whether a reader may claim `bytes` that it does not need yet. Half of the cache is kept for other uses.
+    pub(super) fn has_spare(&self, bytes: u64) -> bool {
+        self.line.is_empty() && self.claimed_bytes + bytes <= self.limit / 2
+    }
+
+    /// Ends a read's claim.
+    pub(super) fn release(&mut self, reader: Reader) {
+        let Some(claim) = self.claims.remove(&reader) else { return };
+        self.line.remove(&claim.number);
+        self.overdraft.take_if(|owner| *owner == reader);
+        for key in claim.keys {
+            self.update(key, |entry| {
+                entry.readers.remove(&reader);
+            });
+        }
+    }
+
+    /// Ends a claim whose read has not completed, and may still be waiting.
+    fn revoke(&mut self, reader: Reader) {
+        self.release(reader);
+        self.woken.insert(reader.group);
+    }
+
+    fn take(&mut self, key: Key) -> Option<Entry> {
+        let entry = self.entries.remove(&key)?;
+        self.evictable.remove(&entry.last_use);
+        if !matches!(entry.state, State::InLine) {
+            self.bytes -= key.len;
+            self.claimed_bytes -= if entry.readers.is_empty() { 0 } else { key.len };
+        }
+        Some(entry)
+    }
+
+    /// Stores an entry, unless no read waits for its download to begin.
+    fn put(&mut self, key: Key, mut entry: Entry) {
+        self.clock += 1;
+        entry.last_use = self.clock;
+        match (&entry.state, entry.readers.is_empty()) {
+            (State::InLine | State::Queued, true) => return,
+            (State::InLine, false) => {}
+            (state, is_unclaimed) => {
+                self.bytes += key.len;
+                self.claimed_bytes += if is_unclaimed { 0 } else { key.len };
+                if is_unclaimed && matches!(state, State::Loaded(_)) {
+                    self.evictable.insert(entry.last_use, key);
+                }
+            }
+        }
+        self.entries.insert(key, entry);
+    }
+
+    fn update(&mut self, key: Key, change: impl FnOnce(&mut Entry)) {
+        if let Some(mut entry) = self.take(key) {
+            change(&mut entry);
+            self.put(key, entry);
+        }
+    }
+
+    /// Evicts entries until `bytes` more fit, and returns whether they do.
+    fn make_space(&mut self, bytes: u64) -> bool {
+        while self.bytes + bytes > self.limit {
+            let Some((_, key)) = self.evictable.pop_first() else { return false };
+            self.take(key);
+        }
+        true
+    }
+
+    /// Gives memory to the claims in line, as far as there is any.
+    pub(super) fn admit(&mut self) {
+        // Other reads can have claimed the entries of an overdraft that has ended.
+        while self.overdraft.is_none()
+            && self.claimed_bytes > self.limit
+            && let Some((&newest, _)) = self.claims.iter().max_by_key(|(_, claim)| claim.number)
+        {
+            self.revoke(newest);
+        }
+        loop {
+            let overdrawn = self.overdraft.filter(|owner| self.line.contains_key(&self.claims[owner].number));
+            let Some(reader) = overdrawn.or(self.line.values().next().copied()) else { return };
+            let claim = &self.claims[&reader];
+            let number = claim.number;
+            let is_in_line = |key: &Key| matches!(self.entries[key].state, State::InLine);
+            let keys: Vec<Key> = claim.keys.iter().copied().filter(is_in_line).collect();
+            if !keys.is_empty() && !self.make_space(keys.iter().map(|key| key.len).sum()) && overdrawn.is_none() {
+                if self.overdraft.is_some() || self.bytes > self.limit {
+                    return;
+                }
+                self.overdraft = Some(reader);
+            }
+            self.line.remove(&number);
+            for key in keys {
+                self.update(key, |entry| entry.state = State::Queued);
+                self.queue.push_back(key);
+            }
+        }
+    }
+
+    /// Starts the downloads that have memory and a free slot.
+    pub(super) fn download(&mut self, client: &mut Client, out: &mut Effects) {
+        self.admit();
+        self.make_space(0);
+        while self.downloads < DOWNLOADS_MAX
+            && self.throttle.is_open()
+            && let Some(key) = self.queue.pop_front()
+        {
+            let Some(entry) = self.entries.get_mut(&key).filter(|it| matches!(it.state, State::Queued)) else {
+                continue;
+            };
+            entry.state = State::Downloading;
+            self.downloads += 1;
+            self.throttle.charge(u32::try_from(key.len).unwrap_or(u32::MAX));
+            let command = StoreCommand::Get { name: entry.name.clone(), range: Some(key.range()) };
+            client.begin(Owner::Cache(key), command, out);
+        }
+    }
+
+    /// Handles the result of a download, and returns the reason if it has failed. After the last attempt, reads of the
+    /// entry fail until `retry_at`.
+    pub(super) fn done(&mut self, key: Key, result: StoreResult, retry_at: Instant) -> Option<String> {
+        self.downloads -= 1;
+        let mut entry = self.take(key).expect("an entry stays during its download");
+        let content = match (result, key.crc) {
+            (Ok(StoreOutput::Read(bytes)), None) => Summary::decode(bytes, key.object)
+                .map(|summary| Content::Summary(Arc::new(summary)))
+                .map_err(|error| error.to_string()),
+            (Ok(StoreOutput::Read(bytes)), crc)
+                if bytes.len() as u64 == key.len && crc == Some(crc32c::crc32c(&bytes)) =>
+            {
+                Ok(Content::Block(bytes))
+            }
+            (Ok(_), _) => Err("the response has the wrong length or checksum".to_owned()),
+            (Err(error), _) => Err(error.to_string()),
+        };
+        entry.attempts += 1;
+        match &content {
+            Ok(content) => {
+                self.woken.extend(entry.readers.iter().map(|reader| reader.group));
+                entry.state = State::Loaded(content.clone());
+                self.put(key, entry);
+            }
+            Err(_) if entry.attempts < ATTEMPTS_MAX => {
+                entry.state = State::Queued;
+                self.put(key, entry);
+                self.retries.push(key);
+            }
+            Err(_) => {
+                self.failed.insert(key, retry_at);
+                entry.readers.into_iter().for_each(|reader| self.revoke(reader));
+            }
+        }
+        content.err()
+    }
+
+    pub(super) fn tick(&mut self, now: Instant) {
+        self.queue.extend(self.retries.drain(..));
+        self.failed.retain(|_, until| *until > now);
+    }
+
+    /// Ends the claims of the reads that were abandoned.
+    pub(super) fn expire(&mut self, now: Instant) {
+        let expired = self.claims.iter().filter(|(_, claim)| claim.expires <= now).map(|(reader, _)| *reader);
+        expired.collect::<Vec<_>>().into_iter().for_each(|reader| self.revoke(reader));
+    }
+
+    /// Asserts that the totals are right, and that only the overdraft exceeds the limit.
+    pub(super) fn check(&self) {
+        let held = || self.entries.iter().filter(|(_, entry)| !matches!(entry.state, State::InLine));
+        assert_eq!(held().map(|(key, _)| key.len).sum::<u64>(), self.bytes, "the cache's size matches its entries");
+        let overdrawn: u64 = self.overdraft.iter().flat_map(|it| &self.claims[it].keys).map(|key| key.len).sum();
+        assert!(self.claimed_bytes <= self.limit + overdrawn, "only one read exceeds the cache's limit");
+        assert!(self.bytes <= self.limit || self.evictable.is_empty(), "a cache above its limit evicts");
+        let is_downloading = held().any(|(_, entry)| matches!(entry.state, State::Downloading));
+        assert!(self.line.is_empty() || self.overdraft.is_some() || is_downloading, "some read can complete");
+    }
+}

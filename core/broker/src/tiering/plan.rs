@@ -1,0 +1,234 @@
+//! Decides what the leader of a tiered partition does next, and which broker purges.
+
+use super::Cx;
+use super::sweep::{Scope, Sweep};
+use super::tasks::{Task, TaskId, Tasks, Work};
+use super::upload::Upload;
+use super::verify::Verification;
+use crate::controller::configs::TopicConfig;
+use crate::controller::image::Image;
+use crate::controller::moves::RECOVERY_INDEXES_SKIPPED;
+use crate::controller::tiering::TierConfig;
+use crate::event::Event;
+use crate::id::{Index, NodeId, Offset, RaftGroupId, Term};
+use crate::log::{Extent, TierChange, TierOperation};
+use crate::mutants::Mutant;
+use crate::partition::entry::{EntryHead, EntryKind};
+use crate::partition::retention::expired;
+use crate::replica::Replica;
+use crate::requests::Waiter;
+use crate::store::names::{self, Folder};
+
+/// The most segments that one verification covers.
+const VERIFIED_AT_ONCE: usize = 16;
+/// The length of a list at which its leader warns. The list is part of every checkpoint.
+const LONG_LIST: usize = 50_000;
+
+/// Returns the start of the names of a partition's objects.
+pub(super) fn prefix(image: &Image, group: RaftGroupId, generation: Index) -> Option<String> {
+    let (topic, partition, _) = image.partition_of(group)?;
+    let topic_prefix = names::topic_prefix(image.cluster(), &topic.name, topic.id);
+    Some(names::partition_prefix(&topic_prefix, generation, partition))
+}
+
+pub(super) fn propose(group: RaftGroupId, operation: TierOperation, cx: &mut Cx<'_>) {
+    let head = EntryHead { kind: EntryKind::Tier(Box::new(operation)), stamp: cx.stamp, rolls: None };
+    if let Some(replica) = cx.replicas.touch(group) {
+        replica.measure_active_segment();
+        replica.raft.propose(Waiter::NOTHING.into(), head.encode(), bytes::Bytes::new());
+    }
+}
+
+/// A tiered partition that this broker leads.
+struct Led<'a> {
+    group: RaftGroupId,
+    replica: &'a Replica,
+    image: &'a Image,
+    term: Term,
+    generation: Index,
+    has_ended: bool,
+    partitions: i32,
+    config: TierConfig,
+}
+
+impl<'a> Led<'a> {
+    fn of(group: RaftGroupId, cx: &'a Cx<'_>) -> Option<Self> {
+        let replica = cx.replicas.get(group).filter(|replica| replica.machine.log.is_usable())?;
+        let term = replica.raft.serves_in()?;
+        let image = cx.replicas.image()?;
+        let (topic, ..) = image.partition_of(group)?;
+        let tiering = image.tiering().topic(topic.id)?;
+        let remote = &replica.machine.log.remote;
+        // The list keeps its generation until the image records that it has ended. The image may be older than the list.
+        let generation = remote.generation().or(tiering.generation.filter(|it| remote.accepts(*it)))?;
+        let defaults = image.topic_defaults(cx.config.node, &cx.config.settings.topics).merged();
+        let mut config = TierConfig::of(&topic.configs, &defaults);
+        config.copy_disabled |= tiering.generation.is_none();
+        let has_ended = generation < tiering.ended_below;
+        Some(Self { group, replica, image, term, generation, has_ended, partitions: topic.partition_count(), config })
+    }
+
+    fn start(&self, tasks: &mut Tasks, id: TaskId, work: Work) {
+        let prefix = prefix(self.image, self.group, self.generation).expect("the image lists the partition");
+        tasks.start(id, work, prefix, self.generation, self.term);
+    }
+
+    fn recoveries(&self) -> u64 {
+        self.replica.machine.applied.0 / RECOVERY_INDEXES_SKIPPED
+    }
+
+    /// Returns the first offset that is neither uploaded nor deleted.
+    fn upload_from(&self) -> Offset {
+        let log = &self.replica.machine.log;
+        log.remote.end().unwrap_or(log.log_start())
+    }
+
+    /// Starts to upload the segment that contains `from`, once no transaction or compaction can change its summary.
+    fn upload(&self, from: Offset, tasks: &mut Tasks, cx: &Cx<'_>) {
+        let machine = &self.replica.machine;
+        let Some(segment) = machine.log.sealed_segment(from) else { return };
+        if segment.extent.end <= machine.last_stable() && !self.replica.is_compaction_behind() {
+            let compacted_to = machine.goal().compacted.to;
+            let upload = Upload::new(segment, self.recoveries(), self.partitions, compacted_to, &cx.settings());
+            self.start(tasks, TaskId::Upload(self.group), Work::Upload(upload));
+        }
+    }
+
+    /// Returns the local segments that exceed the local retention.
+    fn locally_expired(&self, extents: &[Extent], cx: &Cx<'_>) -> Option<Offset> {
+        let TierConfig { local_retention_ms: retention_ms, local_retention_bytes: retention_bytes, .. } = self.config;
+        let config = TopicConfig { retention_ms, retention_bytes, ..self.replica.config };
+        expired(extents, &config, cx.time).map(|expired| expired.log_start)
+    }
+
+    /// Starts to verify the uploaded segments that exceed the local retention.
+    fn verify(&self, tasks: &mut Tasks, cx: &Cx<'_>) {
+        let log = &self.replica.machine.log;
+        let from = log.remote.local_start().max(log.log_start());
+        let can_read = |node: NodeId| node == cx.config.node || cx.peers.can_use_store(node);
+        let conf = self.replica.raft.conf();
+        let readers = conf.nodes.iter().filter(|(node, replica)| conf.voters.contains(replica) && can_read(*node));
+        if self.upload_from() <= from || readers.count() * 2 <= conf.voters.len() {
+            return;
+        }
+        let Some(to) = self.locally_expired(&log.extents().collect::<Vec<_>>(), cx) else { return };
+        let segments = log.remote.above(from).take_while(|segment| segment.end <= to).take(VERIFIED_AT_ONCE);
+        let segments: std::collections::VecDeque<_> = segments.copied().collect();
+        if let Some(marker) = self.image.tiering().marker()
+            && !segments.is_empty()
+        {
+            let verification = Verification::new(from, segments, names::marker(self.image.cluster(), marker));
+            self.start(tasks, TaskId::Verification(self.group), Work::Verification(verification));
+        }
+    }
+
+    /// Starts a sweep after an election, and when the log start offset has moved.
+    fn sweep(&self, tasks: &mut Tasks) {
+        let id = TaskId::Sweep(self.group);
+        let offset = self.replica.machine.log.log_start();
+        let scope = Scope::Expired(Folder { offset, recoveries: self.recoveries() });
+        let is_due = |task: &Task| matches!(&task.work, Work::Sweep(it) if it.scope != scope && it.is_resting());
+        if tasks.get(id).is_none_or(is_due) {
+            self.start(tasks, id, Work::Sweep(Sweep::new(scope)));
+        }
+    }
+
+    /// Returns whether to seal the active segment, which would otherwise never be uploaded (KAFKA-15047). As in Kafka,
+    /// that happens at most once in each interval of the retention checks.
+    fn should_roll(&self, cx: &Cx<'_>) -> bool {
+        let log = &self.replica.machine.log;
+        let Some((since, now)) = log.active_since().zip(cx.time) else { return false };
+        let age = now.0.saturating_sub(since.0);
+        let is_checked = u64::try_from(age).is_ok_and(|age| age >= cx.config.settings.retention_look_every.as_millis());
+        if !is_checked || log.active_base().is_none_or(|base| base > self.upload_from()) {
+            return false;
+        }
+        let active = log.extents().last();
+        active.is_some()
+            && (age > self.replica.config.segment_ms || self.locally_expired(active.as_slice(), cx).is_some())
+    }
+}
+
+/// Starts the work that is due on a partition. Without `is_store_usable`, it only ends a generation.
+pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: bool, cx: &mut Cx<'_>) {
+    let Some(led) = Led::of(group, cx) else { return };
+    let upload = TaskId::Upload(group);
+    let verification = TaskId::Verification(group);
+    if led.has_ended || led.config.copy_disabled {
+        tasks.end(upload);
+        tasks.end(verification);
+    }
+    if led.has_ended {
+        let end = TierOperation { generation: led.generation, change: TierChange::End };
+        if !cx.config.mutants.planted(Mutant::GenerationReused) {
+            propose(group, end, cx);
+        }
+        return;
+    }
+    for id in [upload, verification, TaskId::Sweep(group)] {
+        if tasks.get(id).is_some_and(|task| task.generation != led.generation) {
+            tasks.end(id);
+        }
+    }
+    if !is_store_usable {
+        return;
+    }
+    led.sweep(tasks);
+    if led.config.copy_disabled {
+        return;
+    }
+    if tasks.get(upload).is_none() {
+        led.upload(led.upload_from(), tasks, cx);
+    }
+    if tasks.get(verification).is_none() {
+        led.verify(tasks, cx);
+    }
+    if led.should_roll(cx) {
+        let log_start = led.replica.machine.log.log_start();
+        let replica = cx.replicas.touch(group).expect("the replica leads");
+        replica.start_log_at(Waiter::NOTHING.into(), log_start, true, cx.stamp);
+    }
+}
+
+/// Replaces a partition's upload by that of the segment that contains `from`.
+pub(super) fn upload_again(tasks: &mut Tasks, group: RaftGroupId, from: Offset, cx: &Cx<'_>) {
+    if let Some(led) = Led::of(group, cx) {
+        let is_begun = |task: &Task| matches!(&task.work, Work::Upload(upload) if upload.segment.base <= from);
+        if !tasks.get(TaskId::Upload(group)).is_some_and(is_begun) {
+            led.upload(from.max(led.replica.machine.log.log_start()), tasks, cx);
+        }
+    }
+}
+
+/// Warns when the list of a partition that this broker leads has become long.
+pub(super) fn warn_of_long_list(group: RaftGroupId, cx: &mut Cx<'_>) {
+    let count = cx.replicas.get(group).map_or(0, |replica| replica.machine.log.remote.above(Offset(0)).len());
+    if count >= LONG_LIST && count.is_multiple_of(LONG_LIST / 10) {
+        let name = cx.replicas.name_of(group);
+        cx.out.event(Event::Note(format!(
+            "{name} has {count} remote segments, which slow down its checkpoints: raise segment.bytes and segment.ms"
+        )));
+    }
+}
+
+/// Starts the purges if they are this broker's duty, and ends the tasks that are outdated.
+pub(super) fn review_purges(tasks: &mut Tasks, is_store_usable: bool, cx: &Cx<'_>) {
+    let Some(image) = cx.replicas.image() else { return };
+    let is_able = |node: &NodeId| *node == cx.config.node || (cx.peers.can_use_store(*node) && !image.is_fenced(*node));
+    let is_purger = is_store_usable && image.brokers().keys().copied().find(is_able) == Some(cx.config.node);
+    tasks.review(cx, |id, task| match (id, &task.work) {
+        (TaskId::Purge(topic), Work::Sweep(sweep)) => {
+            let purge = image.tiering().purges().get(&topic);
+            // The result of an outage says nothing about the duty, and a new task would wait for the delay again.
+            (is_store_usable && !is_purger) || purge.is_none_or(|it| Scope::Ended(it.ended_below) != sweep.scope)
+        }
+        _ => false,
+    });
+    for (topic, purge) in image.tiering().purges() {
+        if is_purger && tasks.get(TaskId::Purge(*topic)).is_none() {
+            let prefix = names::topic_prefix(image.cluster(), &purge.name, *topic);
+            let work = Work::Sweep(Sweep::new(Scope::Ended(purge.ended_below)));
+            tasks.start(TaskId::Purge(*topic), work, prefix, Index(0), Term(0));
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Deletes the objects below a partition's log start offset, or those of a topic's ended generations.
+//!
+//! A sweep decides from names alone, and stores nothing. It deletes an object because of a committed log start offset or
+//! a purge in the metadata image, never because a list omits it.
+
+use bytes::Bytes;
+
+use super::tasks::{Done, Failure, Step};
+use crate::id::Index;
+use crate::mutants::{Mutant, Mutants};
+use crate::store::names::{self, Folder, Kind, Object};
+use crate::store::{StoreCommand, StoreOutput};
+
+/// The part of a sweep that is not a deletion.
+const LISTING: usize = 0;
+const DELETION: usize = 1;
+
+/// The objects to delete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Scope {
+    /// Those of a partition whose `start` object belongs in this folder.
+    Expired(Folder),
+    /// Those of a topic's generations below this one.
+    Ended(Index),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Stage {
+    /// The `start` object comes first, so that a restore never mistakes an expired segment for a lost one.
+    MarkStart,
+    List(Option<String>),
+    Listed,
+}
+
+#[derive(Debug)]
+pub(super) struct Sweep {
+    pub(super) scope: Scope,
+    stage: Stage,
+    /// The listed objects that are still to be deleted, in descending order.
+    doomed: Vec<String>,
+    in_flight: usize,
+    /// Whether a deletion has failed, which the next pass repeats.
+    has_failed: bool,
+    has_found_objects: bool,
+    /// The number of finished passes.
+    passes: u32,
+}
+
+impl Sweep {
+    pub(super) fn new(scope: Scope) -> Self {
+        let stage = if matches!(scope, Scope::Expired(_)) { Stage::MarkStart } else { Stage::List(None) };
+        Self { scope, stage, doomed: Vec::new(), in_flight: 0, has_failed: false, has_found_objects: false, passes: 0 }
+    }
+
+    /// Returns whether a pass has finished, and the next has not begun.
+    pub(super) fn is_resting(&self) -> bool {
+        self.passes > 0 && self.in_flight == 0 && self.stage == Self::new(self.scope).stage
+    }
+
+    pub(super) fn next(&mut self, prefix: &str) -> Option<(usize, Step)> {
+        let (part, command) = match (self.doomed.pop(), &self.stage, self.scope) {
+            (Some(name), ..) => (DELETION, StoreCommand::Delete { name }),
+            _ if self.in_flight > 0 => return None,
+            (None, Stage::MarkStart, Scope::Expired(folder)) => {
+                let name = Object { folder, kind: Kind::Start }.under(prefix);
+                (LISTING, StoreCommand::Put { name, bytes: Bytes::new() })
+            }
+            (None, Stage::List(page), _) => {
+                (LISTING, StoreCommand::List { prefix: prefix.to_owned(), page: page.clone() })
+            }
+            (None, ..) => return Some((LISTING, self.finish())),
+        };
+        self.in_flight += 1;
+        Some((part, Step::Store(command)))
+    }
+
+    fn finish(&mut self) -> Step {
+        let ended = std::mem::replace(self, Self { passes: self.passes.saturating_add(1), ..Self::new(self.scope) });
+        if ended.has_failed {
+            return Step::Repeat;
+        }
+        Step::Rest { stayed_empty: ended.passes > 0 && !ended.has_found_objects }
+    }
+
+    pub(super) fn resume(&mut self, part: usize, done: Done, prefix: &str, mutants: Mutants) -> Result<Step, Failure> {
+        self.in_flight -= 1;
+        let Done::Store(result) = done else { unreachable!("a sweep uses only the store") };
+        match result {
+            Ok(StoreOutput::Done) if part == DELETION => {}
+            Ok(StoreOutput::Done) if self.stage == Stage::MarkStart => self.stage = Stage::List(None),
+            Ok(StoreOutput::Listed { objects, next }) => {
+                self.stage = next.map_or(Stage::Listed, |page| Stage::List(Some(page)));
+                for (name, _) in objects.into_iter().rev() {
+                    if name.strip_prefix(prefix).is_some_and(|name| self.covers(name, mutants)) {
+                        self.has_found_objects = true;
+                        self.doomed.push(name);
+                    }
+                }
+            }
+            result => {
+                if part == DELETION {
+                    self.has_failed = true;
+                } else if self.stage != Stage::MarkStart {
+                    // The store may have rejected the token.
+                    self.stage = Stage::List(None);
+                }
+                return Err(Failure::of(result));
+            }
+        }
+        Ok(Step::Continue)
+    }
+
+    /// Returns whether to delete a listed object. One above the log start offset ends the listing.
+    fn covers(&mut self, name: &str, mutants: Mutants) -> bool {
+        match self.scope {
+            Scope::Ended(below) => names::parse_in_topic(name).is_some_and(|(generation, ..)| generation < below),
+            Scope::Expired(start) => Object::parse(name).is_some_and(|Object { folder, kind }| {
+                if folder.offset > start.offset {
+                    self.stage = Stage::Listed;
+                }
+                // A forced recovery reuses offsets, and the replaced replicas may not know of it.
+                let is_own = folder.recoveries <= start.recoveries || mutants.planted(Mutant::SweepIgnoresRecoveries);
+                is_own && (folder.offset < start.offset || (folder.offset == start.offset && kind != Kind::Start))
+            }),
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Runs a broker's uploads, verifications and sweeps. They take turns on a fixed number of slots.
+//!
+//! A task consists of *parts*, such as the chunks of an upload. A part keeps its slot from its first step to its last.
+//! A task ends with its leadership, and the results of its steps are then dropped.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::client::{Client, Owner};
+use super::sweep::{Scope, Sweep};
+use super::upload::Upload;
+use super::verify::Verification;
+use super::{Cx, UPLOAD_READS, plan};
+use crate::compute::Job;
+use crate::controller::tiering::TieringCommand;
+use crate::event::Event;
+use crate::id::{Index, Offset, RaftGroupId, Term, TopicId};
+use crate::log::{ReadError, SnapshotReadId, TierChange, TierOperation};
+use crate::mutants::Mutant;
+use crate::replica::Bucket;
+use crate::store::{ChunkDigest, StoreCommand, StoreError, StoreResult};
+use crate::time::Instant;
+
+const SLOTS: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum TaskId {
+    Upload(RaftGroupId),
+    Verification(RaftGroupId),
+    Sweep(RaftGroupId),
+    Purge(TopicId),
+}
+
+impl TaskId {
+    pub(super) fn group(self) -> Option<RaftGroupId> {
+        match self {
+            Self::Upload(group) | Self::Verification(group) | Self::Sweep(group) => Some(group),
+            Self::Purge(_) => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Work {
+    Upload(Upload),
+    Verification(Verification),
+    Sweep(Sweep),
+    /// The task waits until its proposal is applied. A proposal can be lost, so it ends at `Task::paused_until`.
+    Proposed,
+}
+
+/// What a task does next.
+pub(super) enum Step {
+    ReadChunk(Range<u64>),
+    ReadIndex,
+    Digest {
+        bytes: Bytes,
+        block_bytes: u32,
+    },
+    Store(StoreCommand),
+    /// The part has finished.
+    Continue,
+    Propose(TierChange),
+    /// The local segment does not match its checksum.
+    ReportDamage,
+    /// An object of the segment that serves this offset is missing or damaged.
+    UploadAgain {
+        from: Offset,
+        object: String,
+    },
+    /// A sweep has finished a pass in which deletions failed.
+    Repeat,
+    /// A sweep has finished a pass, which may be a second one that found nothing.
+    Rest {
+        stayed_empty: bool,
+    },
+}
+
+/// The result of a step.
+pub(crate) enum Done {
+    Read(Option<Bytes>),
+    Digest(Bytes, ChunkDigest),
+    Store(StoreResult),
+}
+
+pub(super) enum Failure {
+    /// The log has recorded any damage.
+    Disk,
+    Store(StoreError),
+}
+
+impl Failure {
+    /// Describes a result that is not the expected output.
+    pub(super) fn of(result: StoreResult) -> Self {
+        Self::Store(result.err().unwrap_or_else(|| StoreError::Failed("unexpected response".to_owned())))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) work: Work,
+    /// The start of the names of its objects.
+    prefix: String,
+    /// The generation and the leader's term, unless this is a purge.
+    pub(super) generation: Index,
+    term: Term,
+    /// Distinguishes it from earlier tasks with its id.
+    serial: u64,
+    failures: u32,
+    paused_until: Instant,
+    is_queued: bool,
+}
+
+/// A part that holds a slot.
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    task: TaskId,
+    serial: u64,
+    part: usize,
+    /// A log that is replaced or removed does not complete its reads.
+    is_reading: bool,
+}
+
+#[derive(Default, Debug)]
+pub(super) struct Tasks {
+    tasks: BTreeMap<TaskId, Task>,
+    /// The tasks that may have a part to begin. Uploads move to `throttled` while they must wait.
+    ready: VecDeque<TaskId>,
+    throttled: VecDeque<TaskId>,
+    pub(super) throttle: Bucket,
+    slots: BTreeMap<u64, Slot>,
+    last_number: u64,
+}
+
+impl Tasks {
+    pub(super) fn get(&self, id: TaskId) -> Option<&Task> {
+        self.tasks.get(&id)
+    }
+
+    /// Starts a task in place of any other with its id.
+    pub(super) fn start(&mut self, id: TaskId, work: Work, prefix: String, generation: Index, term: Term) {
+        self.last_number += 1;
+        let serial = self.last_number;
+        let paused_until = Instant::default();
+        self.end(id);
+        self.tasks
+            .insert(id, Task { work, prefix, generation, term, serial, failures: 0, paused_until, is_queued: true });
+        self.ready.push_back(id);
+    }
+
+    pub(super) fn end(&mut self, id: TaskId) {
+        if let Some(task) = self.tasks.remove(&id) {
+            self.slots.retain(|_, slot| slot.task != id || !slot.is_reading);
+            if task.is_queued {
+                self.ready.retain(|other| *other != id);
+                self.throttled.retain(|other| *other != id);
+            }
+        }
+    }
+
+    /// Ends a partition's tasks that wait for an entry, because one was applied.
+    pub(super) fn applied(&mut self, id: TaskId) {
+        if self.get(id).is_some_and(|task| matches!(task.work, Work::Proposed)) {
+            self.end(id);
+        }
+    }
+
+    /// Ends the tasks that are outdated or that `is_unwanted` selects, and queues those whose pause is over.
+    pub(super) fn review(&mut self, cx: &Cx<'_>, is_unwanted: impl Fn(TaskId, &Task) -> bool) {
+        let mut ended = Vec::new();
+        for (id, task) in &mut self.tasks {
+            let is_due = task.paused_until <= cx.now;
+            if !task.is_current(*id, cx) || is_unwanted(*id, task) || (is_due && matches!(task.work, Work::Proposed)) {
+                ended.push(*id);
+            } else if is_due && !std::mem::replace(&mut task.is_queued, true) {
+                self.ready.push_back(*id);
+            }
+        }
+        ended.into_iter().for_each(|id| self.end(id));
+    }
+
+    pub(super) fn tick(&mut self) {
+        if self.throttle.is_open() {
+            self.throttled.append(&mut self.ready);
+            self.ready = std::mem::take(&mut self.throttled);
+        }
+    }
+
+    /// Begins parts while slots are free.
+    pub(super) fn run(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
+        while self.slots.len() < SLOTS
+            && let Some(id) = self.ready.pop_front()
+        {
+            let task = self.tasks.get_mut(&id).expect("a queued task exists");
+            if matches!(task.work, Work::Upload(_)) && !self.throttle.is_open() {
+                self.throttled.push_back(id);
+                continue;
+            }
+            task.is_queued = false;
+            if !task.is_current(id, cx) {
+                self.end(id);
+                continue;
+            }
+            let next = match &mut task.work {
+                _ if cx.now < task.paused_until => None,
+                Work::Upload(upload) => upload.next(),
+                Work::Verification(verification) => verification.next(&task.prefix).map(|step| (0, step)),
+                Work::Sweep(sweep) => sweep.next(&task.prefix),
+                Work::Proposed => None,
+            };
+            if let Some((part, step)) = next {
+                self.perform(id, part, step, client, cx);
+            }
+        }
+    }
+
+    /// Handles the result of a step. Returns the store's error, if it has failed.
+    pub(super) fn done(&mut self, number: u64, done: Done, client: &mut Client, cx: &mut Cx<'_>) -> Option<StoreError> {
+        let Slot { task: id, serial, part, .. } = self.slots.remove(&number)?;
+        let task = self.tasks.get_mut(&id).filter(|task| task.serial == serial)?;
+        if !task.is_current(id, cx) {
+            self.end(id);
+            return None;
+        }
+        let mutants = cx.config.mutants;
+        let is_store = matches!(done, Done::Store(_));
+        let result = match &mut task.work {
+            Work::Upload(upload) => {
+                let log = &cx.replicas.get(id.group()?)?.machine.log;
+                upload.resume(part, done, &task.prefix, log, mutants)
+            }
+            Work::Verification(verification) => verification.resume(done, &task.prefix),
+            Work::Sweep(sweep) => sweep.resume(part, done, &task.prefix, mutants),
+            Work::Proposed => return None,
+        };
+        match result {
+            Ok(step) => {
+                if is_store {
+                    task.failures = 0;
+                }
+                self.perform(id, part, step, client, cx);
+                None
+            }
+            Err(failure) => {
+                task.failures = task.failures.saturating_add(1);
+                task.paused_until = cx.now + cx.settings().backoff(task.failures);
+                self.perform(id, part, Step::Continue, client, cx);
+                match failure {
+                    Failure::Store(error) => Some(error),
+                    Failure::Disk => None,
+                }
+            }
+        }
+    }
+
+    fn perform(&mut self, id: TaskId, part: usize, step: Step, client: &mut Client, cx: &mut Cx<'_>) {
+        let task = self.tasks.get_mut(&id).expect("a step belongs to a task");
+        if !std::mem::replace(&mut task.is_queued, true) {
+            self.ready.push_back(id);
+        }
+        self.last_number += 1;
+        let number = self.last_number;
+        let is_reading = matches!(step, Step::ReadChunk(_) | Step::ReadIndex);
+        if is_reading || matches!(step, Step::Digest { .. } | Step::Store(_)) {
+            self.slots.insert(number, Slot { task: id, serial: task.serial, part, is_reading });
+        }
+        let group = id.group().unwrap_or(RaftGroupId::CONTROLLER);
+        match (step, &task.work) {
+            (Step::Continue, _) => {}
+            (Step::Digest { bytes, block_bytes }, _) => cx.jobs.push((number, Job::Digest { bytes, block_bytes })),
+            (Step::Store(command), work) => {
+                client.begin(Owner::Task(number), command, cx.out);
+                if let Work::Upload(upload) = work
+                    && cx.config.mutants.planted(Mutant::UploadedBeforeSummary)
+                    && let Some(proposal) = upload.premature_proposal()
+                {
+                    self.perform(id, part, proposal, client, cx);
+                }
+            }
+            (Step::Propose(change), _) => {
+                plan::propose(group, TierOperation { generation: task.generation, change }, cx);
+                task.work = Work::Proposed;
+                task.paused_until = cx.now + cx.config.settings.request_timeout;
+            }
+            (Step::UploadAgain { from, object }, _) => {
+                let name = cx.replicas.name_of(group);
+                cx.out.event(Event::Note(format!(
+                    "the object {object} is missing or damaged, so {name} is uploaded again from offset {from}"
+                )));
+                task.work = Work::Proposed;
+                task.paused_until = cx.now + cx.settings().backoff(u32::MAX);
+                plan::upload_again(self, group, from, cx);
+            }
+            (Step::Repeat, _) => task.paused_until = cx.now + cx.settings().backoff(u32::MAX),
+            (Step::Rest { stayed_empty }, Work::Sweep(sweep)) => {
+                let is_purge = matches!(id, TaskId::Purge(_));
+                task.paused_until =
+                    cx.now + if is_purge { cx.settings().purge_delay } else { cx.settings().sweep_every };
+                if let (TaskId::Purge(topic), Scope::Ended(ended_below), true) = (id, sweep.scope, stayed_empty) {
+                    cx.commands.push(TieringCommand::FinishPurge { topic, ended_below });
+                }
+            }
+            (step, Work::Upload(upload)) => {
+                let segment = upload.segment;
+                let log = &mut cx.replicas.read(group).expect("a current task has a replica").machine.log;
+                let read = SnapshotReadId(UPLOAD_READS | number);
+                match step {
+                    Step::ReadChunk(Range { start, end }) => {
+                        self.throttle.charge(u32::try_from(end - start).unwrap_or(u32::MAX));
+                        log.read_sealed(read, &segment, start, end - start);
+                    }
+                    Step::ReadIndex => {
+                        if let Some(index) = log.read_remote_index(read, &segment) {
+                            self.done(number, Done::Read(Some(index)), client, cx);
+                        }
+                    }
+                    _ => {
+                        let what = "checksum or length mismatch".to_owned();
+                        log.record_damage(segment.file, &ReadError::Damaged { file: segment.file, what });
+                        self.end(id);
+                    }
+                }
+            }
+            _ => unreachable!("only an upload reads the log, and only a sweep rests"),
+        }
+    }
+}
+
+impl Task {
+    /// Returns whether the task's leadership lasts, and the segment that it uploads is still in the log.
+    fn is_current(&self, id: TaskId, cx: &Cx<'_>) -> bool {
+        let Some(group) = id.group() else { return true };
+        let Some(replica) = cx.replicas.get(group).filter(|it| it.raft.serves_in() == Some(self.term)) else {
+            return false;
+        };
+        let log = &replica.machine.log;
+        let has_segment = |upload: &Upload| log.sealed_segment(upload.segment.base) == Some(upload.segment);
+        log.remote.accepts(self.generation)
+            && if let Work::Upload(upload) = &self.work { has_segment(upload) } else { true }
+    }
+}
