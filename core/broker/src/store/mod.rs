@@ -6,6 +6,8 @@
 #[doc(hidden)]
 pub mod names;
 #[doc(hidden)]
+pub mod restore;
+#[doc(hidden)]
 pub mod summary;
 
 use std::fmt;
