@@ -18,6 +18,7 @@ pub const fn version(body: &RequestBody) -> i16 {
         RequestBody::Produce(_) => 9,
         RequestBody::Fetch(_) => 12,
         RequestBody::ListOffsets(_) => 7,
+        RequestBody::ListOffsetsV10(_) => 10,
         RequestBody::Metadata(_) => 9,
         RequestBody::ApiVersions(_) | RequestBody::ApiVersionsUnsupported => 3,
         RequestBody::CreateTopics(_) => 5,

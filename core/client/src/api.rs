@@ -30,7 +30,9 @@ pub use membership::{Membership, MembershipConfig};
 pub use nodes::{NodeDescription, NodeOperation};
 pub use operation::Operation;
 pub use outcome::Outcome;
-pub use partitions::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
+pub use partitions::{
+    Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, PartitionTiers, Reassignment,
+};
 pub(crate) use reads::Chunk;
 pub use reads::{PartitionOffset, ScanFetch, ScanFetched};
 pub use security::{Acl, AclFilter, QuotaEntity, Quotas, SecurityOperation};

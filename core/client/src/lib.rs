@@ -87,7 +87,9 @@ pub use api::{
     TransactionFilter, TransactionListing, TransactionProtocol,
 };
 pub use api::{BrokerConfig, ConfigSource};
-pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
+pub use api::{
+    Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, PartitionTiers, Reassignment,
+};
 pub use api::{ConsumerGroupConfig, GroupProtocol};
 pub use api::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use api::{NodeDescription, NodeOperation};

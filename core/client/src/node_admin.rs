@@ -6,6 +6,7 @@ use tidelog_protocol::kafka::messages::{
     UnregisterBrokerRequest,
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use super::api::{NodeDescription, NodeOperation, Outcome};
 use super::replies::{AdminReply, classify_error, incomplete_response};
@@ -76,6 +77,7 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
 }
 
 fn describe(member: &DescribeClusterMember) -> NodeDescription {
+    let error_age = Duration::from_millis(u64::try_from(member.store_error_age_ms).unwrap_or(0));
     NodeDescription {
         id: member.node_id,
         roles: member.roles.clone(),
@@ -86,5 +88,7 @@ fn describe(member: &DescribeClusterMember) -> NodeDescription {
         is_disk_full: member.is_disk_full,
         draining_replicas: usize::try_from(member.draining_replicas).unwrap_or(0),
         problem: (!member.problem.is_empty()).then(|| member.problem.clone()),
+        store_health: (!member.store_health.is_empty()).then(|| member.store_health.clone()),
+        store_error: (!member.store_error.is_empty()).then(|| (error_age, member.store_error.clone())),
     }
 }

@@ -2,16 +2,17 @@
 
 use super::api::{
     BrokerConfig, Candidate, ConfigSource, Election, Moves, Outcome, PartitionMove, PartitionOperation,
-    PartitionResult, Reassignment,
+    PartitionResult, PartitionTiers, Reassignment,
 };
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{alter_configs, describe_configs};
 use tidelog_protocol::collections::{CollectTree, SharedSort, group_by_key};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
-    AlterPartitionReassignmentsRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
-    DescribeMovesRequest, DescribeMovesResponse, ElectLeadersPartitionResult, ElectLeadersReplica, ElectLeadersRequest,
-    ElectLeadersTopic, ListPartitionReassignmentsResponse, ReassignablePartition, ReassignableTopic,
+    AlterPartitionReassignmentsRequest, DescribeClusterTiers, DescribeClusterV2Request, DescribeConfigsRequest,
+    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeMovesRequest, DescribeMovesResponse,
+    ElectLeadersPartitionResult, ElectLeadersReplica, ElectLeadersRequest, ElectLeadersTopic,
+    ListPartitionReassignmentsResponse, ReassignablePartition, ReassignableTopic,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
@@ -24,6 +25,7 @@ pub(super) fn is_mutation(operation: &PartitionOperation) -> bool {
         PartitionOperation::Elect(Election::Unclean { is_dry_run, .. }, _) => !is_dry_run,
         PartitionOperation::ListMoves
         | PartitionOperation::DescribeClusterConfigs
+        | PartitionOperation::DescribeTiers(_)
         | PartitionOperation::DescribeBrokerConfigs(_) => false,
         PartitionOperation::Reassign(_)
         | PartitionOperation::Elect(..)
@@ -35,9 +37,9 @@ pub(super) fn is_mutation(operation: &PartitionOperation) -> bool {
 /// Returns the broker that must receive the request. A broker describes and validates only its own configs.
 pub(super) fn broker(operation: &PartitionOperation) -> Option<i32> {
     match operation {
-        PartitionOperation::DescribeBrokerConfigs(broker) | PartitionOperation::AlterBrokerConfigs(broker, _) => {
-            Some(*broker)
-        }
+        PartitionOperation::DescribeBrokerConfigs(broker)
+        | PartitionOperation::AlterBrokerConfigs(broker, _)
+        | PartitionOperation::DescribeTiers(broker) => Some(*broker),
         _ => None,
     }
 }
@@ -52,6 +54,7 @@ pub(super) fn names(operation: &PartitionOperation) -> Vec<&String> {
         }
         PartitionOperation::ListMoves
         | PartitionOperation::DescribeClusterConfigs
+        | PartitionOperation::DescribeTiers(_)
         | PartitionOperation::DescribeBrokerConfigs(_) => Vec::new(),
     }
 }
@@ -80,6 +83,11 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
                 configuration_keys: None,
             };
             DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() }.into()
+        }
+        PartitionOperation::DescribeTiers(_) => {
+            let mut request = DescribeClusterV2Request::default();
+            request.include_tiers = true;
+            request.into()
         }
         PartitionOperation::AlterClusterConfigs(configs) => alter_configs(BROKER, "", configs).into(),
         PartitionOperation::DescribeBrokerConfigs(broker) => {
@@ -175,9 +183,32 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
             let Some(result) = response.responses.first() else { return incomplete_response() };
             (result.error_code, &result.error_message, Outcome::Altered)
         }
+        ResponseBody::DescribeCluster(response) => {
+            (response.error_code, &response.error_message, Outcome::Tiers { partitions: Vec::new() })
+        }
+        ResponseBody::DescribeClusterV2(response) => {
+            let partitions = response.tiers.iter().map(partition_tiers).collect();
+            (response.error_code, &response.error_message, Outcome::Tiers { partitions })
+        }
         _ => return incomplete_response(),
     };
     classify_error(code, message.as_ref(), SUBJECT, true).unwrap_or(AdminReply::Done(outcome))
+}
+
+fn partition_tiers(tiers: &DescribeClusterTiers) -> PartitionTiers {
+    let count = |number: i64| u64::try_from(number).unwrap_or(0);
+    PartitionTiers {
+        topic: tiers.topic.clone(),
+        partition: tiers.partition_index,
+        is_leader: tiers.is_leader,
+        log_start: Offset(tiers.log_start_offset),
+        local_start: Offset(tiers.local_start_offset),
+        tiered_end: (tiers.tiered_end_offset >= 0).then_some(Offset(tiers.tiered_end_offset)),
+        local_bytes: count(tiers.local_bytes),
+        remote_bytes: count(tiers.remote_bytes),
+        remote_segments: count(tiers.remote_segments),
+        pending_bytes: count(tiers.pending_bytes),
+    }
 }
 
 fn broker_config(config: &DescribeConfigsResourceResult) -> BrokerConfig {
@@ -213,6 +244,7 @@ fn election_result(topic: &str, partition: &ElectLeadersPartitionResult) -> Part
         is_running: replica.is_running,
         end: (replica.log_end_offset >= 0).then_some(Offset(replica.log_end_offset)),
         is_damaged: replica.is_damaged,
+        gap: Some(Offset(replica.gap_start_offset)..Offset(replica.gap_end_offset)).filter(|gap| !gap.is_empty()),
     };
     PartitionResult {
         new_leader: (partition.new_leader >= 0).then_some(partition.new_leader),

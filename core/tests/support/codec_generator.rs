@@ -129,9 +129,14 @@ fn versions(word: &str) -> Versions {
 // Field properties.
 
 impl Api {
-    /// The names of this API's variants in the request and response bodies.
-    fn variants(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.name).chain(&self.extended)
+    /// The name of the extended variant, if this side has one. A side is `Request` or `Response`.
+    fn extension(&self, side: &str) -> Option<&String> {
+        self.extended.as_ref().filter(|name| self.structs.iter().any(|item| item.name == format!("{name}{side}")))
+    }
+
+    /// The names of this API's variants in the request or response bodies.
+    fn variants(&self, side: &str) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.name).chain(self.extension(side))
     }
 }
 
@@ -506,7 +511,7 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     for api in apis {
         line!(out, "    /// {} ({}).", api.name, api.key);
         line!(out, "    {}({}{side}),", api.name, api.name);
-        if let Some(name) = &api.extended {
+        if let Some(name) = api.extension(side) {
             line!(out, "    /// {} ({}) with a field that [`{}{side}`] cannot hold.", api.name, api.key, api.name);
             line!(out, "    {name}({name}{side}),");
         }
@@ -522,7 +527,7 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out, "    pub const fn api_key(&self) -> ApiKey {{");
     line!(out, "        match self {{");
     for api in apis {
-        api.variants().for_each(|name| line!(out, "            Self::{name}(_) => ApiKey::{},", api.name));
+        api.variants(side).for_each(|name| line!(out, "            Self::{name}(_) => ApiKey::{},", api.name));
     }
     if let Some(name) = unsupported {
         line!(out, "            Self::{name} => ApiKey::ApiVersions,");
@@ -532,7 +537,7 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out);
     line!(out, "    pub(crate) fn write(&self, w: &mut Writer) {{");
     line!(out, "        match self {{");
-    for name in apis.iter().flat_map(Api::variants) {
+    for name in apis.iter().flat_map(|api| api.variants(side)) {
         line!(out, "            Self::{name}(body) => w.put(body),");
     }
     if let Some(name) = unsupported {
@@ -544,13 +549,13 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out, "    pub(crate) fn read(api_key: ApiKey, r: &mut Reader) -> Result<Self, Flaw> {{");
     line!(out, "        match api_key {{");
     for api in apis {
-        let name = api.extended.as_ref().unwrap_or(&api.name);
+        let name = api.extension(side).unwrap_or(&api.name);
         line!(out, "            ApiKey::{} => r.get().map(Self::{name}),", api.name);
     }
     line!(out, "        }}");
     line!(out, "    }}");
     line!(out, "}}");
-    for name in apis.iter().flat_map(Api::variants) {
+    for name in apis.iter().flat_map(|api| api.variants(side)) {
         line!(out);
         line!(out, "impl From<{name}{side}> for {side}Body {{");
         line!(out, "    fn from(body: {name}{side}) -> Self {{");
@@ -577,7 +582,7 @@ fn errors_file(apis: &[Api]) -> String {
     line!(out, "        let mut visit = |code| if code != 0 {{ visit(code) }};");
     line!(out, "        match &self.body {{");
     for api in apis {
-        for variant in api.variants() {
+        for variant in api.variants("Response") {
             let function = snake(&format!("{variant}Response"));
             line!(out, "            ResponseBody::{variant}(body) => {function}(body, self.api_version, &mut visit),");
         }

@@ -390,6 +390,18 @@ impl Draw for ListOffsetsRequest {
     }
 }
 
+impl Draw for ListOffsetsV10Request {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.replica_id = d.draw();
+        this.isolation_level = d.draw_if(v >= 2, 0);
+        this.topics = d.draw();
+        this.timeout_ms = d.draw_if(v >= 10, 0);
+        this
+    }
+}
+
 impl Draw for ListOffsetsTopic {
     fn draw(d: &mut Drawer) -> Self {
         Self {
@@ -2039,6 +2051,8 @@ impl Draw for ElectLeadersReplica {
         this.is_running = d.draw();
         this.log_end_offset = d.draw();
         this.is_damaged = d.draw();
+        this.gap_start_offset = d.draw();
+        this.gap_end_offset = d.draw();
         this
     }
 }
@@ -2679,6 +2693,7 @@ impl Draw for DescribeClusterV2Request {
         this.endpoint_type = d.draw_if(v >= 1, 1);
         this.include_fenced_brokers = d.draw_if(v >= 2, false);
         this.include_members = d.draw();
+        this.include_tiers = d.draw();
         this
     }
 }
@@ -2697,6 +2712,24 @@ impl Draw for DescribeClusterV2Response {
         this.cluster_authorized_operations = d.draw();
         this.members = d.draw();
         this.wanted_voters = d.draw();
+        this.tiers = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeClusterTiers {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic = d.draw();
+        this.partition_index = d.draw();
+        this.is_leader = d.draw();
+        this.log_start_offset = d.draw();
+        this.local_start_offset = d.draw();
+        this.tiered_end_offset = d.draw();
+        this.local_bytes = d.draw();
+        this.remote_bytes = d.draw();
+        this.remote_segments = d.draw();
+        this.pending_bytes = d.draw();
         this
     }
 }
@@ -2713,6 +2746,9 @@ impl Draw for DescribeClusterMember {
         this.is_disk_full = d.draw();
         this.draining_replicas = d.draw();
         this.problem = d.draw();
+        this.store_health = d.draw();
+        this.store_error = d.draw();
+        this.store_error_age_ms = d.draw();
         this
     }
 }

@@ -106,6 +106,7 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
             named.chain(&it.topic_names).map(|name| deletion(name)).collect()
         }
         Api::ListOffsets(it) => each(&it.topics, |it| topic(Describe, &it.name)),
+        Api::ListOffsetsV10(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::OffsetForLeaderEpoch(it) => {
             each(&it.topics, |it| [topic(Describe, &it.topic), cluster(ClusterAction)].concat())
         }

@@ -146,6 +146,7 @@ impl Broker {
                 | Applied::BrokerFenced { .. }
                 | Applied::BrokerConfigsAltered { .. }
                 | Applied::GroupConfigsAltered { .. }
+                | Applied::Tiering
                 | Applied::SecurityAltered(_)
                 | Applied::ListenersRegistered { .. }
                 | Applied::ProducerIds { .. },

@@ -32,6 +32,7 @@ impl Broker {
             controller_log_ends,
             disk_full: self.has_full_disk(),
             stopping: self.stopping.map(|_| self.boot.counter),
+            store: self.tiering.status(&self.options, self.now.mono),
             ..BrokerStatus::default()
         }
     }

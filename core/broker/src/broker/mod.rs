@@ -417,6 +417,7 @@ impl Broker {
     fn view(&self) -> BrokerView<'_> {
         BrokerView {
             config: &self.config,
+            tiering: &self.tiering,
             options: &self.options,
             replicas: &self.replicas,
             cluster: &self.cluster,

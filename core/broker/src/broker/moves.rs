@@ -14,6 +14,7 @@ use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::peer::moves::{MoveState, MovesStatus};
 use crate::raft::MoveStep;
+use crate::requests::view::View;
 use crate::time::Duration;
 
 /// A broker's report is dropped after this many gossip rounds without a newer one.
@@ -100,9 +101,11 @@ impl Broker {
         self.submit_claims();
         let node = self.config.node;
         let now = self.now.mono;
+        let without_store = self.brokers_without_store();
         let moves = &mut self.cluster.moves;
         moves.reports.expire(now, Duration(self.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS)));
-        let changes = moves.balancer.round(now, &self.replicas, &moves.reports, (&self.config, &self.options));
+        let settings = (&self.config, &self.options);
+        let changes = moves.balancer.round(now, &self.replicas, &moves.reports, without_store, settings);
         let health = Health { peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };
         let mut common = self.requests.moves_status();
         common.progress = moves.progress((node, now), &self.replicas, &health);
@@ -127,6 +130,14 @@ impl Broker {
                 sent.moves = status;
             }
         }
+    }
+
+    /// Returns the brokers that are known to be unable to serve a tiered topic, if the cluster has one.
+    fn brokers_without_store(&self) -> Vec<NodeId> {
+        let image = self.replicas.image().filter(|image| image.tiering().topics().next().is_some());
+        let view = self.view();
+        let brokers = image.into_iter().flat_map(|image| image.brokers().keys().copied());
+        brokers.filter(|node| view.store(*node, self.now.mono).is_some_and(|it| it.health.is_lacking())).collect()
     }
 
     /// Returns a follower whose full disk keeps a partition that this broker leads from committing. The entries of a

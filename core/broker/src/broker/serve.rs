@@ -75,6 +75,7 @@ impl Broker {
     ) -> T {
         let view = BrokerView {
             config: &self.config,
+            tiering: &self.tiering,
             options: &self.options,
             replicas: &self.replicas,
             cluster: &self.cluster,

@@ -84,7 +84,7 @@ impl Broker {
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
-            let store = self.options.store.unwrap_or_default();
+            let store = self.store_settings();
             self.with_tiering(out, |tiering, cx| tiering.tick(&store, cx));
             self.replicas.reconfigure();
             self.moves_tick(out);

@@ -1,14 +1,25 @@
 //! Connects [tiered storage](crate::tiering) to the broker, and sends each read to the tier that has its offset.
 
 use super::{Broker, JobOwner};
+use crate::controller::configs::dynamic::{COPY_RATE, FETCH_RATE};
 use crate::effect::{Effect, Effects};
 use crate::id::RaftGroupId;
 use crate::log::{Fetch, Fetched, Lookup, Read};
 use crate::mutants::Mutant;
 use crate::requests::{Outcome, Search, Waiter};
+use crate::store::StoreSettings;
 use crate::tiering::{Cx, Miss, Tier, Tiering};
 
 impl Broker {
+    /// Returns the settings of the store, with the rates of the dynamic configs.
+    pub(super) fn store_settings(&self) -> StoreSettings {
+        let Some(mut store) = self.options.store else { return StoreSettings::default() };
+        let rate = |name| self.replicas.image()?.dynamic_number(Some(self.config.node), name);
+        store.copy_bytes_per_second = rate(COPY_RATE).or(store.copy_bytes_per_second);
+        store.fetch_bytes_per_second = rate(FETCH_RATE).or(store.fetch_bytes_per_second);
+        store
+    }
+
     /// Runs `work` on the tiering state, then starts the jobs and sends the commands that it has queued.
     pub(super) fn with_tiering<T>(
         &mut self,

@@ -11,11 +11,14 @@ use crate::journal::Journal;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
+use crate::log::TierSizes;
 use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, Damage, PartitionView, View};
+use crate::store::StoreStatus;
+use crate::tiering::Tiering;
 use crate::time::{Instant, Timestamp};
 
 /// Borrows the broker components that hold metadata and replica state.
@@ -24,6 +27,7 @@ pub(super) struct BrokerView<'a> {
     pub(super) options: &'a Options,
     pub(super) replicas: &'a Replicas,
     pub(super) cluster: &'a Cluster,
+    pub(super) tiering: &'a Tiering,
     /// Whether the journal has no space for more records.
     pub(super) journal_full: bool,
     /// Whether this broker reports a full disk to the others.
@@ -241,6 +245,25 @@ impl View for BrokerView<'_> {
 
     fn has_full_disk(&self, node: NodeId) -> bool {
         if node == self.config.node { self.disk_full } else { self.cluster.peers.has_full_disk(node) }
+    }
+
+    fn store(&self, node: NodeId, now: Instant) -> Option<StoreStatus> {
+        if self.replicas.level() < FeatureLevel::TIERED_STORAGE {
+            return None;
+        }
+        if node == self.config.node {
+            return Some(self.tiering.status(self.options, now));
+        }
+        self.cluster.peers.store(node, self.options.broker_session_timeout).cloned()
+    }
+
+    fn tier_sizes(&self, group: RaftGroupId) -> Option<TierSizes> {
+        let log = &self.replicas.get(group)?.machine.log;
+        self.replicas.is_tiered(group).then(|| log.tier_sizes())
+    }
+
+    fn epoch_at(&self, group: RaftGroupId, offset: Offset) -> Option<i32> {
+        self.replicas.get(group)?.machine.log.epoch_at(offset)
     }
 
     fn is_readable_follower(&self, group: RaftGroupId) -> bool {

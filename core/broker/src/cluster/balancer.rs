@@ -32,6 +32,8 @@ struct Leadership {
     hosts: (Vec<NodeId>, Instant),
     /// The image index and the end of the delay that the latest plan was based on, and its time.
     planned: Option<((Index, bool), Instant)>,
+    /// The brokers to which the latest plan could move no tiered partition.
+    without_store: Vec<NodeId>,
     has_work: bool,
     is_blocked: bool,
     description: String,
@@ -44,6 +46,7 @@ impl Balancer {
         now: Instant,
         replicas: &Replicas,
         reports: &MoveReports,
+        without_store: Vec<NodeId>,
         (config, options): (&Config, &Options),
     ) -> Vec<(RaftGroupId, MoveChange)> {
         let term = replicas.get(RaftGroupId::CONTROLLER).and_then(|controller| controller.raft.serves_in());
@@ -60,11 +63,15 @@ impl Balancer {
             ..Policy::of(image, options.balancer)
         };
         let is_settled = leadership.settled_for(image, now) >= policy.delay;
+        if leadership.without_store != without_store {
+            leadership.without_store = without_store;
+            leadership.planned = None;
+        }
         if self.is_proposing || !leadership.is_plan_due((image.applied(), is_settled), now) {
             return Vec::new();
         }
         let usage = leadership.has_work.then(|| usage(image, reports)).flatten();
-        let plan = balance::plan(image, &policy, is_settled, usage.as_ref());
+        let plan = balance::plan(image, &policy, is_settled, usage.as_ref(), &leadership.without_store);
         leadership.record(&plan, image, &policy);
         // Without the reports, the plan is repeated as soon as they have arrived.
         leadership.planned = (usage.is_some() || !plan.has_work).then_some(((image.applied(), is_settled), now));
@@ -86,7 +93,15 @@ impl Balancer {
 impl Leadership {
     fn new(term: Term, now: Instant) -> Self {
         let hosts = (Vec::new(), now);
-        Self { term, hosts, planned: None, has_work: false, is_blocked: false, description: String::new() }
+        Self {
+            term,
+            hosts,
+            planned: None,
+            without_store: Vec::new(),
+            has_work: false,
+            is_blocked: false,
+            description: String::new(),
+        }
     }
 
     /// Returns the time since a broker last joined.

@@ -8,6 +8,7 @@ use crate::id::{Index, NodeId, RaftGroupId};
 use crate::peer::moves::{MoveProgress, MoveReports, MoveState};
 use crate::raft::MoveStep;
 use crate::replica::{BrokerHealth, Replica, Replicas};
+use crate::store::StoreHealth;
 use crate::time::{Duration, Instant};
 
 /// A copy has stalled if its remaining bytes have not fallen for this long.
@@ -49,6 +50,10 @@ impl BrokerHealth for Health<'_> {
     fn has_full_disk(&self, node: NodeId) -> bool {
         self.peers.has_full_disk(node)
     }
+
+    fn store(&self, node: NodeId) -> StoreHealth {
+        self.peers.store(node, self.session_timeout).map_or(StoreHealth::Unchecked, |store| store.health)
+    }
 }
 
 impl CopyWatch {
@@ -89,10 +94,19 @@ impl Moves {
                 let report = self.reports.of(*node).and_then(|status| status.copies.get(&group));
                 !conf.contains(*id) || report.is_some_and(|report| report.is_queued)
             };
+            let store_obstacle = |(node, _): &(NodeId, _)| match health.store(*node) {
+                StoreHealth::Absent => Some(MoveState::NoStore(*node)),
+                StoreHealth::MarkerMissing => Some(MoveState::MarkerMissing(*node)),
+                StoreHealth::Unchecked | StoreHealth::Unreachable | StoreHealth::Usable => None,
+            };
             let state = if let Some((node, _)) = new.clone().find(|(node, _)| !health.is_up(*node)) {
                 MoveState::BrokerDown(*node)
             } else if let Some((node, _)) = new.clone().find(|(node, _)| health.has_full_disk(*node)) {
                 MoveState::DiskFull(*node)
+            } else if replicas.is_tiered(group)
+                && let Some(state) = new.clone().find_map(store_obstacle)
+            {
+                state
             } else if step == MoveStep::TooFewVoters {
                 MoveState::TooFewVoters
             } else if new.clone().next().is_none() {

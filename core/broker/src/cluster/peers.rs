@@ -8,6 +8,7 @@ use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::membership::PeerAddress;
 use crate::peer::BrokerStatus;
 use crate::peer::members::Sender;
+use crate::store::{StoreHealth, StoreStatus};
 use crate::time::{Duration, Instant};
 
 #[derive(Default, Debug)]
@@ -18,6 +19,8 @@ struct Peer {
     /// Whether its connection has closed since its last message.
     lost: bool,
     disk_full: bool,
+    /// Its latest [`BrokerStatus::store`], unless its connection has closed since.
+    store: Option<StoreStatus>,
     /// The boot counter of an incarnation that announced its shutdown.
     stopping: Option<u64>,
     /// Its latest [`BrokerStatus::high_watermarks`].
@@ -43,6 +46,7 @@ impl Peers {
         (peer.last_contact, peer.heard_at, peer.lost) = (Some(now), self.listening, false);
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
+            peer.store = Some(status.store.clone());
             peer.controller_log_ends.clone_from(&status.controller_log_ends);
             if status.high_watermarks.is_some() {
                 peer.high_watermarks.clone_from(&status.high_watermarks);
@@ -65,6 +69,7 @@ impl Peers {
     pub(crate) fn lost(&mut self, node: NodeId) {
         let peer = self.peers.get_or_default(node);
         (peer.lost, peer.disk_full, peer.report) = (true, false, None);
+        peer.store = None;
     }
 
     /// Drops the state of a node that has left the cluster.
@@ -136,8 +141,13 @@ impl Peers {
         self.peers.iter().filter(|(_, peer)| peer.disk_full).map(|(node, _)| *node)
     }
 
-    pub(crate) fn can_use_store(&self, _node: NodeId) -> bool {
-        true // STUB(control)
+    /// Returns what a broker has reported about its object store, if the broker is up.
+    pub(crate) fn store(&self, node: NodeId, timeout: Duration) -> Option<&StoreStatus> {
+        if self.is_up(node, timeout) { self.peers.get(&node)?.store.as_ref() } else { None }
+    }
+
+    pub(crate) fn can_use_store(&self, node: NodeId, timeout: Duration) -> bool {
+        self.store(node, timeout).is_some_and(|store| store.health == StoreHealth::Usable)
     }
 
     pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {

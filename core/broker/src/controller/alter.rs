@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::command::{
     AlterBrokerConfigs, AlterConfigs, AlterGroupConfigs, Change, Command, CreatePartitions, Origin, TopicKind,
 };
+use super::configs::{Overrides, tiered};
 use super::describe::{BROKER, BROKER_LOGGER, GROUP, TOPIC, validate_broker_name};
 use super::group_configs::{self, GroupProtocolSettings};
 use super::image::{Image, Rejection};
@@ -31,6 +32,23 @@ pub enum Step {
     Propose(Command),
 }
 
+/// The settings of the broker that has received a request. Brokers can differ in them, so they cannot be checked when a
+/// command is applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalSettings<'a> {
+    pub(crate) groups: &'a GroupProtocolSettings,
+    /// The startup defaults for topic configs.
+    pub(crate) topics: &'a Overrides,
+    pub(crate) has_store: bool,
+}
+
+impl<'a> LocalSettings<'a> {
+    fn unknown(groups: &'a GroupProtocolSettings) -> Self {
+        static NONE: Overrides = Overrides::new();
+        Self { groups, topics: &NONE, has_store: true }
+    }
+}
+
 /// The changes requested for one resource, in a form common to AlterConfigs and IncrementalAlterConfigs.
 struct ResourceChanges<'a> {
     kind: i8,
@@ -45,13 +63,13 @@ fn invalid(message: impl Into<String>) -> Rejection {
 
 /// Returns one step per resource of an AlterConfigs request. `next_origin` must return a unique origin on each call.
 pub fn alter_steps(image: &Image, request: &AlterConfigsRequest, next_origin: impl FnMut() -> Origin) -> Vec<Step> {
-    alter_steps_within(image, &GroupProtocolSettings::default(), request, next_origin)
+    alter_steps_within(image, LocalSettings::unknown(&GroupProtocolSettings::default()), request, next_origin)
 }
 
-/// Like [`alter_steps`], on a broker with these bounds for group configs.
+/// Like [`alter_steps`], on a broker with these settings.
 pub(crate) fn alter_steps_within(
     image: &Image,
-    groups: &GroupProtocolSettings,
+    broker: LocalSettings<'_>,
     request: &AlterConfigsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
@@ -63,7 +81,7 @@ pub(crate) fn alter_steps_within(
         let name = &resource.resource_name;
         ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: true }
     });
-    steps(image, groups, requested.collect(), request.validate_only, next_origin)
+    steps(image, broker, requested.collect(), request.validate_only, next_origin)
 }
 
 /// Returns one step per resource of an IncrementalAlterConfigs request (KIP-339). `next_origin` must return a unique
@@ -73,13 +91,13 @@ pub fn incremental_steps(
     request: &IncrementalAlterConfigsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    incremental_steps_within(image, &GroupProtocolSettings::default(), request, next_origin)
+    incremental_steps_within(image, LocalSettings::unknown(&GroupProtocolSettings::default()), request, next_origin)
 }
 
-/// Like [`incremental_steps`], on a broker with these bounds for group configs.
+/// Like [`incremental_steps`], on a broker with these settings.
 pub(crate) fn incremental_steps_within(
     image: &Image,
-    groups: &GroupProtocolSettings,
+    broker: LocalSettings<'_>,
     request: &IncrementalAlterConfigsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
@@ -98,7 +116,7 @@ pub(crate) fn incremental_steps_within(
         let name = &resource.resource_name;
         ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: false }
     });
-    steps(image, groups, requested.collect(), request.validate_only, next_origin)
+    steps(image, broker, requested.collect(), request.validate_only, next_origin)
 }
 
 fn null_value(name: &str) -> Rejection {
@@ -108,7 +126,7 @@ fn null_value(name: &str) -> Rejection {
 
 fn steps(
     image: &Image,
-    groups: &GroupProtocolSettings,
+    broker: LocalSettings<'_>,
     requested: Vec<ResourceChanges<'_>>,
     validate_only: bool,
     mut next_origin: impl FnMut() -> Origin,
@@ -118,14 +136,14 @@ fn steps(
         if occurrences[&(item.kind, item.name)] > 1 {
             return Err(invalid("Each resource must appear at most once."));
         }
-        step(image, groups, item, validate_only, &mut next_origin)
+        step(image, broker, item, validate_only, &mut next_origin)
     };
     requested.into_iter().map(step).map(|step| step.unwrap_or_else(|rejection| Step::Answer(Err(rejection)))).collect()
 }
 
 fn step(
     image: &Image,
-    groups: &GroupProtocolSettings,
+    broker: LocalSettings<'_>,
     requested: ResourceChanges<'_>,
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
@@ -138,7 +156,9 @@ fn step(
             let changes = by_name(changes)?;
             check_feature_level(image, name)?;
             check_changes_at_level(image, name, &changes)?;
-            Command::AlterConfigs(AlterConfigs { origin: next_origin(), topic: name.to_owned(), changes, replaces })
+            let alter = AlterConfigs { origin: next_origin(), topic: name.to_owned(), changes, replaces };
+            check_tiering(image, broker, &alter)?;
+            Command::AlterConfigs(alter)
         }
         BROKER => {
             let (changes, origin) = (by_name(changes)?, next_origin());
@@ -156,8 +176,7 @@ fn step(
                 changes: by_name(changes)?,
                 replaces,
             };
-            // Brokers can have different bounds, so the bounds cannot be checked when the command is applied.
-            group_configs::validate_bounds(&image.altered_group_configs(&alter)?, groups)?;
+            group_configs::validate_bounds(&image.altered_group_configs(&alter)?, broker.groups)?;
             Command::AlterGroupConfigs(alter)
         }
         BROKER_LOGGER => return Err(invalid("The log level cannot change at runtime. Restart the broker with --log.")),
@@ -200,8 +219,8 @@ fn by_name(changes: Vec<(&str, Result<Change, Rejection>)>) -> Result<BTreeMap<S
 /// Fails with an error that names the upgrade if these changes to an existing topic need a higher feature level.
 fn check_changes_at_level(image: &Image, topic: &str, changes: &BTreeMap<String, Change>) -> Result<(), Rejection> {
     let (level, needed) = (image.level(), FeatureLevel::BROKER_STATE);
-    let Some(topic) = image.topic_named(topic).filter(|_| level < needed) else { return Ok(()) };
-    if topic.kind != TopicKind::Records {
+    let Some(topic) = image.topic_named(topic) else { return Ok(()) };
+    if level < needed && topic.kind != TopicKind::Records {
         return Err(invalid(level.too_low_for("Changes to internal topics", needed)));
     }
     let added = changes.iter().filter_map(|(name, change)| match change {
@@ -210,6 +229,15 @@ fn check_changes_at_level(image: &Image, topic: &str, changes: &BTreeMap<String,
     });
     let message = configs::upgrade_needed(added, level);
     message.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::InvalidConfig, message)))
+}
+
+/// Fails if the topic would be tiered, and this broker's store or defaults do not allow that. Other errors are left to
+/// the command, because the image may be stale.
+fn check_tiering(image: &Image, broker: LocalSettings<'_>, alter: &AlterConfigs) -> Result<(), Rejection> {
+    let Ok((id, after)) = image.altered_configs(alter) else { return Ok(()) };
+    let defaults = image.topic_defaults(alter.origin.node, broker.topics);
+    tiered::validate_on_broker(image.tiering().is_enabled(id), &after, defaults, broker.has_store)
+        .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.to_string()))
 }
 
 /// Fails if the cluster's feature level does not allow altering topics.

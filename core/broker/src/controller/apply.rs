@@ -64,7 +64,7 @@ impl Image {
             Command::RenewReplicas(renew) => self.renew_replicas(&renew),
             Command::RenewController(renew) => self.renew_controller(&renew),
             Command::RaiseLevel(raise) => self.raise_level(&raise),
-            Command::AlterConfigs(alter) => self.alter_configs(&alter),
+            Command::AlterConfigs(alter) => self.alter_configs(index, &alter),
             Command::AlterBrokerConfigs(alter) => self.alter_broker_configs(&alter),
             Command::AlterGroupConfigs(alter) => {
                 self.admit(alter.origin).and_then(|()| self.alter_group_configs(alter))
@@ -73,6 +73,7 @@ impl Image {
             Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
             Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
+            Command::Tiering(command) => self.apply_tiering(command),
             Command::Members(command) => {
                 self.admit_scaling(command.origin()).and_then(|()| self.apply_members(command)).map(Applied::Members)
             }
@@ -100,6 +101,12 @@ impl Image {
 
     /// Adds a command's result, and the broker or topic that it changed, to the digest.
     fn digest_of(&self, digest: Digest, result: &Result<Applied, Rejection>) -> Digest {
+        let digest = match result {
+            Ok(Applied::TopicCreated { id, .. } | Applied::TopicAltered { id } | Applied::TopicDeleted { id, .. }) => {
+                self.tiering.digest_topic(digest, *id)
+            }
+            Ok(_) | Err(_) => digest,
+        };
         match result {
             Err(rejection) => {
                 digest.u64(1).bytes(&rejection.error.code().to_le_bytes()).bytes(rejection.message.as_bytes())
@@ -143,6 +150,9 @@ impl Image {
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
             Ok(Applied::BrokerConfigsAltered { broker }) => digest.u64(12).configs(self.broker_configs.get(broker)),
             Ok(Applied::GroupConfigsAltered { group }) => digest.u64(17).configs(self.group_configs.get(group)),
+            Ok(Applied::Tiering) => {
+                digest.u64(18).u64(self.tiering.marker().unwrap_or(0)).u64(self.tiering.purges().len() as u64)
+            }
             Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
                 digest.u64(11).u64(u64::from(node.0)).u64(u64::from(*fenced)).u64(u64::from(*repeated))
             }
@@ -366,10 +376,11 @@ impl Image {
         self.level = level;
     }
 
-    fn alter_configs(&mut self, alter: &AlterConfigs) -> Result<Applied, Rejection> {
+    fn alter_configs(&mut self, index: Index, alter: &AlterConfigs) -> Result<Applied, Rejection> {
         self.admit(alter.origin)?;
         let (id, configs) = self.altered_configs(alter)?;
         self.topics.get_mut(&id).expect("the topic was just validated").configs = configs;
+        self.tiering.follow_configs(index, &self.topics[&id]);
         Ok(Applied::TopicAltered { id })
     }
 
@@ -385,6 +396,7 @@ impl Image {
         let configs = complete(if alter.replaces { Overrides::new() } else { topic.configs.clone() })
             .and_then(|before| configs::changed(&before, &alter.changes, self.level))
             .and_then(complete)
+            .and_then(|after| configs::tiered::validate_change(&topic.configs, &after).map(|()| after))
             .map_err(|error| {
                 let values = alter.changes.iter().filter_map(|(name, change)| match change {
                     super::command::Change::Set(value) => Some((name, value)),
@@ -568,6 +580,7 @@ impl Image {
             origin: create.origin,
             partitions,
         });
+        self.tiering.follow_configs(index, &self.topics[&id]);
         Ok(Applied::TopicCreated { id, repeated: false })
     }
 
@@ -687,6 +700,7 @@ impl Image {
         }
         let topic = self.remove_topic(topic.id);
         self.forget_moves(&topic.partitions);
+        self.purge_deleted(index, &topic);
         let tombstone = Tombstone {
             id: topic.id,
             name: topic.name,

@@ -28,6 +28,7 @@ impl Image {
         let replica = ReplicaId(self.next_controller.0 + REPLICA_IDS_SKIPPED);
         self.next_controller = ReplicaId(replica.0 + 1);
         self.members.uncertain_below = replica;
+        self.tiering.renew_generations(index);
         for (member_node, member) in &mut self.controllers {
             member.voter = *member_node == node;
             if member.voter {

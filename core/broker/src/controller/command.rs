@@ -18,6 +18,8 @@ use prost::Message;
 use super::members::{self, MembersCommand};
 use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
+use super::tiering;
+pub use super::tiering::TieringCommand;
 use crate::collections::CollectTree;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
@@ -60,6 +62,8 @@ pub enum Command {
     Moves(MovesCommand),
     /// Change the configs of a group.
     AlterGroupConfigs(AlterGroupConfigs),
+    /// Record the marker of the object store, or the end of a purge.
+    Tiering(TieringCommand),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -361,9 +365,11 @@ impl Command {
     /// Returns the command's origin, or `None` for idempotent commands, which need no deduplication.
     pub fn origin(&self) -> Option<Origin> {
         match self {
-            Self::RegisterBroker(_) | Self::RenewController(_) | Self::FenceBroker(_) | Self::RegisterListeners(_) => {
-                None
-            }
+            Self::RegisterBroker(_)
+            | Self::RenewController(_)
+            | Self::FenceBroker(_)
+            | Self::RegisterListeners(_)
+            | Self::Tiering(_) => None,
             Self::Members(command) => command.origin(),
             Self::Moves(command) => command.origin(),
             Self::AlterSecurity(alter) => Some(alter.origin),
@@ -383,6 +389,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::Tiering(_) => 10,
             Self::Members(MembersCommand(members::MembersRequest::Start { .. })) => 9,
             Self::AlterGroupConfigs(_) => 8,
             Self::Members(_) | Self::Moves(_) => 7,
@@ -474,6 +481,7 @@ impl Command {
             Self::RegisterListeners(register) => wire::Kind::RegisterListeners(register.into()),
             Self::Members(command) => wire::Kind::Members(members::wire::CommandRecord::new(command)),
             Self::Moves(command) => wire::Kind::Moves(moves::wire::CommandRecord::new(command)),
+            Self::Tiering(command) => wire::Kind::Tiering(tiering::wire::CommandRecord::new(*command)),
             Self::FenceBroker(fence) => {
                 wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
             }
@@ -573,6 +581,7 @@ impl Command {
             wire::Kind::RegisterListeners(register) => Self::RegisterListeners(register.try_into()?),
             wire::Kind::Members(record) => Self::Members(record.parse().ok_or(CommandError::Field("member change"))?),
             wire::Kind::Moves(record) => Self::Moves(record.parse().ok_or(CommandError::Field("move"))?),
+            wire::Kind::Tiering(record) => Self::Tiering(record.parse().ok_or(CommandError::Field("tiering change"))?),
             wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
     }

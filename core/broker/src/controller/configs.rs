@@ -4,8 +4,8 @@
 //!
 //! - [`Support::Effective`] configs work as in Kafka.
 //! - [`Support::Given`] configs are accepted and ignored, because ignoring them is harmless.
-//! - [`Support::Fixed`] configs enable unsupported features. Only the default is accepted, so a client gets an error
-//!   instead of a setting that silently does nothing.
+//! - [`Support::Fixed`] configs would enable unsupported features, so only their default is accepted. There are none at
+//!   the newest feature level.
 //!
 //! Validation depends on the cluster's feature level, so that brokers of different versions agree on the result of a
 //! command.
@@ -14,6 +14,7 @@
 
 mod defaults;
 pub(crate) mod dynamic;
+pub(super) mod tiered;
 mod values;
 
 use std::collections::BTreeMap;
@@ -148,6 +149,7 @@ impl Definition {
         let legacy =
             FIXED_BEFORE_RETENTION.iter().find(|(name, _)| *name == self.name && level < FeatureLevel::RETENTION);
         let is_fixed = self.standing == Support::Fixed
+            || (level < FeatureLevel::TIERED_STORAGE && self.name == tiered::ENABLE)
             || (level < FeatureLevel::BROKER_STATE && FIXED_BEFORE_BROKER_STATE.contains(&self.name));
         legacy.map(|(_, value)| *value).or(is_fixed.then_some(self.default))
     }
@@ -209,12 +211,12 @@ definitions! {
     "leader.replication.throttled.replicas", List, Rule::Replicas, "", Given, None,
         "The replicas for which replication is throttled on the leader side. Ignored, because tidelog has no \
              throttle rate for it to apply.";
-    "local.retention.bytes", Long, Rule::Long(-2), "-2", Given, Some("log.local.retention.bytes"),
-        "The maximum size of a partition on local disk when tiered storage is enabled. Ignored, because \
-             tiered storage is not supported.";
-    "local.retention.ms", Long, Rule::Long(-2), "-2", Given, Some("log.local.retention.ms"),
-        "The time, in milliseconds, to keep records on local disk when tiered storage is enabled. Ignored, \
-             because tiered storage is not supported.";
+    "local.retention.bytes", Long, Rule::Long(-2), "-2", Effective, Some("log.local.retention.bytes"),
+        "The size, in bytes, above which a tiered partition's oldest uploaded segments are deleted from the \
+             brokers' disks. A value of -2 means retention.bytes, and -1 means no size limit.";
+    "local.retention.ms", Long, Rule::Long(-2), "-2", Effective, Some("log.local.retention.ms"),
+        "The time, in milliseconds, after which a tiered partition's uploaded segments are deleted from the \
+             brokers' disks. A value of -2 means retention.ms, and -1 means no time limit.";
     "max.compaction.lag.ms", Long, Rule::Long(1), FOREVER, Effective, Some("log.cleaner.max.compaction.lag.ms"),
         "The maximum time, in milliseconds, that a closed segment stays uncompacted, measured from its last \
              append. After this time the log is compacted regardless of min.cleanable.dirty.ratio.";
@@ -244,13 +246,15 @@ definitions! {
     "preallocate", Boolean, Rule::Boolean, "true", Given, Some("log.preallocate"),
         "Whether to allocate disk space for a segment before writing to it. Ignored, because tidelog always \
              allocates space ahead of writes.";
-    "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Given, None,
-        "Whether to stop copying segments to tiered storage. Ignored, because tiered storage is not supported.";
-    "remote.log.delete.on.disable", Boolean, Rule::Boolean, "false", Given, None,
-        "Whether to delete remote data when tiered storage is disabled. Ignored, because tiered storage is not \
-             supported.";
-    "remote.storage.enable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether to enable tiered storage for the topic. Tiered storage is not supported.";
+    "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Effective, None,
+        "Whether a tiered topic stops uploading segments and deleting local copies. Its remote records stay \
+             readable until retention deletes them.";
+    "remote.log.delete.on.disable", Boolean, Rule::Boolean, "false", Effective, None,
+        "Whether remote.storage.enable may be turned off, which deletes the records that only the object store \
+             has.";
+    "remote.storage.enable", Boolean, Rule::Boolean, "false", Effective, None,
+        "Whether the topic's sealed segments are uploaded to the brokers' object store. The topic must not be \
+             compacted.";
     "retention.bytes", Long, Rule::Long(i64::MIN), "-1", Effective, Some("log.retention.bytes"),
         "The size, in bytes, above which a partition's oldest segments are deleted under the delete policy. \
              Only whole segments are deleted, so a partition can exceed this size by up to one segment. A value of \
@@ -354,7 +358,7 @@ pub fn validate_all(configs: &Overrides, level: FeatureLevel) -> Result<(), Conf
         (Some(min), Some(max)) if min > max => Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ))),
-        _ => Ok(()),
+        _ => tiered::validate_own(configs),
     }
 }
 
@@ -451,7 +455,7 @@ pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), Conf
 }
 
 /// Returns a message that names the upgrade, if one of these configs is invalid only because `level` is below
-/// [`FeatureLevel::BROKER_STATE`].
+/// [`FeatureLevel::BROKER_STATE`] or [`FeatureLevel::TIERED_STORAGE`].
 ///
 /// Requests are checked with this before they become commands. The error from applying a command keeps the wording of
 /// older versions, because it is part of the image's digest.
@@ -459,13 +463,13 @@ pub(super) fn upgrade_needed<'a>(
     mut configs: impl Iterator<Item = (&'a String, &'a String)>,
     level: FeatureLevel,
 ) -> Option<String> {
-    let needed = FeatureLevel::BROKER_STATE;
-    let (name, value) = configs.find(|(name, value)| {
-        level < needed
-            && validate(name, value, FeatureLevel::RETENTION).is_err()
-            && validate(name, value, needed).is_ok()
-    })?;
-    Some(level.too_low_for(&format!("Configs such as {name}={}", truncated(value)), needed))
+    configs.find_map(|(name, value)| {
+        let needed = if name == tiered::ENABLE { FeatureLevel::TIERED_STORAGE } else { FeatureLevel::BROKER_STATE };
+        let is_needed = level < needed
+            && validate(name, value, level.max(FeatureLevel::RETENTION)).is_err()
+            && validate(name, value, needed).is_ok();
+        is_needed.then(|| level.too_low_for(&format!("Configs such as {name}={}", truncated(value)), needed))
+    })
 }
 
 /// Returns the overrides of `__consumer_offsets` with its cleanup policy, which an alteration cannot remove.
@@ -515,7 +519,7 @@ pub struct TopicConfig {
     pub retention_bytes: i64,
     /// Whether `cleanup.policy` includes `delete`.
     pub deletes: bool,
-    /// Whether `cleanup.policy` includes `compact`.
+    /// Whether `cleanup.policy` includes `compact`, and the topic is not tiered.
     pub compacts: bool,
     /// The minimum time that tombstones are retained, in milliseconds.
     pub delete_retention_ms: i64,
@@ -583,7 +587,9 @@ impl TopicConfig {
             retention_bytes: long("retention.bytes", default.retention_bytes),
             deletes: value("cleanup.policy")
                 .map_or(default.deletes, |policy| items(policy, level).any(|it| it == "delete")),
-            compacts: value("cleanup.policy").is_some_and(|policy| items(policy, level).any(|it| it == "compact")),
+            // Only a default that has changed since the topic was enabled can ask for both.
+            compacts: !tiered::is_tiered(topic)
+                && value("cleanup.policy").is_some_and(|policy| items(policy, level).any(|it| it == "compact")),
             delete_retention_ms: long("delete.retention.ms", default.delete_retention_ms),
             min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
                 .map_or(default.min_cleanable_dirty_ratio, |ratio| {

@@ -15,6 +15,7 @@ use super::configs::{Overrides, TopicConfig, validate_all};
 use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
 pub use super::rejection::Rejection;
+use super::tiering::TieringState;
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::collections::{SharedSort, VecMap, sorted_distinct};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
@@ -321,6 +322,8 @@ pub enum Applied {
         /// The group id.
         group: String,
     },
+    /// The marker of the object store is recorded, or a purge has ended.
+    Tiering,
 }
 
 impl Applied {
@@ -341,7 +344,8 @@ impl Applied {
             Self::BrokerRegistered { .. }
             | Self::BrokerFenced { .. }
             | Self::ProducerIds { .. }
-| Self::GroupConfigsAltered { .. }
+            | Self::GroupConfigsAltered { .. }
+            | Self::Tiering
             | Self::SecurityAltered(_)
             | Self::ListenersRegistered { .. } => false,
         }
@@ -380,6 +384,7 @@ pub struct Image {
     pub(super) security: SecurityState,
     pub(super) members: MembersState,
     pub(super) moves: MovesState,
+    pub(super) tiering: TieringState,
     // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
@@ -417,6 +422,7 @@ impl Image {
             security: SecurityState::default(),
             members: MembersState::default(),
             moves: MovesState::default(),
+            tiering: TieringState::default(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -700,6 +706,7 @@ impl Image {
         );
         assert_eq!(self.groups.len(), partitions);
         assert!(self.has_consistent_moves(), "the moves agree with their partitions");
+        assert!(self.has_consistent_tiering(), "the generations and purges agree with their topics");
         assert_eq!(self.tombstone_index.len(), self.tombstones.len());
         for (index, tombstone) in &self.tombstones {
             assert!(*index <= self.applied);

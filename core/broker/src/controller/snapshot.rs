@@ -4,7 +4,7 @@
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
 //! feature level and topic kinds. Version 4 added fencing and dynamic broker configs. Version 5 added listeners, ACLs,
 //! SCRAM credentials and quotas. Version 6 added the state of members and moves. Version 7 added group configs.
-//! Version 8 added the starts of members.
+//! Version 8 added the starts of members. Version 9 added the state of tiered storage.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -17,7 +17,7 @@ use super::command::{self, CommandError, TopicKind, wire::Origin};
 use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
-use super::{ORIGIN_WINDOW, configs, members, moves, names};
+use super::{ORIGIN_WINDOW, configs, members, moves, names, tiering};
 use crate::collections::CollectTree;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
@@ -99,6 +99,7 @@ impl Image {
             security: StateRecord::new(&self.security),
             members: members::wire::StateRecord::new(&self.members),
             moves: moves::wire::StateRecord::new(&self.moves),
+            tiering: tiering::wire::StateRecord::new(&self.tiering),
             group_configs: self
                 .group_configs
                 .iter()
@@ -186,6 +187,12 @@ impl Image {
                 return Err(SnapshotError::Field("tombstone"));
             }
             image.add_tombstone(index, tombstone);
+        }
+        if let Some(record) = snapshot.tiering {
+            image.tiering = record.parse().ok_or(SnapshotError::Field("tiering state"))?;
+        }
+        if !image.has_consistent_tiering() {
+            return Err(SnapshotError::Field("tiering state"));
         }
         image.with_scaling_state(snapshot.members, snapshot.moves)?.with_group_configs(snapshot.group_configs)
     }
@@ -464,6 +471,9 @@ struct Snapshot {
     /// Since version 7.
     #[prost(message, repeated, tag = "15")]
     group_configs: Vec<GroupConfigs>,
+    /// Since version 9.
+    #[prost(message, optional, tag = "16")]
+    tiering: Option<tiering::wire::StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

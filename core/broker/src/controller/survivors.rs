@@ -25,6 +25,8 @@ pub(crate) struct ReplicaReport {
     pub(crate) last: (Term, Index),
     /// The log end offset once all its entries are applied, at most.
     pub(crate) end: Offset,
+    /// The start and the end of the offsets that a tiered replica has in neither tier, at most.
+    pub(crate) gap: Option<(Offset, Offset)>,
     /// The two halves of its Raft configuration.
     pub(crate) voters: Vec<ReplicaId>,
     pub(crate) outgoing: Vec<ReplicaId>,

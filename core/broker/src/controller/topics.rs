@@ -6,7 +6,7 @@
 
 use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
-use super::configs::{Overrides, upgrade_needed};
+use super::configs::{Overrides, tiered, upgrade_needed, validate_all};
 use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
@@ -45,6 +45,17 @@ pub fn create_steps(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     request: &CreateTopicsRequest,
+    next_origin: impl FnMut() -> Origin,
+) -> Vec<CreateStep> {
+    create_steps_within(image, (defaults, broker), true, request, next_origin)
+}
+
+/// Like [`create_steps`], on a broker that may lack an object store.
+pub(crate) fn create_steps_within(
+    image: &Image,
+    (defaults, broker): (Defaults, &Overrides),
+    has_store: bool,
+    request: &CreateTopicsRequest,
     mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
     let partitions = request.topics.iter().map(|topic| {
@@ -68,7 +79,8 @@ pub fn create_steps(
         } else if excessive {
             steps.push(reject(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE)));
         } else {
-            let step = create_step(image, (defaults, broker), topic, request.validate_only, &mut next_origin);
+            let step =
+                create_step(image, (defaults, broker), has_store, topic, request.validate_only, &mut next_origin);
             steps.push(step.unwrap_or_else(reject));
         }
     }
@@ -78,6 +90,7 @@ pub fn create_steps(
 fn create_step(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
+    has_store: bool,
     topic: &CreatableTopic,
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
@@ -114,7 +127,12 @@ fn create_step(
         heirs: true,
         kind: image.encodable_kind(TopicKind::Records),
     };
-    if let Some(message) = upgrade_needed(create.configs.iter(), image.level()) {
+    let on_broker = || {
+        validate_all(&create.configs, image.level()).ok()?;
+        let defaults = image.topic_defaults(create.origin.node, broker);
+        tiered::validate_on_broker(false, &create.configs, defaults, has_store).err().map(|error| error.to_string())
+    };
+    if let Some(message) = upgrade_needed(create.configs.iter(), image.level()).or_else(on_broker) {
         let earlier = image.validate_create(&create).err().filter(|it| it.error != ErrorCode::InvalidConfig);
         return Err(earlier.unwrap_or_else(|| Rejection::new(ErrorCode::InvalidConfig, message)));
     }

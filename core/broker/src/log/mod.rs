@@ -65,6 +65,7 @@ mod remote;
 mod scrub;
 mod segment;
 mod tail;
+mod tiers;
 mod upload;
 mod writer;
 
@@ -90,6 +91,7 @@ pub(crate) use read_committed::end_offset;
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 pub(crate) use remote::{RemoteLog, RemoteSegment, TierChange, TierOperation, WireOperation};
 pub(crate) use segment::{IndexFile, floor};
+pub(crate) use tiers::TierSizes;
 pub(crate) use upload::SealedSegment;
 
 // Former names, kept for compatibility.

@@ -551,7 +551,11 @@ impl Machine {
             image.forget_commands();
         }
         let origin = command.origin();
-        Outcome::Command(origin, Box::new(image.apply(index, command)))
+        let result = image.apply(index, command);
+        if self.mutants.planted(Mutant::GenerationReused) {
+            image.reuse_generation();
+        }
+        Outcome::Command(origin, Box::new(result))
     }
 
     /// Starts a leader epoch, even if the term will have no records.

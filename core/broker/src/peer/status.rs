@@ -7,6 +7,8 @@ use super::moves::{self, MovesStatus};
 use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
+use crate::store::{StoreHealth, StoreStatus};
+use crate::time::Duration;
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +32,8 @@ pub struct BrokerStatus {
     /// If the receiver's disk is full: the offset below which the sender has deleted all segments, for the partitions
     /// that it leads and in which the receiver is not in sync, in ascending order of Raft group.
     pub deleted_below: Vec<(RaftGroupId, Offset)>,
+    /// The state of the sender's object store. Requires feature level 13.
+    pub store: StoreStatus,
     pub(crate) members: MembersStatus,
     pub(crate) moves: MovesStatus,
 }
@@ -60,12 +64,46 @@ pub(super) struct Wire {
     members: Option<members::Wire>,
     #[prost(message, optional, tag = "9")]
     moves: Option<moves::Wire>,
+    /// Since envelope version 15.
+    #[prost(message, optional, tag = "10")]
+    store: Option<WireStore>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireStore {
+    /// The position in [`HEALTHS`].
+    #[prost(uint32, tag = "1")]
+    health: u32,
+    #[prost(string, optional, tag = "2")]
+    error: Option<String>,
+    #[prost(uint64, tag = "3")]
+    error_age_micros: u64,
+}
+
+const HEALTHS: [StoreHealth; 5] = {
+    use StoreHealth::*;
+    [Absent, Unchecked, Unreachable, MarkerMissing, Usable]
+};
+
+impl WireStore {
+    fn new(status: &StoreStatus) -> Self {
+        let health = HEALTHS.iter().take_while(|health| **health != status.health).count() as u32;
+        let (age, error) = status.last_error.clone().unzip();
+        Self { health, error, error_age_micros: age.unwrap_or_default().0 }
+    }
+
+    fn parse(self) -> StoreStatus {
+        let health = HEALTHS.get(self.health as usize).copied().unwrap_or(StoreHealth::Unchecked);
+        StoreStatus { health, last_error: self.error.map(|error| (Duration(self.error_age_micros), error)) }
+    }
 }
 
 impl Wire {
     /// Returns the lowest feature level whose envelopes can carry this status.
     pub(super) fn level(&self) -> FeatureLevel {
-        if self.members.is_some() {
+        if self.store.is_some() {
+            FeatureLevel::TIERED_STORAGE
+        } else if self.members.is_some() {
             FeatureLevel::MEMBER_GOSSIP
         } else if self.deleted_below.is_empty() && self.moves.is_none() {
             FeatureLevel::BROKER_STATE
@@ -118,6 +156,9 @@ impl BrokerStatus {
             wire.members = self.members.to_wire();
             wire.moves = self.moves.to_wire();
         }
+        if level >= FeatureLevel::TIERED_STORAGE && self.store != StoreStatus::default() {
+            wire.store = Some(WireStore::new(&self.store));
+        }
         wire
     }
 
@@ -140,6 +181,7 @@ impl BrokerStatus {
             high_watermarks,
             controller_log_ends,
             deleted_below,
+            store: wire.store.map(WireStore::parse).unwrap_or_default(),
             members: wire.members.map(MembersStatus::from_wire).unwrap_or_default(),
             moves: wire.moves.map(MovesStatus::from_wire).unwrap_or_default(),
         }

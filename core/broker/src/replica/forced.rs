@@ -106,6 +106,7 @@ impl Replicas {
             term: raft.term(),
             last: raft.last_entry(),
             end: Offset(log.next_offset().0 + records.map(|batch| i64::from(batch.record_count())).sum::<i64>()),
+            gap: if self.is_tiered(group) { log.gap_between_tiers() } else { None },
             voters: raft.conf().voters.clone(),
             outgoing: raft.conf().outgoing.clone(),
         })

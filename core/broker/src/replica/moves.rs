@@ -11,6 +11,7 @@ use crate::controller::moves::Recovery;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::peer::moves::CopyReport;
 use crate::raft::{Member, MoveGoal, MoveStep};
+use crate::store::StoreHealth;
 
 /// The most learners that the leaders on one broker fill on one other broker at once. Each costs a checkpoint, pins
 /// files and keeps entries in memory.
@@ -29,9 +30,19 @@ pub(crate) struct LocalMoves {
 pub(crate) trait BrokerHealth {
     fn is_up(&self, node: NodeId) -> bool;
     fn has_full_disk(&self, node: NodeId) -> bool;
+    /// Returns the state of a broker's object store, which is unchecked until the broker has reported it.
+    fn store(&self, node: NodeId) -> StoreHealth;
 }
 
 impl Replicas {
+    /// Returns whether a partition has remote segments or may get some.
+    pub(crate) fn is_tiered(&self, group: RaftGroupId) -> bool {
+        let is_enabled =
+            |image: &Image| image.partition_of(group).is_some_and(|it| image.tiering().is_enabled(it.0.id));
+        self.image().is_some_and(is_enabled)
+            || self.get(group).is_some_and(|replica| replica.machine.log.remote.generation().is_some())
+    }
+
     /// Returns the owner of the state that this broker holds for a Raft group, if it holds any.
     pub(crate) fn owner(&self, group: RaftGroupId) -> Option<Owner> {
         let recovering = || self.recovering.get(&group).map(|recovering| recovering.owner);
@@ -94,12 +105,19 @@ impl Replicas {
         let index = image.move_of(group)?.index;
         let image_index = image.applied();
         let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
+        let is_tiered = self.is_tiered(group);
+        // An outage of the store delays no move, but a broker that has not looked for the marker yet may lack it.
+        let lacks_store =
+            |node: NodeId| is_tiered && !matches!(health.store(node), StoreHealth::Usable | StoreHealth::Unreachable);
         let replica = self.running.get_mut(&group).filter(|replica| replica.raft.leading())?;
         let mut damaged = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
         damaged.extend(replica.is_damaged().then(|| replica.raft.replica()));
+        // Like a damaged learner, one that cannot read the remote records is not promoted.
+        let learners_in_target = target.iter().filter(|member| replica.raft.conf().learners.contains(&member.1));
+        damaged.extend(learners_in_target.filter(|member| lacks_store(member.0)).map(|member| member.1));
         let may_join = |node: NodeId| {
             let has_turn = learners.get(&node).is_none_or(|count| *count < cx.options.scaled(LEARNERS_PER_BROKER_MAX));
-            has_turn && health.is_up(node) && !health.has_full_disk(node)
+            has_turn && health.is_up(node) && !health.has_full_disk(node) && !lacks_store(node)
         };
         let joining = target.iter().find(|member| !replica.raft.conf().contains(member.1) && may_join(member.0));
         let joining = joining.map(|member| member.0);

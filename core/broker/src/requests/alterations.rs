@@ -7,7 +7,7 @@ use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders, warn_of_limit};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
-use crate::controller::alter::{self, Step};
+use crate::controller::alter::{self, LocalSettings, Step};
 use crate::controller::command::Origin;
 use crate::controller::image::{Applied, Image, Rejection};
 use crate::id::TopicId;
@@ -84,6 +84,11 @@ impl Alteration {
     }
 }
 
+fn local_settings<'a>(cx: &Cx<'a>) -> LocalSettings<'a> {
+    let has_store = cx.options.store.is_some();
+    LocalSettings { groups: &cx.options.groups, topics: &cx.config.settings.topics, has_store }
+}
+
 /// The handler for AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
 #[derive(Debug, Default)]
 pub(super) struct Alterations {
@@ -94,9 +99,9 @@ impl Alterations {
     pub(super) fn alter(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &AlterConfigsRequest) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
-        let groups = &cx.options.groups;
+        let broker = local_settings(cx);
         self.start(cx, key, (caller, Api::AlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
-            alter::alter_steps_within(image, groups, request, next_origin)
+            alter::alter_steps_within(image, broker, request, next_origin)
         });
     }
 
@@ -109,9 +114,9 @@ impl Alterations {
     ) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
-        let groups = &cx.options.groups;
+        let broker = local_settings(cx);
         self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
-            alter::incremental_steps_within(image, groups, request, next_origin)
+            alter::incremental_steps_within(image, broker, request, next_origin)
         });
     }
 

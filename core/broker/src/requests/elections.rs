@@ -144,6 +144,10 @@ fn describe_replicas(image: &Image, partition: &PartitionInfo, reports: &Reports
             it.broker_id = broker_id(node);
             it.is_running = report.is_some() || !image.is_fenced(node);
             it.log_end_offset = report.filter(|report| report.is_survivor()).map_or(-1, |report| report.end.0);
+            if let Some((start, end)) = report.and_then(|report| report.gap) {
+                it.gap_start_offset = start.0;
+                it.gap_end_offset = end.0;
+            }
             it.is_damaged = report.is_some_and(|report| report.is_damaged);
         })
     };

@@ -16,12 +16,18 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    let DescribeClusterV2Request { include_cluster_authorized_operations, endpoint_type, include_members, .. } =
-        *request;
+    let DescribeClusterV2Request {
+        include_cluster_authorized_operations,
+        endpoint_type,
+        include_members,
+        include_tiers,
+        ..
+    } = *request;
     let request = DescribeClusterRequest { include_cluster_authorized_operations, endpoint_type };
     let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
     let live = responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, &request);
-    if live.error_code != ErrorCode::None.code() || (live.brokers.len() == image.broker_count() && !include_members) {
+    let is_complete = live.brokers.len() == image.broker_count() && !include_members && !include_tiers;
+    if live.error_code != ErrorCode::None.code() || is_complete {
         return cx.respond(caller, live);
     }
     let broker = |(node, info): (&NodeId, &BrokerInfo)| {
@@ -36,6 +42,9 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     if include_members {
         response.members = members::describe(cx, image);
         response.wanted_voters = cx.view.wanted_voters() as i32;
+    }
+    if include_tiers {
+        response.tiers = super::replicas::describe_tiers(cx, image);
     }
     response.cluster_id = live.cluster_id;
     response.controller_id = live.controller_id;

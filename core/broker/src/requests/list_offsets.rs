@@ -107,17 +107,27 @@ struct OffsetLookup {
     started: usize,
     /// The number of unfinished parts.
     open: usize,
+    /// When the parts time out that wait for this broker, and when those that wait for the object store.
+    local_deadline: Instant,
+    store_deadline: Instant,
 }
 
 impl OffsetLookup {
-    fn new(caller: Caller, epochs: bool, committed: bool, requested: impl Iterator<Item = PartitionQuery>) -> Self {
+    fn new(
+        cx: &Cx<'_>,
+        caller: Caller,
+        epochs: bool,
+        committed: bool,
+        requested: impl Iterator<Item = PartitionQuery>,
+    ) -> Self {
         let part = |PartitionQuery { topic, partition, epoch, query, invalid }| {
             let state = invalid.map_or(State::Queued(epoch), |error| State::Done(Err(error)));
             Part { topic, partition, query, group: None, state, best: NOT_FOUND }
         };
         let parts: Vec<Part> = requested.map(part).collect();
         let open = parts.iter().filter(|part| matches!(part.state, State::Queued(_))).count();
-        Self { caller, epochs, committed, parts, started: 0, open }
+        let deadline = cx.now.mono + cx.config.settings.request_timeout;
+        Self { caller, epochs, committed, parts, started: 0, open, local_deadline: deadline, store_deadline: deadline }
     }
 
     fn waits(&self, key: Key) -> Vec<Wait> {
@@ -167,7 +177,15 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
 }
 
 impl OffsetLookups {
-    pub(super) fn list(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ListOffsetsRequest) {
+    /// A positive `timeout_ms` limits the wait for the object store (KIP-1075).
+    pub(super) fn list(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        caller: Caller,
+        request: ListOffsetsRequest,
+        timeout_ms: i32,
+    ) {
         let partitions = || request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
         let occurrences = count_each(partitions().map(|(topic, it)| (topic, it.partition_index)));
         let version = caller.header.api_version;
@@ -186,7 +204,10 @@ impl OffsetLookups {
             },
         });
         let committed = request.isolation_level == READ_COMMITTED;
-        let lookup = OffsetLookup::new(caller, false, committed, requested);
+        let mut lookup = OffsetLookup::new(cx, caller, false, committed, requested);
+        if timeout_ms > 0 {
+            lookup.store_deadline = cx.deadline(timeout_ms);
+        }
         self.start(cx, key, lookup);
     }
 
@@ -207,12 +228,14 @@ impl OffsetLookups {
                 invalid: None,
             })
         });
-        self.start(cx, key, OffsetLookup::new(caller, true, false, requested));
+        let lookup = OffsetLookup::new(cx, caller, true, false, requested);
+        self.start(cx, key, lookup);
     }
 
     fn start(&mut self, cx: &mut Cx<'_>, key: Key, lookup: OffsetLookup) {
         let conn = lookup.caller.conn;
-        self.requests.insert_reader(key, lookup, cx.now.mono + cx.config.settings.request_timeout, conn);
+        let deadline = lookup.local_deadline.min(lookup.store_deadline);
+        self.requests.insert_reader(key, lookup, deadline, conn);
         let budget = self.unfinished.first_budget(cx);
         self.start_parts(cx, key, budget);
     }
@@ -392,13 +415,23 @@ impl Handler for OffsetLookups {
             }
             return;
         }
-        // The lookup timed out, so another broker may be the leader.
         self.requests.expired(key);
         let Some(lookup) = self.requests.get_mut(key) else { return };
-        for part in lookup.parts.iter_mut().filter(|part| !matches!(part.state, State::Done(_))) {
-            part.state = State::Done(Err(ErrorCode::NotLeaderOrFollower));
+        let last_deadline = lookup.local_deadline.max(lookup.store_deadline);
+        for part in &mut lookup.parts {
+            // Another broker may be the leader by now. A search may need the store at any of its steps.
+            let (deadline, error) = match part.state {
+                State::Done(_) => continue,
+                State::Loading => (lookup.store_deadline, ErrorCode::RequestTimedOut),
+                State::Queued(_) | State::Barrier => (lookup.local_deadline, ErrorCode::NotLeaderOrFollower),
+                _ => (last_deadline, ErrorCode::NotLeaderOrFollower),
+            };
+            if deadline <= cx.now.mono {
+                part.state = State::Done(Err(error));
+                lookup.open -= 1;
+            }
         }
-        lookup.open = 0;
+        self.requests.set_deadline(key, last_deadline);
         self.progress(cx, key);
     }
 
@@ -443,11 +476,22 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, query: Query) ->
         Err(error) => return State::Done(Err(error)),
     };
     let found = |offset: Offset| State::Done(Ok(Found { offset: offset.0, timestamp: -1, epoch }));
-    let not_found = State::Done(Ok(NOT_FOUND));
+    let is_tiered = || {
+        let image = cx.view.image();
+        image.and_then(|it| Some(it.tiering().is_enabled(it.partition_of(group)?.0.id))).unwrap_or(false)
+    };
+    // As in Kafka, the bounds of the tiers come with the leader epochs of their records.
+    let tier_bound = |offset: Option<Offset>| {
+        let found =
+            |at: Offset| Found { offset: at.0, timestamp: -1, epoch: cx.view.epoch_at(group, at).unwrap_or(epoch) };
+        State::Done(Ok(offset.map_or(NOT_FOUND, found)))
+    };
     let search = match query {
         Query::EpochEnd(..0) => return State::Done(Ok(NOT_FOUND)),
-        Query::At(LATEST_TIERED) => return partition.tiered_end.map_or(not_found, |end| found(Offset(end.0 - 1))),
-        Query::At(EARLIEST_PENDING_UPLOAD) => return partition.tiered_end.map_or(not_found, found),
+        Query::At(LATEST_TIERED | EARLIEST_PENDING_UPLOAD) if !is_tiered() => return tier_bound(None),
+        Query::At(LATEST_TIERED) => return tier_bound(partition.tiered_end.map(|end| Offset(end.0 - 1))),
+        Query::At(EARLIEST_PENDING_UPLOAD) => return tier_bound(partition.tiered_end.or(Some(partition.log_start))),
+        Query::At(EARLIEST_LOCAL) if is_tiered() => return tier_bound(Some(partition.local_start)),
         Query::EpochEnd(epoch) if epoch == leader_epoch::ZERO || cx.planted(Mutant::EpochsEndAtEnd) => {
             return State::Done(Ok(Found { offset: partition.next_offset.0, timestamp: -1, epoch }));
         }

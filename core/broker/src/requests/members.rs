@@ -18,6 +18,7 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
+use crate::store::StoreHealth;
 use crate::time::{Duration, Instant};
 
 /// The timeout of the requests that have none.
@@ -253,6 +254,12 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
             it.is_running = image.brokers().get(&node).is_some_and(|it| it.boot > 0) && !cx.view.is_offline(node);
             it.is_draining = image.is_draining(node);
             it.is_disk_full = cx.view.has_full_disk(node);
+            if let Some(store) = cx.view.store(node, cx.now.mono).filter(|it| it.health != StoreHealth::Absent) {
+                store.health.name().clone_into(&mut it.store_health);
+                let (age, error) = store.last_error.unwrap_or_default();
+                it.store_error = error;
+                it.store_error_age_ms = age.as_millis() as i64;
+            }
             it.problem = cx.view.problem(node).unwrap_or_default();
             it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
         })

@@ -76,6 +76,7 @@ use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::{Batch, Marker};
+use crate::kafka::messages::{ListOffsetsRequest, ListOffsetsV10Request};
 use crate::kafka::{ApiKey, ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
@@ -422,7 +423,17 @@ impl Requests {
             body @ (RequestBody::ShareFetch(_) | RequestBody::ShareAcknowledge(_)) => {
                 handlers.shares.start(cx, key, &caller, &body);
             }
-            RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request),
+            RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request, 0),
+            RequestBody::ListOffsetsV10(ListOffsetsV10Request {
+                replica_id,
+                isolation_level,
+                topics,
+                timeout_ms,
+                ..
+            }) => {
+                let request = ListOffsetsRequest { replica_id, isolation_level, topics };
+                handlers.offsets.list(cx, key, caller, request, timeout_ms);
+            }
             RequestBody::OffsetForLeaderEpoch(request) => handlers.offsets.epoch_ends(cx, key, caller, request),
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
             RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),

@@ -149,8 +149,8 @@ impl Topics {
             return cx.close_as_starting(&caller);
         };
         let origin = || origins.next().expect("an origin was allocated for each topic");
-        let steps =
-            topics::create_steps(image, (cx.config.settings.defaults, &cx.config.settings.topics), request, origin);
+        let defaults = (cx.config.settings.defaults, &cx.config.settings.topics);
+        let steps = topics::create_steps_within(image, defaults, cx.options.store.is_some(), request, origin);
         let deadline = cx.deadline(request.timeout_ms);
         let mut parts = Vec::new();
         for step in steps {

@@ -10,9 +10,11 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
+use crate::log::TierSizes;
 use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
+use crate::store::StoreStatus;
 use crate::time::{Instant, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;
@@ -172,6 +174,15 @@ pub(crate) trait View {
 
     /// Whether a broker last reported that it has no disk space for more records.
     fn has_full_disk(&self, node: NodeId) -> bool;
+
+    /// The state of a broker's object store, unless it is unknown.
+    fn store(&self, node: NodeId, now: Instant) -> Option<StoreStatus>;
+
+    /// The sizes of the tiers of a local replica, if its partition is tiered.
+    fn tier_sizes(&self, group: RaftGroupId) -> Option<TierSizes>;
+
+    /// The leader epoch of an offset in a local replica.
+    fn epoch_at(&self, group: RaftGroupId, offset: Offset) -> Option<i32>;
 
     /// Whether the local replica is an undamaged, in-sync voter that follows a leader.
     fn is_readable_follower(&self, group: RaftGroupId) -> bool;

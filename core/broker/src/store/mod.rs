@@ -7,6 +7,7 @@
 pub mod names;
 #[doc(hidden)]
 pub mod restore;
+mod status;
 #[doc(hidden)]
 pub mod summary;
 
@@ -16,6 +17,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::time::Duration;
+pub use status::{StoreHealth, StoreMetrics, StoreStatus};
 pub use summary::ChunkDigest;
 
 /// A request to the object store. Names are relative to the host's key prefix, and `/` separates their parts.

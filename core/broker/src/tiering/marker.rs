@@ -7,24 +7,11 @@ use super::Cx;
 use super::client::{Client, Owner};
 use crate::controller::tiering::TieringCommand;
 use crate::rng::mix;
-use crate::store::{StoreCommand, StoreError, StoreResult, names};
+use crate::store::{StoreCommand, StoreError, StoreHealth, StoreResult, names};
 use crate::time::Instant;
 
 /// The number of review intervals between two reads of the marker.
 const READ_EVERY: u64 = 60;
-
-/// What a broker knows about its object store.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum StoreHealth {
-    /// It has no store.
-    #[default]
-    Absent,
-    /// It has not read the marker yet, or the request failed.
-    Unreachable,
-    /// Its store lacks the marker.
-    MarkerMissing,
-    Usable,
-}
 
 #[derive(Default, Debug)]
 pub(super) struct Marker {
@@ -48,7 +35,7 @@ impl Marker {
     pub(super) fn tick(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
         let Some(image) = cx.replicas.image().filter(|_| cx.options.store.is_some()) else { return };
         if self.health == StoreHealth::Absent {
-            self.health = StoreHealth::Unreachable;
+            self.health = StoreHealth::Unchecked;
         }
         if self.in_flight.is_some() || cx.now < self.next_request || !cx.is_enabled() {
             return;
@@ -91,7 +78,7 @@ impl Marker {
             return Some(MISSING.to_owned());
         }
         // An outage does not disprove that the store is the wrong one.
-        if self.health == StoreHealth::Usable {
+        if self.health != StoreHealth::MarkerMissing {
             self.health = StoreHealth::Unreachable;
         }
         Some(error.to_string())

@@ -34,16 +34,15 @@ use crate::compute::Job;
 use crate::config::{Config, Options};
 use crate::controller::tiering::TieringCommand;
 use crate::effect::Effects;
-use crate::id::{OpId, RaftGroupId};
+use crate::id::{NodeId, OpId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::log::{Candidate, Fetch, Fetched, TierChange};
 use crate::replica::Replicas;
 use crate::requests::Search;
-use crate::store::{StoreResult, StoreSettings};
-use crate::time::{Instant, Timestamp};
+use crate::store::{StoreHealth, StoreResult, StoreSettings, StoreStatus};
+use crate::time::{Duration, Instant, Timestamp};
 pub(crate) use cache::Miss;
 pub(crate) use client::StoreTraffic;
-pub(crate) use marker::StoreHealth;
 pub(crate) use read::Tier;
 pub(crate) use tasks::Done;
 
@@ -51,6 +50,9 @@ pub(crate) use tasks::Done;
 pub(crate) const UPLOAD_READS: u64 = 1 << 63;
 /// The number of review intervals for which an abandoned read keeps its entries in the cache.
 const CLAIM_REVIEWS: u64 = 30;
+/// The limits on reporting the last error, which is part of every gossip round.
+const ERROR_SHOWN_FOR: Duration = Duration::from_secs(60 * 60);
+const ERROR_CHARS_MAX: usize = 500;
 
 /// The broker resources that tiering borrows for one call.
 pub(crate) struct Cx<'a> {
@@ -77,6 +79,10 @@ impl Cx<'_> {
         self.options.store.unwrap_or_default()
     }
 
+    fn can_use_store(&self, peer: NodeId) -> bool {
+        self.peers.can_use_store(peer, self.options.broker_session_timeout)
+    }
+
     fn is_enabled(&self) -> bool {
         self.replicas.level() >= FeatureLevel::TIERED_STORAGE
     }
@@ -97,8 +103,14 @@ pub(crate) struct Tiering {
 }
 
 impl Tiering {
-    pub(crate) fn health(&self) -> StoreHealth {
-        self.marker.health
+    pub(crate) fn status(&self, options: &Options, now: Instant) -> StoreStatus {
+        let health = match self.marker.health {
+            StoreHealth::Absent if options.store.is_some() => StoreHealth::Unchecked,
+            health => health,
+        };
+        let error = self.client.traffic.last_error.as_ref().map(|(at, reason)| (now.since(*at), reason));
+        let error = error.filter(|(age, _)| health != StoreHealth::Usable || *age < ERROR_SHOWN_FOR);
+        StoreStatus { health, last_error: error.map(|(age, it)| (age, it.chars().take(ERROR_CHARS_MAX).collect())) }
     }
 
     pub(crate) fn traffic(&self) -> &StoreTraffic {
@@ -110,7 +122,7 @@ impl Tiering {
     }
 
     fn is_store_usable(&self) -> bool {
-        self.health() == StoreHealth::Usable
+        self.marker.health == StoreHealth::Usable
     }
 
     /// Runs on each tick. `settings` are the broker's, with the rates of its dynamic configs.

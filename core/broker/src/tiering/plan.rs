@@ -12,7 +12,6 @@ use crate::controller::tiering::TierConfig;
 use crate::event::Event;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, Term};
 use crate::log::{Extent, TierChange, TierOperation};
-use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::expired;
 use crate::replica::Replica;
@@ -105,7 +104,7 @@ impl<'a> Led<'a> {
     fn verify(&self, tasks: &mut Tasks, cx: &Cx<'_>) {
         let log = &self.replica.machine.log;
         let from = log.remote.local_start().max(log.log_start());
-        let can_read = |node: NodeId| node == cx.config.node || cx.peers.can_use_store(node);
+        let can_read = |node: NodeId| node == cx.config.node || cx.can_use_store(node);
         let conf = self.replica.raft.conf();
         let readers = conf.nodes.iter().filter(|(node, replica)| conf.voters.contains(replica) && can_read(*node));
         if self.upload_from() <= from || readers.count() * 2 <= conf.voters.len() {
@@ -160,10 +159,7 @@ pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: boo
     }
     if led.has_ended {
         let end = TierOperation { generation: led.generation, change: TierChange::End };
-        if !cx.config.mutants.planted(Mutant::GenerationReused) {
-            propose(group, end, cx);
-        }
-        return;
+        return propose(group, end, cx);
     }
     for id in [upload, verification, TaskId::Sweep(group)] {
         if tasks.get(id).is_some_and(|task| task.generation != led.generation) {
@@ -214,7 +210,7 @@ pub(super) fn warn_of_long_list(group: RaftGroupId, cx: &mut Cx<'_>) {
 /// Starts the purges if they are this broker's duty, and ends the tasks that are outdated.
 pub(super) fn review_purges(tasks: &mut Tasks, is_store_usable: bool, cx: &Cx<'_>) {
     let Some(image) = cx.replicas.image() else { return };
-    let is_able = |node: &NodeId| *node == cx.config.node || (cx.peers.can_use_store(*node) && !image.is_fenced(*node));
+    let is_able = |node: &NodeId| *node == cx.config.node || (cx.can_use_store(*node) && !image.is_fenced(*node));
     let is_purger = is_store_usable && image.brokers().keys().copied().find(is_able) == Some(cx.config.node);
     tasks.review(cx, |id, task| match (id, &task.work) {
         (TaskId::Purge(topic), Work::Sweep(sweep)) => {

@@ -1,6 +1,7 @@
 //! The operations on the members of a cluster. Only tidelog's brokers support them.
 
 use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::time::Duration;
 
 /// Describes or changes the members of a cluster. A change returns [`Outcome::NodeChanged`](super::Outcome).
 ///
@@ -43,6 +44,11 @@ pub struct NodeDescription {
     pub draining_replicas: usize,
     /// Why it needs an operator, such as an outdated data directory, and the way out.
     pub problem: Option<String>,
+    /// The state of its object store: `usable`, `unchecked`, `unreachable` or `marker missing`. `None` if the node has no
+    /// store or is down, and below feature level 13.
+    pub store_health: Option<String>,
+    /// The age and the reason of its last failed request to the store.
+    pub store_error: Option<(Duration, String)>,
 }
 
 impl NodeDescription {

@@ -76,6 +76,11 @@ pub enum Outcome {
         /// The partitions, in no particular order.
         partitions: Vec<PartitionSize>,
     },
+    /// The tiers of a broker's replicas of tiered partitions.
+    Tiers {
+        /// The replicas, in no particular order.
+        partitions: Vec<super::PartitionTiers>,
+    },
     /// The cluster metadata.
     Cluster {
         /// The cluster id, if the broker reported one.

@@ -1,5 +1,7 @@
 //! The operations that move replicas and elect leaders, and their results.
 
+use std::ops::Range;
+
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 
@@ -25,6 +27,35 @@ pub enum PartitionOperation {
     DescribeBrokerConfigs(i32),
     /// Like [`Self::AlterClusterConfigs`], for the broker with this id, which must be running.
     AlterBrokerConfigs(i32, Vec<(String, Option<String>)>),
+    /// Asks this broker for its replicas of tiered partitions. Returns [`Outcome::Tiers`](super::Outcome::Tiers), which
+    /// is empty for Apache Kafka.
+    DescribeTiers(i32),
+}
+
+/// The tiers of one replica of a tiered partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PartitionTiers {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// Whether the replica is the leader. The others may be behind.
+    pub is_leader: bool,
+    /// The first offset in either tier.
+    pub log_start: Offset,
+    /// The first offset on the broker's disk.
+    pub local_start: Offset,
+    /// The offset after the remote segments, unless there are none.
+    pub tiered_end: Option<Offset>,
+    /// The size of the local segments. Those that are uploaded also count in `remote_bytes`.
+    pub local_bytes: u64,
+    /// The size of the remote segments, which all replicas share.
+    pub remote_bytes: u64,
+    /// The number of remote segments.
+    pub remote_segments: u64,
+    /// The size of the sealed segments that are not uploaded.
+    pub pending_bytes: u64,
 }
 
 /// A change to the replicas of a partition.
@@ -87,6 +118,8 @@ pub struct Candidate {
     pub end: Option<Offset>,
     /// Whether some of its data is unreadable.
     pub is_damaged: bool,
+    /// The offsets that a tiered replica may have in neither tier. After a recovery from it, consumers skip them.
+    pub gap: Option<Range<Offset>>,
 }
 
 /// The running moves, and the state of the balancer.

@@ -146,6 +146,11 @@ pub fn acknowledge(acknowledgements: Vec<Acknowledgement>) -> Call<Vec<(String, 
     Call(ShareConsumerOperation::Acknowledge { acknowledgements, linger: Duration::ZERO }.into(), PhantomData)
 }
 
+/// See [`PartitionOperation::DescribeTiers`].
+pub fn describe_tiers(broker: i32) -> Call<Vec<crate::PartitionTiers>> {
+    Call(Operation::Partitions(Box::new(PartitionOperation::DescribeTiers(broker))), PhantomData)
+}
+
 /// See [`NodeOperation::Describe`].
 pub fn describe_nodes() -> Call<Nodes> {
     Call(Operation::Nodes(NodeOperation::Describe), PhantomData)

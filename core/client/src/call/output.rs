@@ -114,6 +114,7 @@ outputs! {
     Vec<GroupListing>: Outcome::GroupListings { groups } => groups;
     GroupDescription: Outcome::GroupDescription { description } => description;
     Vec<ShareOffset>: Outcome::ShareOffsets { offsets } => offsets;
+    Vec<crate::PartitionTiers>: Outcome::Tiers { partitions } => partitions;
     Moves: Outcome::Moves { moves } => moves;
     BTreeMap<String, String>: Outcome::ClusterConfigs { values } => values;
     Vec<BrokerConfig>: Outcome::BrokerConfigs { configs } => configs;

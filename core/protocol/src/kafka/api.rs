@@ -143,7 +143,7 @@ pub enum ApiKey {
 pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Produce, 0, 13),
     (ApiKey::Fetch, 4, 16),
-    (ApiKey::ListOffsets, 1, 9),
+    (ApiKey::ListOffsets, 1, 11),
     (ApiKey::Metadata, 0, 13),
     (ApiKey::OffsetCommit, 2, 10),
     (ApiKey::OffsetFetch, 1, 10),
@@ -282,7 +282,7 @@ impl ApiKey {
         match self {
             Self::Produce => 3..=13,
             Self::Fetch => 4..=16,
-            Self::ListOffsets => 1..=9,
+            Self::ListOffsets => 1..=11,
             Self::Metadata => 0..=13,
             Self::OffsetCommit => 2..=10,
             Self::OffsetFetch => 1..=10,
@@ -425,6 +425,8 @@ pub enum RequestBody {
     Fetch(FetchRequest),
     /// ListOffsets (2).
     ListOffsets(ListOffsetsRequest),
+    /// ListOffsets (2) with a field that [`ListOffsetsRequest`] cannot hold.
+    ListOffsetsV10(ListOffsetsV10Request),
     /// Metadata (3).
     Metadata(MetadataRequest),
     /// OffsetCommit (8).
@@ -560,6 +562,7 @@ impl RequestBody {
             Self::Produce(_) => ApiKey::Produce,
             Self::Fetch(_) => ApiKey::Fetch,
             Self::ListOffsets(_) => ApiKey::ListOffsets,
+            Self::ListOffsetsV10(_) => ApiKey::ListOffsets,
             Self::Metadata(_) => ApiKey::Metadata,
             Self::OffsetCommit(_) => ApiKey::OffsetCommit,
             Self::OffsetFetch(_) => ApiKey::OffsetFetch,
@@ -631,6 +634,7 @@ impl RequestBody {
             Self::Produce(body) => w.put(body),
             Self::Fetch(body) => w.put(body),
             Self::ListOffsets(body) => w.put(body),
+            Self::ListOffsetsV10(body) => w.put(body),
             Self::Metadata(body) => w.put(body),
             Self::OffsetCommit(body) => w.put(body),
             Self::OffsetFetch(body) => w.put(body),
@@ -701,7 +705,7 @@ impl RequestBody {
         match api_key {
             ApiKey::Produce => r.get().map(Self::Produce),
             ApiKey::Fetch => r.get().map(Self::Fetch),
-            ApiKey::ListOffsets => r.get().map(Self::ListOffsets),
+            ApiKey::ListOffsets => r.get().map(Self::ListOffsetsV10),
             ApiKey::Metadata => r.get().map(Self::Metadata),
             ApiKey::OffsetCommit => r.get().map(Self::OffsetCommit),
             ApiKey::OffsetFetch => r.get().map(Self::OffsetFetch),
@@ -781,6 +785,12 @@ impl From<FetchRequest> for RequestBody {
 impl From<ListOffsetsRequest> for RequestBody {
     fn from(body: ListOffsetsRequest) -> Self {
         Self::ListOffsets(body)
+    }
+}
+
+impl From<ListOffsetsV10Request> for RequestBody {
+    fn from(body: ListOffsetsV10Request) -> Self {
+        Self::ListOffsetsV10(body)
     }
 }
 

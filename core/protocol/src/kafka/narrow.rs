@@ -6,18 +6,24 @@
 use crate::kafka::api::{RequestBody, ResponseBody};
 use crate::kafka::messages::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, DescribeClusterV2Broker,
-    DescribeMovesPartition, DescribeMovesResponse, DescribeMovesTopic, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
+    DescribeMovesPartition, DescribeMovesResponse, DescribeMovesTopic, ListOffsetsRequest, ListOffsetsV10Request,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
+    OngoingTopicReassignment,
 };
 
 pub(super) fn request(body: RequestBody) -> RequestBody {
     match body {
-        RequestBody::DescribeClusterV2(request) if !request.include_fenced_brokers && !request.include_members => {
+        RequestBody::DescribeClusterV2(request)
+            if !request.include_fenced_brokers && !request.include_members && !request.include_tiers =>
+        {
             DescribeClusterRequest {
                 include_cluster_authorized_operations: request.include_cluster_authorized_operations,
                 endpoint_type: request.endpoint_type,
             }
             .into()
+        }
+        RequestBody::ListOffsetsV10(ListOffsetsV10Request { replica_id, isolation_level, topics, timeout_ms: 0 }) => {
+            ListOffsetsRequest { replica_id, isolation_level, topics }.into()
         }
         RequestBody::DescribeMoves(request) if !request.include_progress => {
             ListPartitionReassignmentsRequest { timeout_ms: request.timeout_ms, topics: request.topics }.into()
@@ -29,7 +35,9 @@ pub(super) fn request(body: RequestBody) -> RequestBody {
 pub(super) fn response(body: ResponseBody) -> ResponseBody {
     match body {
         ResponseBody::DescribeClusterV2(response)
-            if response.members.is_empty() && !response.brokers.iter().any(|broker| broker.is_fenced) =>
+            if response.members.is_empty()
+                && response.tiers.is_empty()
+                && !response.brokers.iter().any(|broker| broker.is_fenced) =>
         {
             let broker = |DescribeClusterV2Broker { broker_id, host, port, rack, .. }| DescribeClusterBroker {
                 broker_id,

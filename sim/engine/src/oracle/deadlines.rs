@@ -79,6 +79,7 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
         RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
+        RequestBody::ListOffsetsV10(list) => millis(list.timeout_ms).max(request_timeout),
         RequestBody::InitProducerId(init) if init.transactional_id.is_none() => request_timeout,
         // These wait for the other members to join and for the group leader's assignment.
         RequestBody::JoinGroup(join) => {

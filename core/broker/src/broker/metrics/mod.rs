@@ -11,6 +11,7 @@ use std::ops::Bound;
 use super::Broker;
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
+use crate::controller::tiering::TierConfig;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
@@ -18,6 +19,8 @@ use crate::id::{Offset, RaftGroupId, TopicId};
 use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
 use crate::requests::view::View;
+use crate::store::StoreMetrics;
+use crate::tiering::StoreTraffic;
 use crate::time::Duration;
 use largest::Largest;
 
@@ -87,6 +90,8 @@ pub struct Metrics {
     pub is_balancer_blocked: bool,
     /// The share groups that read the partitions that this broker leads.
     pub share_partitions: SharePartitionMetrics,
+    /// The use of the object store of tiered storage.
+    pub store: StoreMetrics,
 }
 
 impl Metrics {
@@ -106,6 +111,8 @@ pub struct TopicMetrics {
     pub traffic: Traffic,
     /// The size of the batches in the local replicas.
     pub log_bytes: u64,
+    /// The size of the remote segments of the partitions that this broker leads.
+    pub remote_bytes: u64,
 }
 
 /// How far a consumer group is behind in a topic.
@@ -202,6 +209,41 @@ impl Broker {
         metrics.share_partitions =
             SharePartitionMetrics { partitions, acquired_records, ..self.requests.share_partitions() };
         metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
+        let StoreTraffic { puts, gets, lists, deletes, errors, uploaded_bytes, downloaded_bytes, .. } =
+            *self.tiering.traffic();
+        metrics.store = StoreMetrics {
+            status: self.tiering.status(&self.options, self.now.mono),
+            cache_bytes: self.tiering.cache_bytes(),
+            puts,
+            gets,
+            lists,
+            deletes,
+            errors,
+            uploaded_bytes,
+            downloaded_bytes,
+            ..metrics.store
+        };
+    }
+
+    /// Reads the tiers of a topic's led partitions, and returns the size of their remote segments.
+    fn read_tiers(&self, image: &Image, topic: &TopicInfo, store: &mut StoreMetrics) -> u64 {
+        if !image.tiering().is_enabled(topic.id) {
+            return 0;
+        }
+        let defaults = image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
+        let uploads = !TierConfig::of(&topic.configs, &defaults).copy_disabled;
+        let before = store.remote_bytes;
+        let replicas = topic.partitions.iter().filter_map(|partition| self.replicas.get(partition.group));
+        for sizes in replicas.filter(|replica| replica.raft.serving()).map(|it| it.machine.log.tier_sizes()) {
+            store.remote_bytes += sizes.remote_bytes;
+            store.remote_segments += sizes.remote_segments;
+            if uploads {
+                let age_ms = sizes.pending_since.map_or(0, |since| self.now.wall.0.saturating_sub(since.0));
+                store.pending_bytes += sizes.pending_bytes;
+                store.pending_age = store.pending_age.max(Duration::from_millis(age_ms.max(0).cast_unsigned()));
+            }
+        }
+        store.remote_bytes - before
     }
 
     fn scan_topics(&self, image: &Image, after: Option<TopicId>, scan: &mut MetricsScan) -> Cursor {
@@ -238,9 +280,10 @@ impl Broker {
             }
         }
         metrics.log_bytes += log_bytes;
+        let remote_bytes = self.read_tiers(image, topic, &mut metrics.store);
         if is_local {
             let weight = log_bytes.saturating_add(traffic.bytes_in).saturating_add(traffic.bytes_out);
-            scan.topics.offer(weight, || TopicMetrics { name: topic.name.clone(), traffic, log_bytes });
+            scan.topics.offer(weight, || TopicMetrics { name: topic.name.clone(), traffic, log_bytes, remote_bytes });
         }
     }
 

@@ -153,9 +153,21 @@ impl Brokers {
     }
 
     /// Returns the best broker for another replica of a partition that keeps those on `kept`. It may have to wait for
-    /// its [turn](Self::has_turn).
-    pub(super) fn destination(&self, kind: TopicKind, kept: &[NodeId], bytes: u64) -> Result<NodeId, Obstacle> {
-        self.destination_where(kind, kept, |node| self.has_space(node, bytes))
+    /// its [turn](Self::has_turn). The brokers in `without_store` cannot take it.
+    pub(super) fn destination(
+        &self,
+        kind: TopicKind,
+        kept: &[NodeId],
+        bytes: u64,
+        without_store: &[NodeId],
+    ) -> Result<NodeId, Obstacle> {
+        let has_store = |node: NodeId| !without_store.contains(&node);
+        match self.destination_where(kind, kept, |node| has_store(node) && self.has_space(node, bytes)) {
+            Err(Obstacle::DiskLimit | Obstacle::NoSpace) if self.destination_where(kind, kept, has_store).is_err() => {
+                Err(Obstacle::NoStore)
+            }
+            result => result,
+        }
     }
 
     fn destination_where(

@@ -93,6 +93,7 @@ pub(crate) enum Obstacle {
     /// It would exceed [`Policy::disk_percent_max`].
     DiskLimit,
     NoSpace,
+    NoStore,
 }
 
 /// Why the balancer makes no balancing moves now.
@@ -119,9 +120,16 @@ pub(crate) struct Plan {
 
 /// Returns the changes to make now. `is_settled` is whether [`Policy::delay`] has passed.
 ///
-/// Without `usage`, it assumes empty partitions and disks. The result then shows only whether there is work.
-pub(crate) fn plan(image: &Image, policy: &Policy, is_settled: bool, usage: Option<&Usage>) -> Plan {
-    planner::Planner::new(image, policy, usage).run(is_settled)
+/// Without `usage`, it assumes empty partitions and disks. The result then shows only whether there is work. No
+/// tiered partition moves to a broker in `without_store`.
+pub(crate) fn plan(
+    image: &Image,
+    policy: &Policy,
+    is_settled: bool,
+    usage: Option<&Usage>,
+    without_store: &[NodeId],
+) -> Plan {
+    planner::Planner::new(image, policy, usage, without_store).run(is_settled)
 }
 
 impl Plan {
@@ -134,6 +142,7 @@ impl Plan {
                 Obstacle::Busy => "other moves come first".to_owned(),
                 Obstacle::NoLeader => "it has no leader".to_owned(),
                 Obstacle::NoBroker => "no other broker is running that could take it".to_owned(),
+                Obstacle::NoStore => "the brokers that could take it cannot use the cluster's object store".to_owned(),
                 Obstacle::NoSpace => "it would fill a disk".to_owned(),
                 Obstacle::DiskLimit => {
                     let percent = policy.disk_percent_max;

@@ -21,6 +21,7 @@ pub(super) struct Planner<'a> {
     image: &'a Image,
     policy: &'a Policy,
     usage: Option<&'a Usage>,
+    without_store: &'a [NodeId],
     brokers: Brokers,
     planned: BTreeSet<RaftGroupId>,
     plan: Plan,
@@ -42,10 +43,15 @@ fn replaced(partition: &PartitionInfo, from: NodeId, to: NodeId) -> Vec<NodeId> 
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(image: &'a Image, policy: &'a Policy, usage: Option<&'a Usage>) -> Self {
+    pub(super) fn new(
+        image: &'a Image,
+        policy: &'a Policy,
+        usage: Option<&'a Usage>,
+        without_store: &'a [NodeId],
+    ) -> Self {
         let mut brokers = Brokers::new(image);
         usage.into_iter().for_each(|usage| brokers.limit(image, policy, usage));
-        Self { image, policy, usage, brokers, planned: BTreeSet::new(), plan: Plan::default() }
+        Self { image, policy, usage, without_store, brokers, planned: BTreeSet::new(), plan: Plan::default() }
     }
 
     pub(super) fn run(mut self, is_settled: bool) -> Plan {
@@ -90,6 +96,11 @@ impl<'a> Planner<'a> {
         self.usage.map_or(Ok(0), |usage| usage.sizes.get(&partition.group).copied().ok_or(Obstacle::NoLeader))
     }
 
+    /// Returns the brokers that could not read a topic's remote records.
+    fn unfit_for(&self, topic: &TopicInfo) -> &'a [NodeId] {
+        if self.image.tiering().is_enabled(topic.id) { self.without_store } else { &[] }
+    }
+
     fn is_movable(&self, group: RaftGroupId) -> bool {
         !self.image.is_pinned(group) && self.image.move_of(group).is_none() && !self.planned.contains(&group)
     }
@@ -114,20 +125,22 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns whether `node` is fenced, and the partition's automatic move is still to give it a replica.
-    fn is_fenced_destination(&self, group: RaftGroupId, node: NodeId) -> bool {
+    /// Returns whether `node` is fenced or lacks the store, and the partition's automatic move is still to give it a
+    /// replica.
+    fn is_unfit_destination(&self, group: RaftGroupId, node: NodeId) -> bool {
         let is_automatic = self.image.move_of(group).is_some_and(|running| running.cause.is_automatic());
-        is_automatic && self.image.is_adding(group, node) && self.image.is_fenced(node)
+        let lacks_store = || self.image.partition_of(group).is_some_and(|it| self.unfit_for(it.0).contains(&node));
+        is_automatic && self.image.is_adding(group, node) && (self.image.is_fenced(node) || lacks_store())
     }
 
-    /// Cancels the balancing moves to fenced brokers, and the moves of a decommission that was cancelled.
+    /// Cancels the balancing moves to unfit brokers, and the moves of a decommission that was cancelled.
     fn cancel_obsolete_moves(&mut self) {
         let image = self.image;
         for (group, running) in image.moves() {
             let Some((.., partition)) = image.partition_of(group) else { continue };
             let mut leaving = running.removing.iter().map(|(node, _)| *node);
             let is_obsolete = match running.cause {
-                Cause::Balance => partition.nodes().any(|node| self.is_fenced_destination(group, node)),
+                Cause::Balance => partition.nodes().any(|node| self.is_unfit_destination(group, node)),
                 Cause::Drain => {
                     leaving.clone().any(|node| running.original.contains(&node))
                         && !leaving.any(|node| image.is_draining(node))
@@ -141,7 +154,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Replaces the replicas on draining brokers, and chooses another destination for a move whose own is fenced.
+    /// Replaces the replicas on draining brokers, and chooses another destination for a move whose own is unfit.
     fn drain(&mut self) {
         if self.brokers.all.values().all(|broker| broker.can_receive()) {
             return;
@@ -155,8 +168,8 @@ impl<'a> Planner<'a> {
             if partition.nodes().any(is_draining) {
                 let target = self.replace((topic, partition), is_draining);
                 self.start((topic, partition), target, Cause::Drain);
-            } else if partition.nodes().any(|node| self.is_fenced_destination(group, node))
-                && let Ok(target) = self.replace((topic, partition), |node| self.is_fenced_destination(group, node))
+            } else if partition.nodes().any(|node| self.is_unfit_destination(group, node))
+                && let Ok(target) = self.replace((topic, partition), |node| self.is_unfit_destination(group, node))
                 && let Some(running) = self.image.move_of(group)
             {
                 self.start((topic, partition), Ok(target), running.cause);
@@ -176,7 +189,7 @@ impl<'a> Planner<'a> {
             if !leaving(node) {
                 return Ok(node);
             }
-            let destination = self.brokers.destination(topic.kind, &kept, size)?;
+            let destination = self.brokers.destination(topic.kind, &kept, size, self.unfit_for(topic))?;
             kept.push(destination);
             Ok(destination)
         };
@@ -209,7 +222,7 @@ impl<'a> Planner<'a> {
                 let target = self.size(partition).and_then(|size| {
                     let mut target: Vec<NodeId> = partition.nodes().collect();
                     while target.len() < INTERNAL_TOPIC_REPLICAS {
-                        target.push(self.brokers.destination(topic.kind, &target, size)?);
+                        target.push(self.brokers.destination(topic.kind, &target, size, self.unfit_for(topic))?);
                     }
                     Ok(target)
                 });
@@ -231,11 +244,13 @@ impl<'a> Planner<'a> {
             let mut kept: Vec<NodeId> = partition.nodes().collect();
             let Some(from) = self.brokers.surplus(topic.kind, &kept).map(|at| kept.remove(at)) else { continue };
             let mates = |node: NodeId| self.brokers.rack_mates(node, kept.iter().copied());
-            let improves = |node: &NodeId| mates(*node) < mates(from);
+            let improves = |node: &NodeId| mates(*node) < mates(from) && !self.unfit_for(topic).contains(node);
             if !self.brokers.all.iter().any(|(node, it)| it.can_receive() && !kept.contains(node) && improves(node)) {
                 continue;
             }
-            let to = self.size(partition).and_then(|size| self.brokers.destination(topic.kind, &kept, size));
+            let to = self
+                .size(partition)
+                .and_then(|size| self.brokers.destination(topic.kind, &kept, size, self.unfit_for(topic)));
             let target =
                 to.and_then(|to| improves(&to).then(|| replaced(partition, from, to)).ok_or(Obstacle::DiskLimit));
             self.start((topic, partition), target, Cause::Balance);
@@ -293,9 +308,12 @@ impl<'a> Planner<'a> {
     /// the topic that is spread most unevenly between them.
     fn candidate(&self, placement: &Placement<'a>, from: NodeId, to: NodeId) -> Option<Partition<'a>> {
         let movable = placement.movable.get(&from)?;
-        let is_possible = |(_, partition): &&Partition<'a>| {
+        let is_possible = |(topic, partition): &&Partition<'a>| {
             let mates = |node| self.brokers.rack_mates(node, partition.nodes().filter(|other| *other != from));
-            !self.planned.contains(&partition.group) && partition.nodes().all(|it| it != to) && mates(to) <= mates(from)
+            !self.planned.contains(&partition.group)
+                && partition.nodes().all(|it| it != to)
+                && mates(to) <= mates(from)
+                && !self.unfit_for(topic).contains(&to)
         };
         // Sample the whole list, in which the partitions of a topic are adjacent.
         let step = movable.len().div_ceil(CANDIDATES_MAX).max(1);

@@ -11,6 +11,8 @@ use crate::controller::command::Change;
 
 pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
 pub(crate) const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+pub(crate) const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
+pub(crate) const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 /// The names of the balancer's settings start with this. They apply to the whole cluster.
 pub(crate) const BALANCER_PREFIX: &str = "tidelog.balancer.";
 pub(crate) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
@@ -43,6 +45,8 @@ const POSITIVE_LONG: Option<Rule> = Some(Rule::Long(1));
 pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     effective(LEADER_RATE, Long, Rule::Long(0), "The bytes per second that a broker sends for moves of replicas."),
     effective(FOLLOWER_RATE, Long, Rule::Long(0), "The bytes per second that a broker receives for moves of replicas."),
+    effective(COPY_RATE, Long, Rule::Long(1), "The bytes per second that a broker uploads to the object store."),
+    effective(FETCH_RATE, Long, Rule::Long(1), "The bytes per second that a broker downloads from the object store."),
     effective(BALANCER_ENABLE, Boolean, Rule::Boolean, "Whether the controller evens out replicas and leaders."),
     effective(BALANCER_DELAY, Long, Rule::Long(0), "How long the balancer waits after a broker has joined."),
     effective(BALANCER_RATE, Long, Rule::Long(1), "The bytes per second that a broker copies for automatic moves."),
@@ -63,9 +67,7 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     ignored("remote.list.offsets.request.timeout.ms", Long, POSITIVE_LONG),
     ignored("remote.log.index.file.cache.total.size.bytes", Long, POSITIVE_LONG),
     ignored("remote.log.manager.copier.thread.pool.size", Int, POSITIVE_INT),
-    ignored("remote.log.manager.copy.max.bytes.per.second", Long, POSITIVE_LONG),
     ignored("remote.log.manager.expiration.thread.pool.size", Int, POSITIVE_INT),
-    ignored("remote.log.manager.fetch.max.bytes.per.second", Long, POSITIVE_LONG),
     ignored("remote.log.reader.threads", Int, POSITIVE_INT),
     ignored("replica.alter.log.dirs.io.max.bytes.per.second", Long, Some(Rule::Long(0))),
     ignored("sasl.kerberos.kinit.cmd", ConfigType::String, None),

@@ -91,6 +91,9 @@ struct WireReplica {
     voters: Vec<u64>,
     #[prost(uint64, repeated, tag = "11")]
     outgoing: Vec<u64>,
+    /// Empty, or a start and an end. Since envelope version 15.
+    #[prost(int64, repeated, tag = "12")]
+    gap: Vec<i64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -106,7 +109,7 @@ struct WireUsage {
 }
 
 /// Returns all states in the order of their codes.
-fn states(node: NodeId) -> [MoveState; 10] {
+fn states(node: NodeId) -> [MoveState; 12] {
     use MoveState::*;
     [
         Starting,
@@ -119,6 +122,9 @@ fn states(node: NodeId) -> [MoveState; 10] {
         TooFewVoters,
         Outpaced,
         NoProgress,
+        // Since envelope version 15.
+        NoStore(node),
+        MarkerMissing(node),
     ]
 }
 
@@ -189,7 +195,10 @@ impl MovesStatus {
 impl WireProgress {
     fn new(progress: &MoveProgress) -> Self {
         let node = match progress.state {
-            MoveState::BrokerDown(node) | MoveState::DiskFull(node) => node,
+            MoveState::BrokerDown(node)
+            | MoveState::DiskFull(node)
+            | MoveState::NoStore(node)
+            | MoveState::MarkerMissing(node) => node,
             _ => NodeId(0),
         };
         Self {
@@ -224,6 +233,7 @@ impl WireReplica {
             last_term: report.last.0.0,
             last_index: report.last.1.0,
             end: report.end.0,
+            gap: report.gap.into_iter().flat_map(|(start, end)| [start.0, end.0]).collect(),
             voters: report.voters.iter().map(|voter| voter.0).collect(),
             outgoing: report.outgoing.iter().map(|voter| voter.0).collect(),
         }
@@ -240,6 +250,7 @@ impl WireReplica {
             term: Term(self.term),
             last: (Term(self.last_term), Index(self.last_index)),
             end: Offset(self.end),
+            gap: self.gap.first_chunk().map(|[start, end]| (Offset(*start), Offset(*end))),
             voters: self.voters.into_iter().map(ReplicaId).collect(),
             outgoing: self.outgoing.into_iter().map(ReplicaId).collect(),
         }

@@ -109,7 +109,9 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
 fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) -> Decision {
     use RequestBody as Api;
     match body {
-        Api::DescribeClusterV2(it) if it.include_members => denied!(check.cluster(Describe), DescribeClusterV2Response),
+        Api::DescribeClusterV2(it) if it.include_members || it.include_tiers => {
+            denied!(check.cluster(Describe), DescribeClusterV2Response)
+        }
 
         // These need no rights, or only their responses are filtered.
         Api::ApiVersions(_)
@@ -129,7 +131,8 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
             denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareAcknowledgeResponse)
         }
         Api::Metadata(it) => topics::metadata(check, it),
-        Api::ListOffsets(it) => topics::list_offsets(check, it),
+        Api::ListOffsets(it) => topics::list_offsets(check, &mut it.topics),
+        Api::ListOffsetsV10(it) => topics::list_offsets(check, &mut it.topics),
         Api::OffsetForLeaderEpoch(it) => topics::epoch_offsets(check, it),
         Api::DescribeProducers(it) => topics::describe_producers(check, it),
         Api::CreateTopics(it) => topics::create(check, it),

@@ -76,7 +76,7 @@ pub(super) fn metadata(check: &mut Check<'_>, request: &mut MetadataRequest) -> 
     Decision::per_item(topics, |it: &mut MetadataResponse| &mut it.topics, denial).always_handled()
 }
 
-pub(super) fn list_offsets(check: &mut Check<'_>, request: &mut ListOffsetsRequest) -> Decision {
+pub(super) fn list_offsets(check: &mut Check<'_>, topics: &mut Vec<ListOffsetsTopic>) -> Decision {
     let denial = |topic: &ListOffsetsTopic| {
         let error_code = check.topic(Describe, &topic.name).err()?.code();
         let result =
@@ -84,7 +84,7 @@ pub(super) fn list_offsets(check: &mut Check<'_>, request: &mut ListOffsetsReque
         let partitions = topic.partitions.iter().map(|it| result(it.partition_index)).collect();
         Some(ListOffsetsTopicResponse { name: topic.name.clone(), partitions })
     };
-    Decision::per_item(&mut request.topics, |it: &mut ListOffsetsResponse| &mut it.topics, denial)
+    Decision::per_item(topics, |it: &mut ListOffsetsResponse| &mut it.topics, denial)
 }
 
 pub(super) fn epoch_offsets(check: &mut Check<'_>, request: &mut OffsetForLeaderEpochRequest) -> Decision {

@@ -142,6 +142,18 @@ impl View for FakeView {
         false
     }
 
+    fn store(&self, _: NodeId, _: Instant) -> Option<crate::store::StoreStatus> {
+        None
+    }
+
+    fn tier_sizes(&self, _: RaftGroupId) -> Option<crate::log::TierSizes> {
+        None
+    }
+
+    fn epoch_at(&self, _: RaftGroupId, _: Offset) -> Option<i32> {
+        None
+    }
+
     fn is_readable_follower(&self, _: RaftGroupId) -> bool {
         false
     }

@@ -168,6 +168,8 @@ pub struct DescribeClusterV2Request {
     pub include_fenced_brokers: bool,
     /// Whether to describe every member of the cluster. Kafka has no such field.
     pub include_members: bool,
+    /// Whether to describe the tiered replicas of the broker that responds. Kafka has no such field.
+    pub include_tiers: bool,
 }
 
 impl Default for DescribeClusterV2Request {
@@ -177,6 +179,7 @@ impl Default for DescribeClusterV2Request {
             endpoint_type: 1,
             include_fenced_brokers: false,
             include_members: false,
+            include_tiers: false,
         }
     }
 }
@@ -195,6 +198,9 @@ impl Wire for DescribeClusterV2Request {
             if self.include_members {
                 tags.put(10000, &self.include_members);
             }
+            if self.include_tiers {
+                tags.put(10001, &self.include_tiers);
+            }
         });
     }
 
@@ -205,10 +211,12 @@ impl Wire for DescribeClusterV2Request {
             endpoint_type: r.get_if(v >= 1, 1)?,
             include_fenced_brokers: r.get_if(v >= 2, false)?,
             include_members: false,
+            include_tiers: false,
         };
         r.tags(|tag, r| {
             match tag {
                 10000 => this.include_members = r.get()?,
+                10001 => this.include_tiers = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -241,6 +249,8 @@ pub struct DescribeClusterV2Response {
     pub members: Vec<DescribeClusterMember>,
     /// The number of voters that the controller should have, if the members were requested. Kafka has no such field.
     pub wanted_voters: i32,
+    /// The tiered replicas of the broker that responds, if they were requested. Kafka has no such field.
+    pub tiers: Vec<DescribeClusterTiers>,
 }
 
 impl Default for DescribeClusterV2Response {
@@ -256,6 +266,7 @@ impl Default for DescribeClusterV2Response {
             cluster_authorized_operations: i32::MIN,
             members: Vec::new(),
             wanted_voters: 0,
+            tiers: Vec::new(),
         }
     }
 }
@@ -280,6 +291,9 @@ impl Wire for DescribeClusterV2Response {
             if self.wanted_voters != 0 {
                 tags.put(10001, &self.wanted_voters);
             }
+            if !self.tiers.is_empty() {
+                tags.put(10002, &self.tiers);
+            }
         });
     }
 
@@ -296,15 +310,93 @@ impl Wire for DescribeClusterV2Response {
             cluster_authorized_operations: r.get()?,
             members: Vec::new(),
             wanted_voters: 0,
+            tiers: Vec::new(),
         };
         r.tags(|tag, r| {
             match tag {
                 10000 => this.members = r.get()?,
                 10001 => this.wanted_voters = r.get()?,
+                10002 => this.tiers = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)
         })?;
+        Ok(this)
+    }
+}
+
+/// The tiers of one replica.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DescribeClusterTiers {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition_index: i32,
+    /// Whether the replica is the leader.
+    pub is_leader: bool,
+    /// The first offset in either tier.
+    pub log_start_offset: i64,
+    /// The first offset on the broker's disk.
+    pub local_start_offset: i64,
+    /// The offset after the remote segments, or -1 if there are none.
+    pub tiered_end_offset: i64,
+    /// The size of the local segments.
+    pub local_bytes: i64,
+    /// The size of the remote segments.
+    pub remote_bytes: i64,
+    /// The number of remote segments.
+    pub remote_segments: i64,
+    /// The size of the sealed segments that are not uploaded.
+    pub pending_bytes: i64,
+}
+
+impl Default for DescribeClusterTiers {
+    fn default() -> Self {
+        Self {
+            topic: String::new(),
+            partition_index: 0,
+            is_leader: false,
+            log_start_offset: 0,
+            local_start_offset: 0,
+            tiered_end_offset: -1,
+            local_bytes: 0,
+            remote_bytes: 0,
+            remote_segments: 0,
+            pending_bytes: 0,
+        }
+    }
+}
+
+impl Wire for DescribeClusterTiers {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.topic);
+        w.put(&self.partition_index);
+        w.put(&self.is_leader);
+        w.put(&self.log_start_offset);
+        w.put(&self.local_start_offset);
+        w.put(&self.tiered_end_offset);
+        w.put(&self.local_bytes);
+        w.put(&self.remote_bytes);
+        w.put(&self.remote_segments);
+        w.put(&self.pending_bytes);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            topic: r.get()?,
+            partition_index: r.get()?,
+            is_leader: r.get()?,
+            log_start_offset: r.get()?,
+            local_start_offset: r.get()?,
+            tiered_end_offset: r.get()?,
+            local_bytes: r.get()?,
+            remote_bytes: r.get()?,
+            remote_segments: r.get()?,
+            pending_bytes: r.get()?,
+        };
+        r.no_tags()?;
         Ok(this)
     }
 }
@@ -331,6 +423,12 @@ pub struct DescribeClusterMember {
     pub draining_replicas: i32,
     /// Why the node needs an operator, or an empty string.
     pub problem: String,
+    /// The state of its object store. Empty if it has none, or if the state is unknown.
+    pub store_health: String,
+    /// The reason why its last failed request to the store failed, or an empty string.
+    pub store_error: String,
+    /// The time since that request, in milliseconds.
+    pub store_error_age_ms: i64,
 }
 
 impl Wire for DescribeClusterMember {
@@ -347,6 +445,15 @@ impl Wire for DescribeClusterMember {
             if !self.problem.is_empty() {
                 tags.put(0, &self.problem);
             }
+            if !self.store_health.is_empty() {
+                tags.put(1, &self.store_health);
+            }
+            if !self.store_error.is_empty() {
+                tags.put(2, &self.store_error);
+            }
+            if self.store_error_age_ms != 0 {
+                tags.put(3, &self.store_error_age_ms);
+            }
         });
     }
 
@@ -361,10 +468,16 @@ impl Wire for DescribeClusterMember {
             is_disk_full: r.get()?,
             draining_replicas: r.get()?,
             problem: String::new(),
+            store_health: String::new(),
+            store_error: String::new(),
+            store_error_age_ms: 0,
         };
         r.tags(|tag, r| {
             match tag {
                 0 => this.problem = r.get()?,
+                1 => this.store_health = r.get()?,
+                2 => this.store_error = r.get()?,
+                3 => this.store_error_age_ms = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)

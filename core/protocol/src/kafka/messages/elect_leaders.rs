@@ -215,6 +215,10 @@ pub struct ElectLeadersReplica {
     pub log_end_offset: i64,
     /// Whether some of its data is unreadable.
     pub is_damaged: bool,
+    /// The first offset that a tiered replica may have in neither tier.
+    pub gap_start_offset: i64,
+    /// The offset after the last such offset. It equals the first if there are none.
+    pub gap_end_offset: i64,
 }
 
 impl Default for ElectLeadersReplica {
@@ -224,6 +228,8 @@ impl Default for ElectLeadersReplica {
             is_running: false,
             log_end_offset: -1,
             is_damaged: false,
+            gap_start_offset: 0,
+            gap_end_offset: 0,
         }
     }
 }
@@ -234,17 +240,33 @@ impl Wire for ElectLeadersReplica {
         w.put(&self.is_running);
         w.put(&self.log_end_offset);
         w.put(&self.is_damaged);
-        w.no_tags();
+        w.tags(|tags| {
+            if self.gap_start_offset != 0 {
+                tags.put(0, &self.gap_start_offset);
+            }
+            if self.gap_end_offset != 0 {
+                tags.put(1, &self.gap_end_offset);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self {
+        let mut this = Self {
             broker_id: r.get()?,
             is_running: r.get()?,
             log_end_offset: r.get()?,
             is_damaged: r.get()?,
+            gap_start_offset: 0,
+            gap_end_offset: 0,
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            match tag {
+                0 => this.gap_start_offset = r.get()?,
+                1 => this.gap_end_offset = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 }

@@ -23,6 +23,9 @@ impl Wire for ListOffsetsRequest {
             w.put(&self.isolation_level);
         }
         w.put(&self.topics);
+        if v >= 10 {
+            w.put(&0);
+        }
         w.no_tags();
     }
 
@@ -32,6 +35,48 @@ impl Wire for ListOffsetsRequest {
             replica_id: r.get()?,
             isolation_level: r.get_if(v >= 2, 0)?,
             topics: r.get()?,
+        };
+        r.get_if(v >= 10, 0)?;
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// A [`ListOffsetsRequest`] with a timeout.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct ListOffsetsV10Request {
+    /// The broker id of the follower, or -1 for a consumer.
+    pub replica_id: i32,
+    /// 0 for `read_uncommitted`, 1 for `read_committed`. From version 2.
+    pub isolation_level: i8,
+    /// The requested topics.
+    pub topics: Vec<ListOffsetsTopic>,
+    /// How long the broker may wait for its object store, in milliseconds (KIP-1075). From version 10.
+    pub timeout_ms: i32,
+}
+
+impl Wire for ListOffsetsV10Request {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        w.put(&self.replica_id);
+        if v >= 2 {
+            w.put(&self.isolation_level);
+        }
+        w.put(&self.topics);
+        if v >= 10 {
+            w.put(&self.timeout_ms);
+        }
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            replica_id: r.get()?,
+            isolation_level: r.get_if(v >= 2, 0)?,
+            topics: r.get()?,
+            timeout_ms: r.get_if(v >= 10, 0)?,
         };
         r.no_tags()?;
         Ok(this)
@@ -71,7 +116,7 @@ pub struct ListOffsetsPartition {
     pub partition_index: i32,
     /// The leader epoch known to the client, or -1 to skip fencing (KIP-320). From version 4.
     pub current_leader_epoch: i32,
-    /// A timestamp in milliseconds, or -1 for latest, -2 for earliest, -3 for the maximum timestamp, -4 and -5 for tiered storage.
+    /// A timestamp in milliseconds, or -1 for latest, -2 for earliest, -3 for the maximum timestamp, -4 to -6 for tiered storage.
     pub timestamp: i64,
 }
 
