@@ -38,6 +38,11 @@ pub struct Client {
 impl Client {
     /// Creates a client. The `response` timeout applies separately to the headers and to the body.
     pub fn new(proxies: Proxies, tls: &Tls, connect: Duration, response: Duration) -> Self {
+        Self::for_threads(3, proxies, tls, connect, response)
+    }
+
+    /// Like [`Self::new`], but keeps a connection to one server open for each of so many threads.
+    pub fn for_threads(threads: usize, proxies: Proxies, tls: &Tls, connect: Duration, response: Duration) -> Self {
         let config = |proxy: Option<Proxy>| {
             #[allow(deprecated, reason = "the alternative is aws-lc, which is slow to build")]
             let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -47,6 +52,8 @@ impl Client {
                 .tls_config(public.unversioned_rustls_crypto_provider(provider).build())
                 .http_status_as_error(false)
                 .max_redirects(0)
+                .max_idle_connections(threads.max(10))
+                .max_idle_connections_per_host(threads)
                 .timeout_connect(Some(connect))
                 .timeout_send_body(Some(SEND_BODY_TIMEOUT))
                 .timeout_recv_response(Some(response))

@@ -1,24 +1,11 @@
 //! Turns text from records and settings into parts of object names.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+pub(crate) use tidelog_store::transport::{escape, url_path};
 
 /// The limit of S3, GCS and Azure on a name.
 const NAME_BYTES_MAX: usize = 1024;
 /// The limit of HDFS and of local file systems on the text between two slashes.
 const SEGMENT_BYTES_MAX: usize = 255;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-
-/// Percent-encodes text, so that it stays one segment of a name. Hive, Spark and Arrow decode such partition values.
-pub(crate) fn escape(text: &str) -> String {
-    let escaped = utf8_percent_encode(text, ESCAPED).to_string();
-    // This covers `.` and `..`, and Azure drops a dot at the end of a segment.
-    escaped.strip_suffix('.').map_or_else(|| escaped.clone(), |rest| format!("{rest}%2E"))
-}
-
-/// Encodes a name as the absolute path of a URL.
-pub(crate) fn url_path(name: &str) -> String {
-    name.split('/').flat_map(|segment| ["/".to_owned(), escape(segment)]).collect()
-}
 
 /// Appends a relative name to a directory, which may be empty.
 pub(crate) fn join(directory: &str, name: &str) -> String {

@@ -9,12 +9,11 @@ use object_store::client::HttpService as _;
 use tidelog_connectors_common::settings::{Reader, password, string};
 use tidelog_http::http::Request;
 use tidelog_sdk::Key;
+use tidelog_store::transport::{Transport, xml_text};
 use tokio::sync::Mutex;
 
 use super::network::parse_url;
 use super::url_name;
-use crate::store::transport::Transport;
-use crate::store::xml_text;
 
 const ARN: &str = "s3.credentials.provider.sts.role.arn";
 const SESSION: &str = "s3.credentials.provider.sts.role.session.name";

@@ -1,14 +1,15 @@
 //! Azure Blob Storage.
 
 use object_store::azure::{AzureAccessKey, AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::client::HttpClient;
 use tidelog_connectors_common::settings::{Compatibility, Reader, password, string};
 use tidelog_sdk::{Error, Key, Result};
+use tidelog_store::azure_delete::AzureDelete;
 use url::Url;
 
 use super::network::{self, Network};
 use super::{Service, url_name};
 use crate::store::Store;
-use crate::store::azure_delete::AzureDelete;
 use crate::store::cloud::Cloud;
 
 pub(crate) struct Azure {
@@ -84,11 +85,11 @@ impl Service for Azure {
             .with_retry(network::retries())
             .build()
             .map_err(Error::config)?;
-        let (credentials, container_url) = (client.credentials().clone(), format!("{endpoint}/{container}"));
+        let delete = AzureDelete::new(HttpClient::new(transport), &client, account, format!("{endpoint}/{container}"));
         let mut store = Cloud::new(client)?;
         // Copy Blob is asynchronous, so readers could see an empty blob, which stays if the copy fails.
         store.can_copy = false;
-        store.azure_delete = Some(AzureDelete { transport, credentials, account, container_url });
+        store.azure_delete = Some(delete);
         Ok(Box::new(store))
     }
 }

@@ -4,13 +4,18 @@ use std::time::Duration;
 
 use object_store::RetryConfig;
 use tidelog_connectors_common::settings::{ConfigError, Reader, password, string};
+use tidelog_connectors_common::status;
 use tidelog_connectors_common::tls::{self, TlsSettings};
-use tidelog_http::Proxies;
+use tidelog_http::{Client, Proxies};
 use tidelog_sdk::{Key, Result};
+use tidelog_store::transport::Transport;
 use url::Url;
 
 use crate::names;
-use crate::store::transport::Transport;
+use crate::store::OBJECT_BYTES_MAX;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Network {
     tls: TlsSettings,
@@ -69,6 +74,9 @@ impl Network {
 
     pub(super) fn open(self, endpoint: Option<&Url>) -> Result<Transport> {
         let host = endpoint.and_then(Url::host_str).map(str::to_owned);
-        Ok(Transport::new(self.proxies.unwrap_or_else(Proxies::from_env), &tls::client(&self.tls)?.into(), host))
+        let proxies = self.proxies.unwrap_or_else(Proxies::from_env);
+        let client = Client::new(proxies, &tls::client(&self.tls)?.into(), CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
+        // One call of a connector may need thousands of requests.
+        Ok(Transport::new(client, host, OBJECT_BYTES_MAX, status::restart_call_timeout))
     }
 }

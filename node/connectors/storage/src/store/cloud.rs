@@ -4,10 +4,12 @@ use bytes::Bytes;
 use object_store::path::{Path, PathPart};
 use object_store::{Error as StoreError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
 use tidelog_sdk::{Error, Result};
+use tidelog_store::azure_delete::AzureDelete;
+use tidelog_store::listing;
+use tidelog_store::transport::xml_text;
 use tokio::runtime::Runtime;
 
-use super::azure_delete::AzureDelete;
-use super::{Entry, NewObject, Store, listing, xml_text};
+use super::{Entry, NewObject, Store};
 use crate::names;
 
 /// Errors with status 400 or 403 that can end without a change of the config.
@@ -129,7 +131,7 @@ impl Store for Cloud {
         let prefix = names::join(directory, "");
         let mut entries = Vec::new();
         for (path, object) in paths {
-            let name = listing::decode(path)?;
+            let name = listing::decode(path).map_err(Error::retriable)?;
             // Some tools create an empty object with the name of the directory itself.
             if name != prefix && name != directory {
                 let name = name.strip_suffix('/').unwrap_or(&name).rsplit('/').next().unwrap_or_default().to_owned();
@@ -149,7 +151,16 @@ impl Store for Cloud {
 
     fn delete(&self, name: &str) -> Result<()> {
         if let Some(delete) = &self.azure_delete {
-            return self.runtime.block_on(delete.send(name)).map_err(|it| it.context(format!("cannot delete {name}")));
+            let response = self.runtime.block_on(delete.send(name));
+            let response = response.map_err(|error| Error::retriable(format!("cannot delete {name}: {error}")))?;
+            let code = response.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok());
+            let status = response.status();
+            let message = format!("cannot delete {name} in {}: {status} {}", self.client, code.unwrap_or_default());
+            return match status.as_u16() {
+                202 | 404 => Ok(()),
+                408 | 429 | 500.. => Err(Error::retriable(message)),
+                _ => Err(Error::config(message)),
+            };
         }
         match self.runtime.block_on(self.client.delete(&path(name)?)) {
             Err(error) if !is_absent(&error) => Err(self.error("delete", name, &error)),

@@ -1,10 +1,7 @@
 //! The operations that the connectors need from a store.
 
-pub(crate) mod azure_delete;
 pub(crate) mod cloud;
 pub(crate) mod folder;
-mod listing;
-pub(crate) mod transport;
 pub(crate) mod webhdfs;
 
 use bytes::Bytes;
@@ -67,9 +64,4 @@ pub(crate) trait Store: Send + Sync {
     fn concurrency(&self) -> usize {
         8
     }
-}
-
-/// Returns the text of the first XML element with this name. Entities are not decoded.
-pub(crate) fn xml_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }

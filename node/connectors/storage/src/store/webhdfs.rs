@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use tidelog_http::http::{Method, Request, Response};
 use tidelog_sdk::{Error, ErrorClass, Json, Result};
+use tidelog_store::transport::Transport;
 
-use super::transport::Transport;
 use super::{Entry, NewObject, Store};
 use crate::names;
 

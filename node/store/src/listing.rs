@@ -9,32 +9,33 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use object_store::path::Path;
 use regex_lite::{Captures, Regex};
-use tidelog_sdk::{Error, Result};
 
-use super::xml_text;
-use crate::names;
+use crate::transport::{escape, xml_text};
 
 /// Returns whether the query of a request asks S3, GCS or Azure for a listing.
-pub(super) fn is_requested(query: &str) -> bool {
+pub(crate) fn is_requested(query: &str) -> bool {
     query.split('&').any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
 }
 
 /// Escapes the names in a page. Fails if the library would take it for the last page, although it is not.
-pub(super) fn encode(page: &[u8]) -> io::Result<Bytes> {
+pub(crate) fn encode(page: &[u8]) -> io::Result<Bytes> {
     static NAME: LazyLock<Regex> = LazyLock::new(|| Regex::new("<(Key|Prefix|Name)>([^<]+)").expect("a valid pattern"));
     let page = str::from_utf8(page).map_err(io::Error::other)?;
+    if !page.contains("<ListBucket") && !page.contains("<EnumerationResults") {
+        return Err(io::Error::other("the response is not a listing"));
+    }
     let has_token = xml_text(page, "NextContinuationToken").is_some_and(|token| !token.is_empty());
     if xml_text(page, "IsTruncated") == Some("true") && !has_token {
         return Err(io::Error::other(
             "the listing is incomplete and names no next page: use a server with ListObjectsV2",
         ));
     }
-    let escape = |found: &Captures<'_>| format!("<{}>{}", &found[1], names::escape(&found[2]));
-    Ok(NAME.replace_all(page, escape).into_owned().into())
+    let escaped = |found: &Captures<'_>| format!("<{}>{}", &found[1], escape(&found[2]));
+    Ok(NAME.replace_all(page, escaped).into_owned().into())
 }
 
 /// Returns the name that the store has listed.
-pub(super) fn decode(listed: &Path) -> Result<String> {
+pub fn decode(listed: &Path) -> io::Result<String> {
     let xml = percent_encoding::percent_decode_str(listed.as_ref()).decode_utf8_lossy();
-    Ok(quick_xml::escape::unescape(&xml).map_err(Error::retriable)?.into_owned())
+    Ok(quick_xml::escape::unescape(&xml).map_err(io::Error::other)?.into_owned())
 }

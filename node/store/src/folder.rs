@@ -1,0 +1,197 @@
+//! A store in a folder. An object is a file, which is complete and synced before it gets its name.
+
+use std::fs::{self, DirBuilder, File};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::{Backend, Error, OBJECT_BYTES_MAX, Page};
+
+/// The directory in the root for the files that are being written.
+const INCOMPLETE: &str = ".incomplete";
+/// The age at which such a file must be the remainder of a crash.
+const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(60 * 60);
+const PAGE_OBJECTS_MIN: usize = 1000;
+/// Each page reads and sorts whole directories. It grows with them, so that a listing does so only this often for each
+/// object in their entries.
+const PAGES_PER_DIRECTORY: usize = 8;
+/// How often a put creates its directories again, after a deletion has removed them for being empty.
+const RENAME_ATTEMPTS: usize = 100;
+
+pub(crate) struct Folder {
+    root: PathBuf,
+    must_create_root: AtomicBool,
+}
+
+/// A page that is being filled.
+struct Walk<'a> {
+    after: &'a str,
+    objects: Vec<(String, u64)>,
+    objects_max: usize,
+}
+
+impl Folder {
+    pub(crate) fn new(root: PathBuf, creates_root: bool) -> Self {
+        Self { root, must_create_root: creates_root.into() }
+    }
+
+    /// Runs an operation. Its result counts only if the root still exists, since a missing mount is not an empty store.
+    fn run<T>(&self, action: &str, operation: impl FnOnce() -> io::Result<T>) -> Result<T, Error> {
+        let failed = |action: &str, error: io::Error| {
+            let root = self.root.display();
+            Error::Failed(format!("cannot {action} the folder {root}: {error}; check the folder and its mount"))
+        };
+        self.create_root().map_err(|error| failed("create", error))?;
+        let result = operation();
+        fs::metadata(&self.root).map_err(|error| failed("find", error))?;
+        result.map_err(|error| failed(action, error))
+    }
+
+    fn create_root(&self) -> io::Result<()> {
+        if self.must_create_root.load(Ordering::Relaxed) {
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
+            for parent in self.root.ancestors().skip(1) {
+                // One that this user cannot open was not created here.
+                let _ = sync_directory(parent);
+            }
+            self.must_create_root.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Creates the directories of a name. Unlike `create_dir_all`, this never creates the root.
+    fn create_directories(&self, name: &str) -> io::Result<()> {
+        directories(name).try_for_each(|directory| match fs::create_dir(self.root.join(directory)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            result => result,
+        })
+    }
+
+    fn write(&self, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.create_directories(temporary)?;
+        self.remove_abandoned_files();
+        let temporary = self.root.join(temporary);
+        File::create_new(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))?;
+        let rename = || self.create_directories(name).and_then(|()| fs::rename(&temporary, self.root.join(name)));
+        for _ in 1..RENAME_ATTEMPTS {
+            if if_found(rename())?.is_some() {
+                // A process that was killed may have created any of these entries without syncing it.
+                return directories(name).chain([""]).try_for_each(|it| sync_directory(&self.root.join(it)));
+            }
+        }
+        Err(ErrorKind::NotFound.into())
+    }
+
+    fn remove_abandoned_files(&self) {
+        for entry in fs::read_dir(self.root.join(INCOMPLETE)).into_iter().flatten().flatten() {
+            let age = entry.metadata().and_then(|it| it.modified()).ok().and_then(|time| time.elapsed().ok());
+            if age.is_some_and(|age| age > INCOMPLETE_AGE_MAX) {
+                // Another thread or broker may be faster.
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+
+    /// Returns the sorted names of the files and directories below `prefix`. Those of directories end with a slash.
+    fn entries(&self, prefix: &str) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in if_found(fs::read_dir(self.root.join(prefix)))?.into_iter().flatten() {
+            let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            match if_found(entry.file_type())? {
+                Some(kind) if kind.is_file() => names.push(name),
+                Some(kind) if kind.is_dir() && (!prefix.is_empty() || name != INCOMPLETE) => names.push(name + "/"),
+                _ => {}
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn walk(&self, prefix: &str, walk: &mut Walk<'_>) -> io::Result<()> {
+        let entries = self.entries(prefix)?;
+        walk.objects_max = walk.objects_max.max(entries.len() / PAGES_PER_DIRECTORY);
+        for entry in entries {
+            let name = format!("{prefix}{entry}");
+            let is_new = name.as_str() > walk.after;
+            if walk.objects.len() >= walk.objects_max {
+                break;
+            } else if name.ends_with('/') {
+                if is_new || walk.after.starts_with(&name) {
+                    self.walk(&name, walk)?;
+                }
+            } else if is_new && let Some(metadata) = if_found(fs::metadata(self.root.join(&name)))? {
+                walk.objects.push((name, metadata.len()));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Backend for Folder {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        let temporary = format!("{INCOMPLETE}/{:016x}", RandomState::new().hash_one(name));
+        self.run("write to", || {
+            self.write(&temporary, name, &bytes).inspect_err(|_| drop(fs::remove_file(self.root.join(&temporary))))
+        })
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        let read = || {
+            let mut file = File::open(self.root.join(name))?;
+            let range = range.unwrap_or(0..file.metadata()?.len());
+            let len = range.end.saturating_sub(range.start);
+            if len > OBJECT_BYTES_MAX {
+                return Err(ErrorKind::FileTooLarge.into());
+            }
+            let mut content = Vec::with_capacity(len as usize);
+            file.seek(SeekFrom::Start(range.start))?;
+            file.take(len).read_to_end(&mut content)?;
+            Ok(content.into())
+        };
+        self.run("read from", || if_found(read()))?.ok_or(Error::Missing)
+    }
+
+    fn list(&self, prefix: &str, page: Option<&str>) -> Result<Page, Error> {
+        let mut walk = Walk { after: page.unwrap_or_default(), objects: Vec::new(), objects_max: PAGE_OBJECTS_MIN };
+        self.run("list", || self.walk(prefix, &mut walk))?;
+        let next = walk.objects.get(walk.objects_max - 1).map(|(name, _)| name.clone());
+        Ok(Page { objects: walk.objects, next })
+    }
+
+    fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let entries = self.run("list", || self.entries(prefix))?;
+        Ok(entries.iter().filter_map(|name| Some(name.strip_suffix('/')?.to_owned())).collect())
+    }
+
+    fn delete(&self, name: &str) -> Result<(), Error> {
+        self.run("delete from", || {
+            if_found(fs::remove_file(self.root.join(name)))?;
+            // Stops at the first directory that is not empty.
+            let _ = directories(name).rev().try_for_each(|it| if_found(fs::remove_dir(self.root.join(it))).map(drop));
+            Ok(())
+        })
+    }
+}
+
+/// Returns the directories of a name, the outermost first.
+fn directories(name: &str) -> impl DoubleEndedIterator<Item = &str> {
+    name.match_indices('/').map(|(end, _)| &name[..end])
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,165 @@
+//! The object stores of tiered storage: S3, GCS, Azure and folders.
+//!
+//! Every call of a [`Store`] blocks, and makes one attempt. A call that has failed may still take effect. The hidden
+//! modules are shared with tidelog's connectors, and are not stable.
+
+#[doc(hidden)]
+pub mod azure_delete;
+#[doc(hidden)]
+pub mod listing;
+#[doc(hidden)]
+pub mod transport;
+
+mod aws;
+mod client;
+mod cloud;
+mod config;
+mod failure;
+mod folder;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use cloud::Cloud;
+use config::Location;
+pub use config::StoreConfig;
+use folder::Folder;
+
+/// The most calls that should run at a time. Each needs one file descriptor.
+pub const CALLS_MAX: usize = 25;
+/// The largest object that is read.
+const OBJECT_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The reason why a call failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The store exists, and reports that the object does not.
+    #[error("the object does not exist")]
+    Missing,
+    /// Any other failure, described for operators and without secrets.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// One page of a listing.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Page {
+    /// The whole name and the size of each object, in the order of the names. There may be none before the last page.
+    pub objects: Vec<(String, u64)>,
+    /// The token of the next page, unless this is the last. It stays valid when the listed objects are deleted.
+    pub next: Option<String>,
+}
+
+/// A kind of store. Names include the key prefix.
+trait Backend: Send + Sync {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error>;
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error>;
+    fn list(&self, prefix: &str, page: Option<&str>) -> Result<Page, Error>;
+    fn folders(&self, prefix: &str) -> Result<Vec<String>, Error>;
+    /// May return [`Error::Missing`].
+    fn delete(&self, name: &str) -> Result<(), Error>;
+}
+
+/// An object store. Names are relative to its key prefix, and `/` separates their parts.
+pub struct Store {
+    backend: Box<dyn Backend>,
+    key_prefix: String,
+}
+
+impl Store {
+    /// Returns the store, without reading a file or using the network. Mistakes show up in the calls.
+    pub fn open(config: &StoreConfig) -> Self {
+        Self::new(config, false)
+    }
+
+    /// Like [`Self::open`], but the first call creates a missing folder. One that disappears later is an error.
+    pub fn open_or_create(config: &StoreConfig) -> Self {
+        Self::new(config, true)
+    }
+
+    fn new(config: &StoreConfig, creates_folder: bool) -> Self {
+        let backend: Box<dyn Backend> = match &config.location {
+            Location::Folder(root) => Box::new(Folder::new(root.clone(), creates_folder)),
+            Location::Bucket(bucket) => Box::new(Cloud::new(bucket.clone())),
+        };
+        Self { backend, key_prefix: config.key_prefix.clone() }
+    }
+
+    /// Stores an object durably and atomically, in place of any object with its name.
+    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        self.backend.put(&self.whole_name(name)?, bytes)
+    }
+
+    /// Reads an object of up to 256 MiB, or a range that lies within it. Only this call returns [`Error::Missing`].
+    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        let expected = range.as_ref().map(|range| range.end.saturating_sub(range.start));
+        let bytes = self.backend.get(&self.whole_name(name)?, range)?;
+        match expected {
+            Some(expected) if expected != bytes.len() as u64 => {
+                Err(Error::Failed(format!("the store returned {} bytes for a range of {expected}", bytes.len())))
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    /// Lists the objects below a prefix, at any depth. The prefix is empty or ends with `/`.
+    pub fn list(&self, prefix: &str, page: Option<&str>) -> Result<Page, Error> {
+        let prefix = self.whole_prefix(prefix)?;
+        let mut page = self.backend.list(&prefix, page)?;
+        page.objects.retain(|(name, _)| name.starts_with(&prefix));
+        page.objects.iter_mut().for_each(|(name, _)| name.replace_range(..self.key_prefix.len(), ""));
+        Ok(page)
+    }
+
+    /// Returns the sorted names of the folders directly below a prefix, without slashes.
+    pub fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let mut names = self.backend.folders(&self.whole_prefix(prefix)?)?;
+        names.retain(|name| is_valid_name(name));
+        names.sort_unstable();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Deletes an object, if it exists.
+    pub fn delete(&self, name: &str) -> Result<(), Error> {
+        match self.backend.delete(&self.whole_name(name)?) {
+            Err(Error::Missing) => Ok(()),
+            result => result,
+        }
+    }
+
+    fn whole_name(&self, name: &str) -> Result<String, Error> {
+        if !is_valid_name(name) {
+            return Err(Error::Failed(format!("{name:?} is not a valid name for an object")));
+        }
+        Ok(format!("{}{name}", self.key_prefix))
+    }
+
+    fn whole_prefix(&self, prefix: &str) -> Result<String, Error> {
+        if prefix.is_empty() {
+            return Ok(self.key_prefix.clone());
+        }
+        Ok(self.whole_name(prefix.strip_suffix('/').unwrap_or(prefix))? + "/")
+    }
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Store").finish_non_exhaustive()
+    }
+}
+
+/// Whether every store accepts the name, and it stays below the key prefix.
+fn is_valid_name(name: &str) -> bool {
+    !name.contains(char::is_control) && name.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+/// Returns an environment variable without surrounding white space, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
+}
