@@ -49,6 +49,7 @@ impl Machine for Reluctant {
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }
+            | Input::StoreDone { .. }
             | Input::Computed { .. } => {}
         }
         if self.asked_to_end && self.answered >= 2 {

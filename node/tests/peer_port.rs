@@ -81,6 +81,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::DiskSpace(_)
         | Input::Identified { .. }
         | Input::Discovered { .. }
+        | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     };
     let address = other.0.local_addr().expect("a port");

@@ -208,10 +208,11 @@ impl NodeArgs {
             errors.ok(settings.check_forms_one_cluster(&options));
         }
         let network = settings.network_options(&mut options, &mut errors);
-        let (Some(broker), Some(mut network), true) = (broker, network, errors.is_empty()) else {
+        let (Some(mut broker), Some(mut network), true) = (broker, network, errors.is_empty()) else {
             kafka_settings::add_misspelled(&unused, &mut errors);
             return Err(errors.into());
         };
+        settings.apply_store(&options, &mut broker, &mut network, &mut unused)?;
         settings.warn_of_missing_replicas(&options, &network.peers);
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));

@@ -50,12 +50,23 @@ impl FdBudget {
         Self::WANTED + rest_shares * REST_CONNECTIONS_MAX
     }
 
+    /// Like [`Self::of`], after setting aside `store` descriptors for the object store.
+    pub(crate) fn beside_store(allowed: u64, rest_shares: usize, store: usize) -> Result<Self, StartError> {
+        match Self::of(allowed.saturating_sub(store as u64), rest_shares) {
+            Ok(budget) => Ok(Self { allowed: budget.allowed + store, wanted: budget.wanted + store, ..budget }),
+            Err(StartError::FewFiles { needed, .. }) => {
+                Err(StartError::FewFiles { allowed, needed: needed + store as u64 })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Divides a limit of `allowed` file descriptors. This leaves `rest_shares` shares unused, for REST APIs.
     ///
     /// # Errors
     ///
     /// [`StartError::FewFiles`] if the limit is too low to run a node.
-    pub(crate) fn of(allowed: u64, rest_shares: usize) -> Result<Self, StartError> {
+    fn of(allowed: u64, rest_shares: usize) -> Result<Self, StartError> {
         let needed = if rest_shares > REST_SHARES_MAX_AT_LOW_LIMIT { 2 * FILES_NEEDED } else { FILES_NEEDED } as u64;
         if allowed < needed {
             return Err(StartError::FewFiles { allowed, needed });

@@ -53,6 +53,8 @@ mod services;
 #[cfg(madsim)]
 pub mod simulated;
 #[cfg(not(madsim))]
+mod store;
+#[cfg(not(madsim))]
 mod thread;
 
 #[cfg(madsim)]

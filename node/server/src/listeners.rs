@@ -19,6 +19,9 @@ pub struct NetworkOptions {
     pub peers: PeerSettings,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,
+    /// The object store of a broker that has one. The default is the folder `remote` in the data directory.
+    #[cfg(not(madsim))]
+    pub(crate) store: Option<tidelog_store::StoreConfig>,
 }
 
 impl NetworkOptions {

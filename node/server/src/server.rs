@@ -21,6 +21,7 @@ use tidelog_service::http::Handler;
 use tidelog_service::metrics::Exporter;
 use tidelog_service::net::raise_file_limit;
 use tidelog_service::{info, warn};
+use tidelog_store::{Store, StoreConfig};
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -48,6 +49,7 @@ use crate::options::{Options, resolve};
 use crate::peer;
 use crate::peer_settings::{Contacts, PeerSettings};
 use crate::services::ServiceHost;
+use crate::store::{self, StoreThreads};
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;
 use crate::tls::ServerTls;
@@ -205,7 +207,10 @@ fn start_machine<M: Machine>(
     access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let fd_budget = FdBudget::of(raise_file_limit(FdBudget::wanted(network.rest_shares)) as u64, network.rest_shares)?;
+    let has_store = broker.store.is_some();
+    let store_files = if has_store { tidelog_store::CALLS_MAX } else { 0 };
+    let allowed = raise_file_limit(FdBudget::wanted(network.rest_shares) + store_files);
+    let fd_budget = FdBudget::beside_store(allowed as u64, network.rest_shares, store_files)?;
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     broker.listeners = endpoints(&listeners);
     network.peers.configure(options, &contacts, &mut broker.membership);
@@ -238,6 +243,11 @@ fn start_machine<M: Machine>(
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
+    store::set_in_use(directory.path(), has_store);
+    if has_store {
+        let threads = start_store(network.store, &directory, &inbox).map_err(thread_error)?;
+        driver.set_store(move |op, command| threads.submit(op, command));
+    }
     let audit = access.audit.as_ref().map(|file| Arc::clone(&file.queue));
     driver.set_security(Arc::clone(&access.users), audit.clone());
     if let Some(mut recorder) = recorder {
@@ -277,6 +287,12 @@ fn start_machine<M: Machine>(
         directory,
         worker,
     })
+}
+
+fn start_store(config: Option<StoreConfig>, directory: &DataDir, inbox: &Inbox) -> io::Result<StoreThreads> {
+    let config = config.unwrap_or_else(|| StoreConfig::folder(directory.path().join("remote")));
+    info!("tiered storage uses {config}");
+    StoreThreads::start(Store::open_or_create(&config), inbox, store::DEADLINE)
 }
 
 impl Server {

@@ -142,6 +142,7 @@ impl Seen {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Computed { .. }
+            | Input::StoreDone { .. }
             | Input::Stop => {}
         }
     }
@@ -162,6 +163,7 @@ impl Seen {
                 | Effect::Send { .. }
                 | Effect::Disk { .. }
                 | Effect::Compute { .. }
+                | Effect::Store { .. }
                 | Effect::WakeAt(_)
                 | Effect::Halt(_) => {}
             }

@@ -56,7 +56,8 @@ fn broker_settings_page_is_current() {
     page.block("## Ignored settings");
     page.block(
         "Every other key, such as `num.network.threads`, is ignored. The broker logs the ignored keys at startup, at \
-         level info. A key that Kafka does not have either gets a warning, with the nearest known key.",
+         level info. A key that Kafka does not have either gets a warning, with the nearest known key. The \
+         [settings of an object store](../operate/tiered-storage.md#choose-a-store) are stricter.",
     );
     page.check("broker-settings.md");
 }

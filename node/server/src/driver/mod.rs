@@ -20,8 +20,9 @@ use tidelog_core::broker::{Broker, MetricsScan, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_core::kafka::{Response, ResponseBody};
+use tidelog_core::store::StoreCommand;
 use tidelog_core::time::{self, Instant, Now};
 use tidelog_service::debug;
 use tokio::sync::oneshot;
@@ -143,6 +144,7 @@ pub(crate) struct Driver<M> {
     peers: Peers,
     disk: Disk,
     compute: Compute,
+    store: Box<dyn Fn(OpId, StoreCommand) + Send>,
     recorder: Option<Recorder>,
     users: Arc<UserTable>,
     event_log: EventLog,
@@ -186,6 +188,7 @@ impl<M: Machine> Driver<M> {
             peers,
             disk,
             compute,
+            store: Box::new(|_, _| debug!("dropping a command, because the node has no object store")),
             recorder: None,
             users: Arc::default(),
             event_log: EventLog::new(node),
@@ -203,6 +206,11 @@ impl<M: Machine> Driver<M> {
     pub(crate) fn set_security(&mut self, users: Arc<UserTable>, audit: Option<Arc<AuditQueue>>) {
         self.users = users;
         self.event_log.audit = audit;
+    }
+
+    /// Sets the function that queues the commands for the object store.
+    pub(crate) fn set_store(&mut self, submit: impl Fn(OpId, StoreCommand) + Send + 'static) {
+        self.store = Box::new(submit);
     }
 
     /// Records every step. Must be called before [`Self::start`].
@@ -372,6 +380,7 @@ impl<M: Machine> Driver<M> {
                 Effect::Peers(table) => self.peers.set_table(*table),
                 Effect::Disk { op, command } => self.disk.submit(op, command),
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
+                Effect::Store { op, command } => (self.store)(op, command),
                 Effect::Credentials(stored) => self.users.set_stored(stored),
                 Effect::WakeAt(deadline) => self.alarm = Some(deadline),
                 Effect::Halt(reason) => halt = Some(reason),

@@ -16,6 +16,8 @@ mod security_keys;
 #[doc(hidden)]
 pub mod security_table;
 mod startup;
+#[cfg(not(madsim))]
+mod store;
 #[doc(hidden)]
 pub mod table;
 mod values;
@@ -111,7 +113,7 @@ impl KafkaSettings {
             (_, Some((name, protocol))) => format!("listener {name} uses {}", protocol.name),
             _ if clients.len() > 1 => format!("found {} client listeners", clients.len()),
             _ => {
-                parsed.unused.extend(self.0.keys().filter(|key| is_documented(key)).cloned());
+                parsed.unused.extend(self.0.keys().filter(|key| is_documented(key) || is_for_store(key)).cloned());
                 parsed.unused.sort();
                 return Ok(parsed);
             }
@@ -218,6 +220,11 @@ fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     // A topic config has another name as a broker setting.
     let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
     broker_name.or_else(|| nearest(key, known)).or_else(|| nearest(key, &["zookeeper.connect"]).filter(|it| *it != key))
+}
+
+/// Whether the key is one of the supported settings of tiered storage, which only `tidelog node` applies.
+fn is_for_store(key: &str) -> bool {
+    setting(key).is_some() && (key.starts_with("remote.") || key == table::REMOTE_CACHE_BYTES)
 }
 
 fn setting(key: &str) -> Option<&'static Setting> {

@@ -60,7 +60,7 @@ impl KafkaSettings {
         }
         let mut peers = errors.ok_at("process.roles", self.peer_settings(options))?;
         let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options, &mut peers))?;
-        Some(NetworkOptions { listeners, access, rest_shares: 0, peers, peer_tls, admin_tls })
+        Some(NetworkOptions { listeners, access, peers, peer_tls, admin_tls, ..NetworkOptions::default() })
     }
 
     fn listener_options(&self, listener: &Listener, errors: &mut ConfigErrors) -> ListenerOptions {

@@ -43,6 +43,10 @@ pub enum Parser {
 }
 
 pub(super) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
+pub(super) const REMOTE_ENABLE: &str = "remote.log.storage.system.enable";
+pub(super) const REMOTE_CACHE_BYTES: &str = "tidelog.remote.cache.bytes";
+pub(super) const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
+pub(super) const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 
 pub const SETTINGS: &[Setting] = &[
     Setting {
@@ -203,6 +207,36 @@ pub const SETTINGS: &[Setting] = &[
             max: INT_MAX,
             set: |options, n| options.scrub_bytes_per_second = Some(n as u64),
         },
+    },
+    Setting {
+        name: REMOTE_ENABLE,
+        default: Literal("false"),
+        doc: "Whether this broker has an object store for [tiered storage](../operate/tiered-storage.md).",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "remote.log.storage.manager.impl.prefix",
+        default: Literal("rsm.config."),
+        doc: "The start of the names of the [store's settings](../operate/tiered-storage.md#choose-a-store).",
+        parser: Parser::None,
+    },
+    Setting {
+        name: COPY_RATE,
+        default: Described("no limit"),
+        doc: "The most bytes per second that this broker uploads to the store. Can be changed at runtime.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: FETCH_RATE,
+        default: Described("no limit"),
+        doc: "The most bytes per second that this broker downloads from the store. Can be changed at runtime.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: REMOTE_CACHE_BYTES,
+        default: Literal("268435456"),
+        doc: "The memory for data that was downloaded from the store. At least 1048576. Kafka has no such setting.",
+        parser: Parser::None,
     },
     Setting {
         name: "auto.create.topics.enable",

@@ -10,6 +10,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge, Histogram};
 use tidelog_core::broker::{Metrics, TopicMetrics};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_core::store::StoreHealth;
 use tidelog_service::metrics::{Metric, Sample, Value, encode_metric, number};
 
 use super::counters::{ApiCounters, Counters};
@@ -74,6 +75,7 @@ pub const METRICS: &[(&str, &[Metric<Source>])] = &[
     ("Connections", CONNECTIONS),
     ("Replication", REPLICATION),
     ("Storage", STORAGE),
+    ("Tiered storage", TIERED_STORAGE),
     ("Consumer groups", GROUPS),
     ("Share groups", SHARE_GROUPS),
     ("Transactions", TRANSACTIONS),
@@ -408,6 +410,82 @@ const STORAGE: &[Metric<Source>] = &[
         Gauge,
         "Replicas on this broker that are being compacted or are waiting for their turn.",
         Source::Broker(|it| it.compaction_backlog_partitions),
+    ),
+];
+
+const TIERED_STORAGE: &[Metric<Source>] = &[
+    metric(
+        "tidelog_remote_store_failing",
+        Gauge,
+        "1 if this broker has an object store, but cannot read the cluster's marker in it. The broker then neither \
+         uploads nor deletes.",
+        Source::Broker(|it| {
+            matches!(it.store.status.health, StoreHealth::Unreachable | StoreHealth::MarkerMissing).into()
+        }),
+    ),
+    metric(
+        "tidelog_remote_requests_total",
+        Counter,
+        "Requests to the object store. The type label is put, get, list or delete.",
+        Source::BrokerSeries(|Metrics { store, .. }| {
+            let counts = [("put", store.puts), ("get", store.gets), ("list", store.lists), ("delete", store.deletes)];
+            counts.into_iter().map(|(kind, count)| number([kind.into()], count)).collect()
+        }),
+    )
+    .by(&["type"]),
+    metric(
+        "tidelog_remote_errors_total",
+        Counter,
+        "Requests to the object store that failed or returned damaged data.",
+        Source::Broker(|it| it.store.errors),
+    ),
+    metric(
+        "tidelog_remote_uploaded_bytes_total",
+        Counter,
+        "Bytes in the requests to store an object.",
+        Source::Broker(|it| it.store.uploaded_bytes),
+    ),
+    metric(
+        "tidelog_remote_downloaded_bytes_total",
+        Counter,
+        "Bytes of records and indexes that were requested from the object store.",
+        Source::Broker(|it| it.store.downloaded_bytes),
+    ),
+    metric(
+        "tidelog_remote_cache_bytes",
+        Gauge,
+        "Size of the downloaded data that is kept in memory.",
+        Source::Broker(|it| it.store.cache_bytes),
+    ),
+    metric(
+        "tidelog_remote_size_bytes",
+        Gauge,
+        "Size of the remote segments of the partitions that this broker leads.",
+        Source::Broker(|it| it.store.remote_bytes),
+    ),
+    metric(
+        "tidelog_topic_remote_size_bytes",
+        Gauge,
+        "Size of a topic's remote segments in the partitions that this broker leads.",
+        Source::Topic(|it| it.remote_bytes),
+    ),
+    metric(
+        "tidelog_remote_segments",
+        Gauge,
+        "Remote segments of the partitions that this broker leads.",
+        Source::Broker(|it| it.store.remote_segments),
+    ),
+    metric(
+        "tidelog_remote_pending_bytes",
+        Gauge,
+        "Size of the sealed segments that await their upload in the partitions that this broker leads.",
+        Source::Broker(|it| it.store.pending_bytes),
+    ),
+    metric(
+        "tidelog_remote_pending_age_seconds",
+        Gauge,
+        "Time since the last append to the oldest of those segments, or 0 if there is none.",
+        Source::Broker(|it| it.store.pending_age.as_millis() / 1_000),
     ),
 ];
 

@@ -10,6 +10,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::membership::{MembershipSettings, NodeRole, PeerAddress};
 use tidelog_core::mutants::Mutants;
 use tidelog_core::security::Endpoint;
+use tidelog_core::store::StoreSettings;
 use tidelog_core::time::Duration;
 
 use super::bytes::{Malformed, Reader, put_bytes};
@@ -38,12 +39,12 @@ pub(super) fn put(out: &mut Vec<u8>, config: &Config, options: &Options, boot: &
     put_later_options(out, options);
 }
 
-fn put_optional(out: &mut Vec<u8>, text: Option<&str>) {
+pub(super) fn put_optional(out: &mut Vec<u8>, text: Option<&str>) {
     out.put_u8(text.is_some().into());
     put_bytes(out, text.unwrap_or_default().as_bytes());
 }
 
-fn take_optional(r: &mut Reader) -> Result<Option<String>, Malformed> {
+pub(super) fn take_optional(r: &mut Reader) -> Result<Option<String>, Malformed> {
     Ok(r.bool()?.then_some(r.string()?))
 }
 
@@ -103,7 +104,8 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
         options.membership == MembershipSettings::default() && options.follower_fetching && options.balancer.is_none();
     let has_tuning = options.bulk_busy_batch_bytes_min.is_some()
         || options.defers_commit_notices
-        || options.scrub_bytes_per_second.is_some();
+        || options.scrub_bytes_per_second.is_some()
+        || options.store.is_some();
     let has_group_settings = options.groups != GroupProtocolSettings::default() || has_tuning;
     if !has_defaults || has_group_settings {
         out.put_u64_le(options.bulk_batch_bytes_min.unwrap_or(0));
@@ -116,7 +118,10 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
             out.put_u64_le(options.bulk_busy_batch_bytes_min.unwrap_or(0));
             out.put_u8(options.defers_commit_notices.into());
         }
-        if let Some(rate) = options.scrub_bytes_per_second {
+        if let Some(store) = &options.store {
+            put_number(out, options.scrub_bytes_per_second);
+            put_store(out, store);
+        } else if let Some(rate) = options.scrub_bytes_per_second {
             out.put_u64_le(rate);
         }
     } else if let Some(bytes) = options.bulk_batch_bytes_min {
@@ -185,8 +190,45 @@ fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malfo
         options.bulk_busy_batch_bytes_min = r.bool()?.then_some(r.u64()?);
         options.defers_commit_notices = r.bool()?;
     }
-    options.scrub_bytes_per_second = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
+    if r.0.len() > size_of::<u64>() {
+        options.scrub_bytes_per_second = take_number(r)?;
+        options.store = Some(take_store(r)?);
+    } else if !r.0.is_empty() {
+        options.scrub_bytes_per_second = Some(r.u64()?);
+    }
     Ok(())
+}
+
+fn put_number(out: &mut Vec<u8>, number: Option<u64>) {
+    out.put_u8(number.is_some().into());
+    out.put_u64_le(number.unwrap_or(0));
+}
+
+fn take_number(r: &mut Reader) -> Result<Option<u64>, Malformed> {
+    Ok(r.bool()?.then_some(r.u64()?))
+}
+
+fn put_store(out: &mut Vec<u8>, store: &StoreSettings) {
+    put_number(out, store.copy_bytes_per_second);
+    put_number(out, store.fetch_bytes_per_second);
+    out.put_u32_le(store.block_bytes);
+    out.put_u32_le(store.chunk_blocks);
+    for number in [store.cache_bytes, store.review_every.0, store.sweep_every.0, store.purge_delay.0] {
+        out.put_u64_le(number);
+    }
+}
+
+fn take_store(r: &mut Reader) -> Result<StoreSettings, Malformed> {
+    let mut store = StoreSettings::default();
+    store.copy_bytes_per_second = take_number(r)?;
+    store.fetch_bytes_per_second = take_number(r)?;
+    store.block_bytes = r.u32()?;
+    store.chunk_blocks = r.u32()?;
+    store.cache_bytes = r.u64()?;
+    store.review_every = Duration(r.u64()?);
+    store.sweep_every = Duration(r.u64()?);
+    store.purge_delay = Duration(r.u64()?);
+    Ok(store)
 }
 
 fn put_settings(out: &mut Vec<u8>, settings: &Settings) {
@@ -371,8 +413,13 @@ mod tests {
 
     #[test]
     fn membership_and_group_settings_round_trip() {
-        for bulk_batch_bytes_min in [None, Some(5)] {
+        let mut store = StoreSettings::default();
+        store.fetch_bytes_per_second = Some(9);
+        for (bulk_batch_bytes_min, store) in
+            [(None, None), (Some(5), None), (None, Some(store)), (Some(5), Some(store))]
+        {
             let mut options = Options::default();
+            options.store = store;
             options.bulk_batch_bytes_min = bulk_batch_bytes_min;
             options.bulk_busy_batch_bytes_min = bulk_batch_bytes_min;
             options.defers_commit_notices = bulk_batch_bytes_min.is_some();

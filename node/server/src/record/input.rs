@@ -11,9 +11,11 @@ use tidelog_core::kafka::decode_request;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::Envelope;
 use tidelog_core::security::{Identity, Login};
+use tidelog_core::store::{StoreError, StoreOutput, StoreResult};
 use tidelog_core::time::{Instant, Now, Timestamp};
 
 use super::bytes::{Malformed, Reader, put_bytes};
+use super::config::{put_optional, take_optional};
 
 /// The compute jobs that the broker has submitted and whose results it has not yet received.
 pub(super) type Jobs = BTreeMap<JobId, Job>;
@@ -78,6 +80,11 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
             out.put_u8(12);
             out.put_u32_le(node.0);
         }
+        Input::StoreDone { op, result } => {
+            out.put_u8(13);
+            out.put_u64_le(op.0);
+            put_store_result(out, result);
+        }
         Input::Stop => out.put_u8(7),
         Input::Lost { node } => {
             out.put_u8(8);
@@ -108,6 +115,41 @@ fn put_result(out: &mut Vec<u8>, result: &DiskResult) {
             put_bytes(out, reason.as_bytes());
         }
     }
+}
+
+fn put_store_result(out: &mut Vec<u8>, result: &StoreResult) {
+    match result {
+        Ok(StoreOutput::Listed { objects, next }) => {
+            out.put_u8(0);
+            out.put_u64_le(objects.len() as u64);
+            for (name, size) in objects {
+                put_bytes(out, name.as_bytes());
+                out.put_u64_le(*size);
+            }
+            put_optional(out, next.as_deref());
+        }
+        Ok(StoreOutput::Read(bytes)) => {
+            out.put_u8(1);
+            put_bytes(out, bytes);
+        }
+        Ok(_) => out.put_u8(2),
+        Err(StoreError::Missing) => out.put_u8(3),
+        Err(error) => {
+            out.put_u8(4);
+            put_bytes(out, error.to_string().as_bytes());
+        }
+    }
+}
+
+fn take_store_result(r: &mut Reader) -> Result<StoreResult, Malformed> {
+    Ok(match r.u8()? {
+        0 => Ok(StoreOutput::Listed { objects: r.list(|r| Ok((r.string()?, r.u64()?)))?, next: take_optional(r)? }),
+        1 => Ok(StoreOutput::Read(r.bytes()?)),
+        2 => Ok(StoreOutput::Done),
+        3 => Err(StoreError::Missing),
+        4 => Err(StoreError::Failed(r.string()?)),
+        _ => return Err(Malformed),
+    })
 }
 
 /// Decodes an input and its time. For `Computed`, removes the job from `jobs` and runs it to get the output.
@@ -142,6 +184,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
             Input::Identified { conn, identity: Identity::new(listener, principal, login) }
         }
         12 => Input::Discovered { node: NodeId(r.u32()?) },
+        13 => Input::StoreDone { op: OpId(r.u64()?), result: take_store_result(r)? },
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -176,6 +219,7 @@ mod tests {
             Jobs::from([(JobId(5), Job::FindMaxTimestamp { batches: Bytes::new(), from: tidelog_core::id::Offset(0) })])
         };
         let done = |result| Input::DiskDone { op: OpId(4), result };
+        let stored = |result| Input::StoreDone { op: OpId(7), result };
         let file = FileId::new(FileKind::Segment, 2, 3);
         let envelope = Envelope { commands: vec![Bytes::from_static(b"do")], to: NodeId(1), ..Envelope::default() };
         // Metadata version 1 for every topic, without a client id.
@@ -195,6 +239,11 @@ mod tests {
             done(Err(DiskError::Missing)),
             done(Err(DiskError::Io("why".to_owned()))),
             Input::Computed { job: JobId(5), output: Output::FoundTimestamp(None) },
+            stored(Ok(StoreOutput::Listed { objects: vec![("a/b".to_owned(), 3)], next: Some("c".to_owned()) })),
+            stored(Ok(StoreOutput::Read(Bytes::from_static(b"read")))),
+            stored(Ok(StoreOutput::Done)),
+            stored(Err(StoreError::Missing)),
+            stored(Err(StoreError::Failed("why".to_owned()))),
             Input::Stop,
             Input::Identified { conn: ConnId(1), identity: Identity::new("SSL", "User:a", Login::External) },
             Input::DiskSpace(DiskSpace::new(9, 2)),

@@ -8,6 +8,7 @@ use tidelog_core::effect::{Effect, Effects};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
 use tidelog_core::rng::mix;
+use tidelog_core::store::StoreCommand;
 
 use super::bytes::{Malformed, Reader};
 
@@ -133,6 +134,15 @@ fn effect(digest: &mut Digest, effect: &Effect) {
                     digest.bytes(&batch.bytes());
                 }
                 Job::Group(_) => digest.words(&[5]),
+                Job::Digest { bytes, block_bytes } => digest.words(&[6, bytes.len() as u64, (*block_bytes).into()]),
+            }
+        }
+        Effect::Store { op, command } => {
+            digest.words(&[12, op.0]);
+            match command {
+                // The name holds the hash of the bytes.
+                StoreCommand::Put { name, .. } => digest.bytes(name.as_bytes()),
+                command => digest.bytes(format!("{command:?}").as_bytes()),
             }
         }
         Effect::WakeAt(deadline) => digest.words(&[7, deadline.0]),

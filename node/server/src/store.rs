@@ -1,0 +1,207 @@
+//! Runs the broker's commands on its object store.
+//!
+//! Reads, the marker and all other commands have separate threads, so that none of them waits behind another kind. The
+//! threads are never joined: a store that hangs must not delay a shutdown, and the broker expects that a command may
+//! take effect after it has stopped.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
+use std::time::{Duration, Instant};
+
+use tidelog_core::effect::Input;
+use tidelog_core::id::OpId;
+use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_service::warn;
+use tidelog_store::Store;
+
+use crate::inbox::{Inbox, Message};
+
+const READ_THREADS: usize = 16;
+const WRITE_THREADS: usize = 8;
+const _: () = assert!(READ_THREADS + WRITE_THREADS < tidelog_store::CALLS_MAX);
+
+/// Longer than the timeouts of one HTTP request together. It is for a file system, whose calls have none.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(150);
+const CHECKS_PER_DEADLINE: u32 = 30;
+
+/// An empty file in the data directory of a node that last ran with a store.
+const IN_USE_FILE: &str = "tiered";
+
+/// The threads. When this is dropped, the commands that have not begun are discarded.
+pub(crate) struct StoreThreads {
+    shared: Arc<Shared>,
+    reads: mpsc::Sender<OpId>,
+    writes: mpsc::Sender<OpId>,
+    marker: mpsc::Sender<OpId>,
+    _stop_deadlines: mpsc::Sender<()>,
+}
+
+struct Shared {
+    store: Store,
+    inbox: Inbox,
+    /// The commands without a result, and the time of their submission. The thread that removes one reports it.
+    pending: Mutex<BTreeMap<OpId, (Instant, StoreCommand)>>,
+}
+
+impl StoreThreads {
+    /// Starts the threads, without using the store. Results are sent to `inbox`.
+    pub(crate) fn start(store: Store, inbox: &Inbox, deadline: Duration) -> io::Result<Self> {
+        let shared = Arc::new(Shared { store, inbox: inbox.clone(), pending: Mutex::default() });
+        let (stop_deadlines, stopped) = mpsc::channel();
+        let watched = Arc::clone(&shared);
+        std::thread::Builder::new().name("store-deadlines".to_owned()).spawn(move || {
+            while stopped.recv_timeout(deadline / CHECKS_PER_DEADLINE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                watched.fail_overdue(deadline);
+            }
+        })?;
+        Ok(Self {
+            reads: start_pool("store-read", READ_THREADS, &shared)?,
+            writes: start_pool("store-write", WRITE_THREADS, &shared)?,
+            marker: start_pool("store-marker", 1, &shared)?,
+            _stop_deadlines: stop_deadlines,
+            shared,
+        })
+    }
+
+    /// Queues a command.
+    pub(crate) fn submit(&self, op: OpId, command: StoreCommand) {
+        let pool = match &command {
+            // Of the broker's objects, only the marker lies directly in the cluster's folder.
+            StoreCommand::Get { name, .. } if name.matches('/').count() == 1 => &self.marker,
+            StoreCommand::Get { .. } => &self.reads,
+            _ => &self.writes,
+        };
+        self.shared.pending().insert(op, (Instant::now(), command));
+        pool.send(op).expect("the threads run until their queue is dropped");
+    }
+}
+
+impl Drop for StoreThreads {
+    fn drop(&mut self) {
+        self.shared.pending().clear();
+    }
+}
+
+fn start_pool(name: &str, threads: usize, shared: &Arc<Shared>) -> io::Result<mpsc::Sender<OpId>> {
+    let (sender, queue) = mpsc::channel();
+    let queue = Arc::new(Mutex::new(queue));
+    for _ in 0..threads {
+        let queue = Arc::clone(&queue);
+        let next = move || queue.lock().expect("the queue's lock is not poisoned").recv().ok();
+        let shared = Arc::clone(shared);
+        let work = move || std::iter::from_fn(next).for_each(|op| shared.run(op));
+        std::thread::Builder::new().name(name.to_owned()).spawn(work)?;
+    }
+    Ok(sender)
+}
+
+impl Shared {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<OpId, (Instant, StoreCommand)>> {
+        self.pending.lock().expect("the lock of the commands is not poisoned")
+    }
+
+    fn run(&self, op: OpId) {
+        let Some((_, command)) = self.pending().get(&op).cloned() else { return };
+        // A response that makes the library panic must not stop the broker.
+        let result = catch_unwind(AssertUnwindSafe(|| execute(&self.store, command)));
+        self.report(op, result.unwrap_or_else(|_| Err(StoreError::Failed("the store's client panicked".to_owned()))));
+    }
+
+    fn fail_overdue(&self, deadline: Duration) {
+        let overdue: Vec<OpId> =
+            self.pending().iter().filter(|(_, (since, _))| since.elapsed() >= deadline).map(|(op, _)| *op).collect();
+        for op in overdue {
+            let reason = format!("the store did not respond in {} s; check its server or mount", deadline.as_secs());
+            self.report(op, Err(StoreError::Failed(reason)));
+        }
+    }
+
+    fn report(&self, op: OpId, result: StoreResult) {
+        let was_pending = self.pending().remove(&op).is_some();
+        if was_pending {
+            self.inbox.send(Message::Input(Input::StoreDone { op, result }));
+        }
+    }
+}
+
+fn execute(store: &Store, command: StoreCommand) -> StoreResult {
+    let result = match command {
+        StoreCommand::Put { name, bytes } => store.put(&name, bytes).map(|()| StoreOutput::Done),
+        StoreCommand::Get { name, range } => store.get(&name, range).map(StoreOutput::Read),
+        StoreCommand::List { prefix, page } => store
+            .list(&prefix, page.as_deref())
+            .map(|page| StoreOutput::Listed { objects: page.objects, next: page.next }),
+        StoreCommand::Delete { name } => store.delete(&name).map(|()| StoreOutput::Done),
+        _ => return Err(StoreError::Failed("the host does not know this command".to_owned())),
+    };
+    result.map_err(|error| match error {
+        tidelog_store::Error::Missing => StoreError::Missing,
+        error => StoreError::Failed(error.to_string()),
+    })
+}
+
+/// Whether the node with this data directory last ran with a store.
+pub(crate) fn was_in_use(data_dir: &Path) -> bool {
+    data_dir.join(IN_USE_FILE).exists()
+}
+
+/// Records whether the node runs with a store. A failure only makes the next start less strict about its settings.
+pub(crate) fn set_in_use(data_dir: &Path, is_in_use: bool) {
+    let file = data_dir.join(IN_USE_FILE);
+    if is_in_use {
+        let _ = std::fs::File::create(file);
+    } else if std::fs::remove_file(file).is_ok() {
+        warn!(
+            "this node no longer has an object store, so it cannot upload or read the old records of tiered topics: \
+             if there are any, set remote.log.storage.system.enable=true again"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::OpenOptionsExt as _;
+
+    use tidelog_store::StoreConfig;
+    use tidelog_testkit::Scratch;
+
+    use super::*;
+
+    #[test]
+    fn reads_that_hang_fail_at_the_deadline_and_delay_no_other_kind_of_command() {
+        let folder = Scratch::new();
+        // Opening a pipe blocks until it has a writer.
+        let pipe = folder.path().join("pipe");
+        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
+        let start = |deadline| {
+            let (inbox, messages) = Inbox::new(false);
+            let threads = StoreThreads::start(Store::open(&StoreConfig::folder(folder.path())), &inbox, deadline);
+            let next = move || loop {
+                match messages.try_recv() {
+                    Some(Message::Input(Input::StoreDone { op, result })) => break (op.0, result),
+                    _ => std::thread::yield_now(),
+                }
+            };
+            (threads.expect("the threads start"), next)
+        };
+        let get = |name: &str| StoreCommand::Get { name: name.to_owned(), range: None };
+
+        let (threads, next) = start(Duration::from_secs(3600));
+        (0..20).for_each(|op| threads.submit(OpId(op), get("pipe")));
+        threads.submit(OpId(20), StoreCommand::Put { name: "c/marker-1".to_owned(), bytes: "x".into() });
+        assert_eq!(next(), (20, Ok(StoreOutput::Done)));
+        threads.submit(OpId(21), get("c/marker-1"));
+        assert_eq!(next(), (21, Ok(StoreOutput::Read("x".into()))));
+        drop(threads);
+
+        let (threads, next) = start(Duration::from_millis(30));
+        threads.submit(OpId(1), get("pipe"));
+        assert!(matches!(next(), (1, Err(StoreError::Failed(reason))) if reason.contains("did not respond")));
+        // Releases the threads.
+        let _ =
+            std::fs::File::options().write(true).custom_flags(rustix::fs::OFlags::NONBLOCK.bits() as i32).open(pipe);
+    }
+}
