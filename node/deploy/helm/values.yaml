@@ -19,6 +19,26 @@ storage:
   # Empty selects the default storage class.
   className: ""
 
+# An object store for the old records of topics with remote.storage.enable=true. See docs/operate/tiered-storage.md.
+tieredStorage:
+  # s3, gcs or azure. It turns tiered storage on.
+  provider: ""
+  # The bucket, or Azure's container. It must exist.
+  bucket: ""
+  # A folder in the bucket.
+  keyPrefix: ""
+  # The address of a store that is not the provider's own, such as http://minio:9000.
+  endpoint: ""
+  # Only for s3.
+  region: ""
+  # The storage account. Only for azure.
+  account: ""
+  # A Secret with these keys. Without one, the brokers use the identity of their pod or of its machine.
+  #   s3:    credentials, in the format of ~/.aws/credentials
+  #   gcs:   credentials, the JSON key of a service account
+  #   azure: accountKey
+  secretName: ""
+
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. It turns on TLS for clients, between brokers and on the admin port.
   # The certificate must allow server and client use, and cover these names:
@@ -88,6 +108,10 @@ extraVolumeMounts: []
 resources:
   requests: { cpu: 500m, memory: 1Gi }
 podAnnotations: {}
+# Azure's workload identity needs `azure.workload.identity/use: "true"` here.
+podLabels: {}
+# An existing ServiceAccount for the brokers, such as one with access to the object store.
+serviceAccountName: ""
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000

@@ -110,6 +110,21 @@ groups:
         annotations:
           summary: The compaction backlog of {{ $labels.instance }} has not shrunk for an hour.
 
+      # The age is that of the records, so it is high at first for an existing topic that is enabled.
+      - alert: TidelogUploadsBehind
+        expr: tidelog_remote_pending_age_seconds > 15 * 60
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} is behind with its uploads, so its disk keeps the old segments.
+
+      - alert: TidelogStoreFailing
+        expr: tidelog_remote_store_failing == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot use its object store. `tidelog cluster status` shows why.
+
   - name: tidelog-clients
     rules:
       - alert: TidelogProduceErrors

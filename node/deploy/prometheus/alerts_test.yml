@@ -341,3 +341,26 @@ tests:
           - exp_labels: { severity: warning, job: tidelog, instance: a }
             exp_annotations: { summary: The audit log of a is incomplete. }
       - { alertname: TidelogAuditEntriesDropped, eval_time: 25m }
+
+  - name: one broker loses its store, and another uploads the backlog of a newly tiered topic in twenty minutes
+    interval: 1m
+    input_series:
+      - series: tidelog_remote_store_failing{job="tidelog",instance="a"}
+        values: 0 1x60
+      - series: tidelog_remote_pending_age_seconds{job="tidelog",instance="a"}
+        values: 0+60x60
+      - series: tidelog_remote_pending_age_seconds{job="tidelog",instance="b"}
+        values: 86400x20 0x40
+    alert_rule_test:
+      - { alertname: TidelogStoreFailing, eval_time: 9m }
+      - alertname: TidelogStoreFailing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Broker a cannot use its object store. `tidelog cluster status` shows why. }
+      - { alertname: TidelogUploadsBehind, eval_time: 40m }
+      - alertname: TidelogUploadsBehind
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: "Broker a is behind with its uploads, so its disk keeps the old segments." }

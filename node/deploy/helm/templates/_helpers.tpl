@@ -97,6 +97,23 @@ tidelog.bootstrap.user: {{ quote .Values.sasl.user }}
 tidelog.bootstrap.password.file: /etc/tidelog/sasl/password
 tidelog.scram.decoy.key.file: /etc/tidelog/decoy/key
 {{- end }}
+{{- $store := .Values.tieredStorage | default dict }}
+{{- with $store.provider }}
+remote.log.storage.system.enable: true
+rsm.config.storage.{{ . }}.{{ ternary "container" "bucket" (eq . "azure") }}.name: {{ quote $store.bucket }}
+{{- $optional := dict "key.prefix" $store.keyPrefix (printf "storage.%s.endpoint.url" .) $store.endpoint }}
+{{- $optional = merge $optional (dict "storage.s3.region" $store.region "storage.azure.account.name" $store.account) }}
+{{- range $key, $value := $optional }}
+{{- if $value }}
+rsm.config.{{ $key }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+{{- if and $store.secretName (eq . "azure") }}
+rsm.config.storage.azure.account.key: ${env:STORE_ACCOUNT_KEY}
+{{- else if $store.secretName }}
+rsm.config.storage.{{ ternary "aws.credentials.file" "gcs.credentials.path" (eq . "s3") }}: /etc/tidelog/store/credentials
+{{- end }}
+{{- end }}
 {{- if .Values.acls.enabled }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
 {{- with .Values.acls.superUsers }}

@@ -1,5 +1,7 @@
 {{- $services := include "tidelog.restServices" . | fromYamlArray -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.secretName) -}}
+{{- $store := .Values.tieredStorage | default dict -}}
+{{- $hasStoreFile := and $store.secretName (ne $store.provider "azure") -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,8 +20,14 @@ spec:
   template:
     metadata:
       labels: {{- include "tidelog.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
@@ -72,6 +80,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            {{- if and $store.secretName (not $hasStoreFile) }}
+            - name: STORE_ACCOUNT_KEY
+              valueFrom:
+                secretKeyRef: { name: {{ quote $store.secretName }}, key: accountKey }
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
@@ -120,6 +133,9 @@ spec:
             - { name: {{ .name }}, mountPath: /etc/tidelog/{{ .name }}, readOnly: true }
             {{- end }}
             {{- end }}
+            {{- if $hasStoreFile }}
+            - { name: object-store, mountPath: /etc/tidelog/store, readOnly: true }
+            {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
@@ -139,6 +155,9 @@ spec:
         {{- if .secret }}
         - { name: {{ .name }}, secret: { secretName: {{ quote .secret }}, defaultMode: 0440 } }
         {{- end }}
+        {{- end }}
+        {{- if $hasStoreFile }}
+        - { name: object-store, secret: { secretName: {{ quote $store.secretName }}, defaultMode: 0440 } }
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}

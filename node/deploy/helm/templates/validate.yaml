@@ -14,6 +14,14 @@
 {{- fail "acls.enabled needs a super user. Set sasl.secretName, or tls.clientAuth and acls.superUsers." }}
 {{- end }}
 
+{{- $store := .Values.tieredStorage | default dict }}
+{{- if and (or $store.provider $store.bucket $store.secretName) (not (and $store.provider $store.bucket)) }}
+{{- fail "Tiered storage needs both tieredStorage.provider and tieredStorage.bucket." }}
+{{- end }}
+{{- if and (eq ($store.provider | default "") "azure") (not $store.account) }}
+{{- fail "Azure needs the name of the storage account. Set tieredStorage.account." }}
+{{- end }}
+
 {{- range $key, $_ := include "tidelog.settings" . | fromYaml }}
 {{- if hasKey ($.Values.config | default dict) $key }}
 {{- fail (printf "The chart manages the setting %s. Remove it from config." $key) }}
