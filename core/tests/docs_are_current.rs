@@ -14,11 +14,10 @@ const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core -
 
 #[test]
 fn topic_configs() {
-    let intro = "tidelog recognises every topic config of Apache Kafka 4.3, with one of three levels of support:\n\n\
+    let intro = "tidelog recognises every topic config of Apache Kafka 4.3, with one of two levels of support:\n\n\
         - **supported**: the config behaves as it does in Kafka.\n\
         - **ignored**: any value that Kafka allows is accepted and has no effect. The description says why that is \
-        safe.\n\
-        - **default only**: tidelog does not implement the feature, so it rejects every value except the default.";
+        safe.";
     let rows = DEFINITIONS.iter().map(|config| {
         let support = match config.standing {
             Support::Effective => "supported",

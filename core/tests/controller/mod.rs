@@ -4,4 +4,5 @@ mod brokers;
 mod formats;
 mod request_validation;
 mod snapshots;
+mod tiering;
 mod topics;

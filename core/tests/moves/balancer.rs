@@ -15,13 +15,13 @@ impl Fixture {
         self.request(call::reassign(partitions.map(|index| (topic.to_owned(), index, Reassignment::Unpin)).collect()));
     }
 
-    fn start_balancer(&mut self) {
+    pub(super) fn start_balancer(&mut self) {
         self.configure("tidelog.balancer.delay.ms", Some("0"));
         self.configure("tidelog.balancer.enable", Some("true"));
     }
 
     #[track_caller]
-    fn until_balancer(&mut self, words: &str) {
+    pub(super) fn until_balancer(&mut self, words: &str) {
         self.until(words, |it| {
             it.pass(400);
             it.moves().balancer.is_some_and(|state| state.contains(words))
@@ -30,7 +30,7 @@ impl Fixture {
 
     /// Waits until the cluster is balanced, and asserts that the balancer then changes nothing.
     #[track_caller]
-    fn assert_comes_to_rest(&mut self) {
+    pub(super) fn assert_comes_to_rest(&mut self) {
         self.until_balancer("balanced");
         let applied = self.image().applied();
         self.pass(5_000);

@@ -9,5 +9,6 @@ mod outdated;
 mod recovery;
 mod requests;
 mod support;
+mod tiered;
 mod transactions;
 mod truncation;

@@ -198,6 +198,7 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
 fn versions_of_both() -> impl Iterator<Item = (ApiKey, i16)> {
     every_version().filter(|(api_key, version)| match api_key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => *version < 10,
+        ApiKey::ListOffsets => *version < 11,
         ApiKey::DescribeLogDirs => *version < 5,
         ApiKey::WriteTxnMarkers | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => *version < 2,
         ApiKey::DescribeShareGroupOffsets => *version < 1,

@@ -12,7 +12,7 @@ use tidelog_core::kafka::{
 const GOLDEN: &str = "\
 0 Produce 0-13
 1 Fetch 4-16
-2 ListOffsets 1-9
+2 ListOffsets 1-11
 3 Metadata 0-13
 8 OffsetCommit 2-10
 9 OffsetFetch 1-10

@@ -14,5 +14,6 @@ pub(crate) mod members;
 pub(crate) mod peers;
 pub(crate) mod read_committed;
 pub(crate) mod requests;
+pub(crate) mod store;
 pub(crate) mod test_cluster;
 pub(crate) mod wire;

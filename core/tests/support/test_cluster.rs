@@ -23,6 +23,7 @@ use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 use tidelog_testkit::size;
 
 use super::disk::MemoryDisk;
+use super::store::MemoryStore;
 
 pub(crate) struct TestNode {
     pub(crate) broker: Broker,
@@ -101,6 +102,8 @@ pub(crate) struct TestCluster {
     pub(crate) checks_invariants: bool,
     /// All snapshot messages, including dropped ones, with time, sender and receiver.
     pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
+    /// The object store of the brokers that started with `options.store`.
+    pub(crate) store: MemoryStore,
     node_count: u32,
     steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
@@ -153,6 +156,7 @@ impl TestCluster {
             strict: false,
             checks_invariants: true,
             copies: Vec::new(),
+            store: MemoryStore::default(),
             node_count: nodes,
             steps: 0,
             asked: BTreeMap::new(),
@@ -204,6 +208,7 @@ impl TestCluster {
         self.asked.retain(|(to, ..), _| *to != node);
         self.muted.retain(|(of, _)| *of != node);
         self.kept.retain(|(of, ..)| *of != node);
+        self.store.held.retain(|(of, ..)| *of != node);
         test_node
     }
 
@@ -334,6 +339,13 @@ impl TestCluster {
                 self.inputs.extend(test_node.disk.space().map(|space| (node, Input::DiskSpace(space))));
                 self.inputs.push_back((node, Input::DiskDone { op, result }));
             }
+            Effect::Store { op, command } if (self.store.holds)(node, &command) => {
+                self.store.held.push((node, op, command));
+            }
+            Effect::Store { op, command } => {
+                let result = self.store.run(node, command);
+                self.inputs.push_back((node, Input::StoreDone { op, result }));
+            }
             Effect::Compute { job, job_input } => {
                 self.inputs.push_back((node, Input::Computed { job, output: job_input.run() }));
             }
@@ -350,6 +362,15 @@ impl TestCluster {
         self.slow = |_| false;
         for (node, op, command) in std::mem::take(&mut self.kept) {
             self.carry_out(node, Effect::Disk { op, command });
+        }
+        self.settle();
+    }
+
+    /// Runs the held commands of the object store and stops holding new ones.
+    pub(crate) fn release_store_commands(&mut self) {
+        self.store.holds = |_, _| false;
+        for (node, op, command) in std::mem::take(&mut self.store.held) {
+            self.carry_out(node, Effect::Store { op, command });
         }
         self.settle();
     }

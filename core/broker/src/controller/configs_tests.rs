@@ -150,9 +150,6 @@ fn values_that_kafka_rejects_are_rejected() {
     for value in ["*,0:1", "*,*", "0", "a:b", "-1:1", "1:", &"0:1,".repeat(8_192)] {
         assert!(validate("leader.replication.throttled.replicas", value, NEWEST).is_err(), "{value}");
     }
-    assert!(
-        text("remote.storage.enable", "true").ends_with("does not support this feature, so the value must be false")
-    );
 }
 
 #[test]
