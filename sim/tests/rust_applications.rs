@@ -141,3 +141,59 @@ fn mistakes_in_a_test_are_reported_by_name() {
     assert_contains(&with_fault(r#"{ on = { request = "EndTxn" }, kind = "lose_response" }"#), &["never fired"]);
     assert_contains(&report(|run| run.check("read", |end| _ = end.committed_records("order"))), &["mean `orders`"]);
 }
+
+/// Counts the records that it handles, and commits after each poll.
+async fn count(mut kafka: LabKafka, handled: Rc<Cell<usize>>) -> Result<(), Failure> {
+    let instance = Some("counter".to_owned());
+    let group = GroupConfig { instance, reset: OffsetSpec::Earliest, commits: false, ..GroupConfig::new("counter") };
+    kafka.subscribe(&["orders"], group).await?;
+    loop {
+        let records = kafka.poll(10, Duration::from_secs(1)).await?.records;
+        handled.set(handled.get() + records.len());
+        if !records.is_empty() {
+            kafka.commit().await?;
+        }
+    }
+}
+
+/// Declares a counting consumer, a fault, and a check that the consumer has handled each record once.
+fn count_once(fault: &str) -> impl Fn(&mut Run) {
+    move |run| {
+        let handled = Rc::new(Cell::new(0));
+        let shared = handled.clone();
+        run.process("counter", 1, move |kafka| count(kafka, shared.clone()));
+        run.fault(fault);
+        run.wait_for_group("counter", "orders");
+        run.check("once", move |end| assert_eq!(handled.get(), end.committed_records("orders").len()));
+    }
+}
+
+#[test]
+fn kill_before_a_commit_delivers_its_records_again() {
+    let kill = |before| {
+        format!(
+            "{{ on = {{ request = 'OffsetCommit', before = {before} }}, kind = 'kill', target = 'client:counter' }}"
+        )
+    };
+    lab().run(count_once(&kill(false)));
+    let failure = lab().shrink_limit(std::time::Duration::ZERO).try_run(count_once(&kill(true))).expect_err("it fails");
+    assert_contains(&failure.to_string(), &["The check `once` failed", "crashes before its OffsetCommit request"]);
+}
+
+#[test]
+fn corrupt_record_reaches_the_application_and_blames_no_broker() {
+    let file = "duration = '1s'\nseeds = 1\ntopic.orders = {}\nproducer.shop = { rate = 10 }\nconsumer.audit = {}";
+    Lab::new(file).run(|run| {
+        count_once("{ at = '500ms', kind = 'corrupt_record', value_hex = '00 ff' }")(run);
+        run.check("written", |end| {
+            let values = end.committed_records("orders").iter().filter_map(|record| record.value.as_deref());
+            assert_eq!(values.filter(|value| *value == [0, 0xff]).count(), 1);
+        });
+    });
+}
+
+#[test]
+fn fault_on_the_coordinator_of_a_misspelled_group_does_not_count() {
+    let fault = "{ at = '1s', kind = 'pause', target = 'coordinator:countr', for = '10ms' }";
+    assert_contains(&report(count_once(fault)), &["no client used the group `countr`; did you mean `counter`?"]);
+}

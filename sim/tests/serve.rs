@@ -230,3 +230,100 @@ fn each_way_to_fail_has_its_exit_code_and_message() {
         assert!(output.status.code() == Some(code) && text.contains(message), "{}: {text}", output.status);
     }
 }
+
+/// Runs `serve` on one broker with a line for bash, and returns the exit code and all output.
+fn serve_script(scratch: &Scratch, file: &str, script: &str) -> (Option<i32>, String) {
+    let output = serve(scratch, &format!("cluster.brokers = 1\n{file}")).args(["--", "bash", "-c", script]).output();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+}
+
+#[test]
+fn impossible_faults_are_refused_with_their_cause() {
+    let cases = [
+        ("on = { request = 'Fetch', before = true }, kind = 'pause', target = 'client:a'", "needs `kind = \"kill\"`"),
+        ("on = { request = 'Fetch', before = true, after = '1s' }, kind = 'kill', target = 'client:a'", "with `after`"),
+        ("on = { request = 'Fetch', before = true, client = 'b' }, kind = 'kill', target = 'client:a'", "the sender"),
+        ("on = { request = 'Fetch', befor = true }, kind = 'kill', target = 'client:a'", "did you mean `before`"),
+        ("at = '0s', kind = 'kill', target = 'client:a-1'", "name its process, `a`"),
+        ("at = '0s', kind = 'other_schema'", "needs `schema_registry = true`"),
+        ("at = '0s', kind = 'registry_outage'", "needs `schema_registry = true`"),
+        ("at = '0s', kind = 'registry_outage', response = 200", "an HTTP status from 400 to 599"),
+        ("at = '0s', kind = 'corrupt_record', topic = 'order'", "did you mean `orders`"),
+        ("at = '0s', kind = 'corrupt_record', value_hex = '0'", "pairs of hexadecimal digits"),
+        ("at = '0s', kind = 'other_schema', schema = '\"int\"', value = '\"text\"'", "JSON that fits the schema"),
+    ];
+    for (fault, message) in cases {
+        let file = format!("topic.orders = {{}}\nprocess.a = {{ command = 'true' }}\nfault = [{{ {fault} }}]");
+        let (code, text) = serve_script(&Scratch::new(), &file, "true");
+        assert!(code == Some(1) && text.contains(message), "{fault}: {text}");
+    }
+}
+
+#[test]
+fn run_that_tests_less_than_its_file_says_so() {
+    let cases = [
+        ("fault = [{ on = { request = 'ApiVersions' }, kind = 'pause', target = 'client:x' }]", 7, "was named `x`"),
+        ("topic.a = {}\nfault = [{ at = '0s', kind = 'corrupt_record' }]", 7, "never fetched the record"),
+        ("schema_registry = true\nfault = [{ at = '0s', kind = 'registry_outage' }]", 7, "none called the registry"),
+        ("topic.a = {}\nproducer.shop = {}\nexpect.missed = 0", 1, "counts only the file's consumers"),
+        ("fault = [{ at = '0s', kind = 'slow_disk', target = 'any', disk_sync = '5ms', for = '1h' }]", 0, "instead of"),
+        (
+            "process.a.command = 'sleep 300'\nfault = [{ at = '0s', kind = 'isolate', target = 'client:a' }]",
+            7,
+            "its target had no connection",
+        ),
+    ];
+    for (file, expected, message) in cases {
+        let (code, text) = serve_script(&Scratch::new(), file, CONNECT);
+        assert!(code == Some(expected) && text.contains(message), "{file}: {text}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn failure_page_has_the_checks_message_and_the_log_of_a_failing_process() {
+    let file = "process.worker.command = 'echo no such module; printf x >> $TIDELOG_LAB_DIR/starts; exit 1'";
+    let restarted = format!("{CONNECT}; until grep -qs xx $TIDELOG_LAB_DIR/starts; do sleep 0.05; done");
+    let scratch = Scratch::new();
+    let (code, text) = serve_script(&scratch, file, &format!("{restarted}; echo '<3> orders are missing' >&2; exit 1"));
+    assert!(code == Some(8) && text.contains("exited with status 1: <3> orders are missing"), "{text}");
+    let page = fs::read_to_string(scratch.join("out/seed-1/failure.html")).expect("the page is written");
+    for part in ["&lt;3&gt; orders are missing", "seed-1/worker-1.log", "no such module"] {
+        assert!(page.contains(part), "the page lacks {part}");
+    }
+    let (code, text) = serve_script(&scratch, file, &restarted);
+    assert!(code == Some(1) && text.contains("worker-1 fails before it connects"), "{text}");
+}
+
+#[test]
+fn registry_serves_the_other_schema_and_fails_during_its_outage() {
+    let scratch = Scratch::new();
+    let file = r#"
+        duration = "1h"
+        schema_registry = true
+        cluster.brokers = 1
+        topic.orders = {}
+        fault = [
+            { at = "0s", kind = "other_schema", schema_type = "protobuf" },
+            { on = { request = "ApiVersions" }, kind = "registry_outage", response = 503, for = "1h" },
+        ]
+    "#;
+    let mut server = serve(&scratch, file).spawn();
+    let broker = addresses(&mut server)[0];
+    let line = server.await_stdout("SCHEMA_REGISTRY_URL=");
+    let registry: SocketAddr = line.trim().rsplit('/').next().and_then(|it| it.parse().ok()).expect("an address");
+    let request = |text: &str| {
+        let mut socket = connect(registry).expect("the registry listens");
+        socket.write_all(text.as_bytes()).expect("the registry reads");
+        std::io::read_to_string(socket).expect("the registry responds")
+    };
+    let lookup = "GET /schemas/ids/1 HTTP/1.1\r\n\r\n";
+    wait_until(|| request(lookup).contains("message Unrelated"));
+    assert!(request("\0\0\0\n").starts_with("HTTP/1.1 400"));
+    receive(send(broker, 18, 0, &[]), ApiKey::ApiVersions, 0);
+    assert!(request(lookup).starts_with("HTTP/1.1 503"));
+    server.signal(Signal::INT);
+    assert_eq!(server.wait().code(), Some(7));
+    let (code, replayed, _) = run_command(&["replay", scratch.join("out/seed-1/run.txt").to_str().expect("text")]);
+    assert!(code == 7 && replayed.contains("(other_schema)"), "{replayed}");
+}

@@ -38,6 +38,24 @@ def test_consumer_that_commits_first_fails_and_its_fix_passes(tmp_path: Path) ->
     assert status == 0 and "all 40 orders were charged" in output, output
 
 
+@pytest.mark.parametrize(
+    ("bug", "messages"),
+    [
+        ("", ["each of 10 orders has one invoice"]),
+        pytest.param("crash", ["has 2 invoices", "crashes before its OffsetCommit"], marks=pytest.mark.quick),
+        ("outage", ["has 0 invoices"]),
+        ("corrupt", ["the group is stuck", "invoices-1.log", "SerializationError"]),
+        ("schema", ["the group is stuck", "invoices-1.log", "KeyError"]),
+    ],
+)
+def test_bad_days_find_each_bug_of_a_consumer(bug: str, messages: list[str], tmp_path: Path) -> None:
+    arguments = (EXAMPLE / "bad-days.toml", "--", sys.executable, EXAMPLE / "check_invoices.py")
+    status, output = serve(tmp_path, *arguments, variables=(f"BUG={bug}",))
+    assert status == (8 if bug else 0), output
+    report = (tmp_path / "seed-1/failure.html").read_text() if bug else output
+    assert all(message in report for message in messages), output
+
+
 def test_shrinker_keeps_only_the_fault_that_loses_orders(tmp_path: Path) -> None:
     arguments = (EXAMPLE / "crash.toml", "--shrink", "--", sys.executable, EXAMPLE / "check.py")
     status, output = serve(tmp_path, *arguments, variables=("COMMIT_FIRST=1",))

@@ -27,7 +27,9 @@ pub(super) fn for_application(
 ) -> Result<(LabSpec, Option<u64>), String> {
     let text = out::read(Path::new(file)).map_err(|error| format!("{file}: {error}"))?;
     let experiment = parse_with_any_names(file, &text, overrides)?;
-    Ok((only_run(file, &experiment, seed)?.spec, experiment.stated_seeds()))
+    let spec = only_run(file, &experiment, seed)?.spec;
+    spec.check_for_application().map_err(|error| format!("{file}: {error}"))?;
+    Ok((spec, experiment.stated_seeds()))
 }
 
 fn parse_with_any_names(file: &str, text: &str, overrides: &[(String, String)]) -> Result<Experiment, String> {

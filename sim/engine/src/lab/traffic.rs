@@ -30,6 +30,8 @@ pub(super) fn write(traffic: &Traffic) -> String {
     for (at, input) in &traffic.inputs {
         text += &match input {
             Input::Open { conn, broker, client } => format!("serve open {at} {conn} {broker} {}\n", json!(client)),
+            Input::OpenRegistry { conn, instance } => format!("serve registry {at} {conn} {}\n", json!(instance)),
+            Input::Log { heading, lines } => format!("serve log {at} {}\n", json!([heading, lines])),
             Input::Bytes { conn, bytes } => format!("serve bytes {at} {conn} {}\n", BASE64.encode(bytes)),
             Input::Close { conn } => format!("serve close {at} {conn}\n"),
             Input::Note { text } => format!("serve note {at} {}\n", json!(text)),
@@ -76,6 +78,11 @@ impl TrafficReader {
                 let broker = take_number(&mut value).filter(|id| (1..=traffic.ports.len() as u64).contains(id))?;
                 Input::Open { conn, broker: broker as u32, client: serde_json::from_str(value).ok()? }
             }
+            "registry" => {
+                let conn = take_number(&mut value).filter(|conn| self.opened.insert(*conn))?;
+                Input::OpenRegistry { conn, instance: serde_json::from_str(value).ok()? }
+            }
+            "log" => serde_json::from_str(value).map(|(heading, lines)| Input::Log { heading, lines }).ok()?,
             "bytes" => Input::Bytes { conn: take_number(&mut value)?, bytes: BASE64.decode(value).ok()?.into() },
             "close" => Input::Close { conn: value.parse().ok()? },
             "note" => Input::Note { text: serde_json::from_str(value).ok()? },

@@ -59,6 +59,7 @@ impl Recording {
             main {
                 div #summary {
                     div.top { (headline(self)) (replicas(self)) }
+                    (logs(self))
                     (diagram::render(self, |id| data.position(id)))
                     (strip::render(self, explanation))
                     (origin(self, provenance))
@@ -95,6 +96,22 @@ fn headline(recording: &Recording) -> Markup {
             } @else {
                 h1 { span.badge.info { (outcome.verdict.name()) } " No check failed." }
                 p.consequence { (outcome.tally.acked) " records acknowledged, " (outcome.tally.polled) " read" }
+            }
+        }
+    }
+}
+
+/// Renders the ends of the logs of the user's programs.
+fn logs(recording: &Recording) -> Markup {
+    html! {
+        @if !recording.logs.is_empty() {
+            div #logs {
+                @for log in &recording.logs {
+                    section.card {
+                        h2 { (escape(&log.heading)) }
+                        div tabindex="0" { pre { @for line in &log.lines { (escape(line)) "\n" } } }
+                    }
+                }
             }
         }
     }

@@ -39,7 +39,17 @@ pub struct Recording {
     pub(crate) key_events: Vec<KeyEvent>,
     /// The workload of each client.
     pub(crate) clients: Vec<String>,
+    /// The output of the user's programs under `serve`.
+    pub(crate) logs: Vec<LogExcerpt>,
     names: PartitionNames,
+}
+
+/// The last lines of a program's output.
+#[derive(Debug)]
+pub(crate) struct LogExcerpt {
+    /// Names the program and its log file.
+    pub(crate) heading: String,
+    pub(crate) lines: Vec<String>,
 }
 
 impl Recording {
@@ -67,7 +77,7 @@ impl Recording {
         let fault_ends = fault_ends(&recorded.events, outcome.sim_micros);
         let key_events = key_events::select(&mut recorded, &focus, &outcome, &details);
         recorded.events.extend(fault_ends);
-        Self { outcome, details, recorded, focus, key_events, clients, names }
+        Self { outcome, details, recorded, focus, key_events, clients, logs: Vec::new(), names }
     }
 
     /// Returns at most 12 events that explain the violation, oldest first. The list is empty if the run passed.

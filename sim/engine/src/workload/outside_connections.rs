@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidelog_core::client::{Effect, Input};
 
+use super::lab::registry::RegistryQueue;
+
 /// An action that the host of `serve` must take.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the comment of each variant explains its fields")]
@@ -28,6 +30,9 @@ struct Connection {
 pub(crate) struct OutsideConnections {
     connections: BTreeMap<u64, Connection>,
     pub(crate) outputs: Vec<Output>,
+    pub(crate) registry: RegistryQueue,
+    /// The positions of the faults whose bad record is due.
+    pub(crate) bad_records: Vec<usize>,
 }
 
 impl OutsideConnections {
@@ -71,6 +76,10 @@ impl OutsideConnections {
         let closed = self.connections.iter().filter(|(_, it)| it.client == client);
         self.outputs.extend(closed.map(|(conn, _)| Output::Close { conn: *conn }));
         self.connections.retain(|_, it| it.client != client);
+    }
+
+    pub(crate) fn is_connected(&self, client: u32) -> bool {
+        self.connections.values().any(|it| it.client == client)
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {

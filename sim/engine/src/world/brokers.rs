@@ -380,8 +380,10 @@ impl World {
     ) {
         let Cluster { rt, machines, network, .. } = &mut self.cluster;
         let response = network.take_sasl_reply(machines, broker_index, conn, id).unwrap_or(response);
-        let replacement =
-            self.lab.as_mut().and_then(|lab| lab.intercept_response(rt, machines, network, broker_index, conn, id));
+        let replacement = self
+            .lab
+            .as_mut()
+            .and_then(|lab| lab.intercept_response(rt, machines, network, (broker_index, conn, id), &response));
         let sent = replacement.as_deref().unwrap_or(&response);
         let bytes = joined(sent.encode());
         rt.digest.word(conn.0);

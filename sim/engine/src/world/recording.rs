@@ -24,12 +24,14 @@ impl World {
         let clients = self.cluster.clients.all.iter().map(|client| client.program.label()).collect();
         let details = self.details.into_iter().next().unwrap_or_default();
         let recorded = self.cluster.rt.recorder.unwrap_or_default().recorded;
-        Recording::new(
+        let mut recording = Recording::new(
             recorded,
             (outcome, details),
             (self.cluster.rt.partition_names, clients),
             self.cluster.rt.scenario.chaos,
-        )
+        );
+        recording.logs = self.lab.map(|lab| lab.log_excerpts()).unwrap_or_default();
+        recording
     }
 
     /// Returns a heading, and a row for each replica of the running brokers. It has the columns of a report, except

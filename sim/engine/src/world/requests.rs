@@ -135,7 +135,10 @@ impl World {
                         self.cluster.rt.tally.fault("skipped_sequences");
                     }
                     if let Some(lab) = &mut self.lab {
-                        decoded = lab.intercept_request(&mut self.cluster, &self.nemesis, id, request, decoded);
+                        match lab.intercept_request(&mut self.cluster, &self.nemesis, id, request, decoded) {
+                            Some(intercepted) => decoded = intercepted,
+                            None => return,
+                        }
                     }
                     let Some(decoded) =
                         self.transaction_faults.intercept_request(&mut self.cluster, id, request, decoded)

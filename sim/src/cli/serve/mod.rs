@@ -1,6 +1,7 @@
 //! `serve`: runs the cluster of a lab file in real time on loopback ports, for an application in any language.
 
 mod children;
+mod logs;
 mod memory;
 mod processes;
 mod session;
@@ -31,6 +32,7 @@ pub(crate) fn serve(args: &Serve) -> Result<u8, String> {
     let file = args.file.display().to_string();
     let first = args.seed.number()?;
     let (spec, stated_seeds) = lab_file::for_application(&file, first, &args.set)?;
+    spec.notes_on_kills().iter().for_each(|note| eprintln!("note: {note}"));
     // Without a command, only an interrupt ends a run.
     let seeds = if args.command.is_empty() { 1 } else { args.seeds.or(stated_seeds).unwrap_or(1) };
     let name = args.file.file_stem().unwrap_or_default();
@@ -49,7 +51,13 @@ pub(crate) fn serve(args: &Serve) -> Result<u8, String> {
         };
         let source = save(args, run, &directory)?;
         if outcome.code() == 0 {
-            println!("PASS  seed {seed:#x}  trace {:016x}  recorded in {}", outcome.trace_hash, directory.display());
+            let is_checked = !args.command.is_empty() || spec.has_expectations();
+            let result = if is_checked { "PASS" } else { "UNCHECKED" };
+            println!(
+                "{result}  seed {seed:#x}  trace {:016x}  recorded in {}",
+                outcome.trace_hash,
+                directory.display()
+            );
             continue;
         }
         report_failure(source, &outcome, &directory)?;

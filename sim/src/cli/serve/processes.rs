@@ -11,6 +11,7 @@ use tidelog_sim::lab::LabSpec;
 use tidelog_sim::lab::serve::ProcessState;
 
 use super::children::{self, ProcessGroup};
+use super::logs;
 
 /// The time until an instance that has failed starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -33,6 +34,20 @@ struct Instance {
     starts_at: Option<Instant>,
     /// Whether it has exited by itself, and has not restarted since.
     has_exited: bool,
+    has_connected: bool,
+    started: Instant,
+    failure: Option<Failure>,
+}
+
+/// The latest time that an instance has failed by itself.
+#[derive(Debug)]
+struct Failure {
+    /// The number of failures so far.
+    count: u32,
+    /// How long it had run.
+    after: Duration,
+    /// The end of its log at that time.
+    lines: Vec<String>,
 }
 
 impl Instance {
@@ -70,6 +85,9 @@ impl Processes {
                 state: ProcessState::default(),
                 starts_at: Some(Instant::now()),
                 has_exited: false,
+                has_connected: false,
+                started: Instant::now(),
+                failure: None,
             }));
         }
         Self { instances, directory: directory.to_owned(), environment }
@@ -92,6 +110,7 @@ impl Processes {
             let is_due = it.starts_at.is_some_and(|at| at <= Instant::now());
             if it.group.is_none() && is_due && !wanted.is_down && !wanted.is_paused {
                 it.group = Some(it.spawn(&self.directory, &self.environment)?);
+                it.started = Instant::now();
                 if std::mem::take(&mut it.has_exited) {
                     restarted.push(it.name.clone());
                 }
@@ -111,18 +130,55 @@ impl Processes {
                 return Err(format!("the `command` of the process {} cannot run; see {}", it.name, it.log.display()));
             }
             it.starts_at = (!status.success()).then(|| Instant::now() + RESTART_DELAY);
-            let next = if status.success() { "" } else { ", and restarts in a second" };
+            if !status.success() {
+                let count = it.failure.as_ref().map_or(0, |failure| failure.count) + 1;
+                it.failure = Some(Failure { count, after: it.started.elapsed(), lines: logs::last_lines(&it.log) });
+            }
+            let next = match status.success() {
+                true => String::new(),
+                false => format!(", and restarts in a second; see {}", it.log.display()),
+            };
             exits.push((it.name.clone(), format!("the process {} {}{next}", it.name, describe(status))));
         }
         Ok(exits)
     }
 
+    /// Returns a sentence about each instance that has failed by itself, and the end of its log at the latest failure.
+    pub(super) fn failures(&self) -> impl Iterator<Item = (String, Vec<String>)> {
+        self.instances.iter().filter_map(|it| {
+            let Failure { count, lines, .. } = it.failure.as_ref()?;
+            let times = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
+            let text = format!("process {} failed {times}; see {}", it.name, it.log.display());
+            Some((text, lines.clone()))
+        })
+    }
+
+    /// Returns an error message if an instance keeps failing before it connects, so that it has not been tested.
+    pub(super) fn never_started(&self) -> Option<String> {
+        let keeps_failing = |it: &&Instance| {
+            let has_recovered = |failure: &Failure| match it.group {
+                Some(_) => it.started.elapsed() > failure.after + RESTART_DELAY,
+                None => it.starts_at.is_none(),
+            };
+            !it.has_connected && it.failure.as_ref().is_some_and(|failure| !has_recovered(failure))
+        };
+        // Other systems do not tell which process has connected.
+        let it = self.instances.iter().find(|it| cfg!(target_os = "linux") && keeps_failing(it))?;
+        Some(format!(
+            "the process {} fails before it connects, so it was not tested; see {}",
+            it.name,
+            it.log.display()
+        ))
+    }
+
     /// Returns the name of the instance that has connected from port `from` to port `to`.
-    pub(super) fn owner(&self, from: u16, to: u16) -> Option<String> {
+    pub(super) fn owner(&mut self, from: u16, to: u16) -> Option<String> {
         self.instances.iter().find(|it| it.group.is_some())?;
         let inode = children::socket_inode(from, to)?;
-        let owns = |it: &&Instance| it.group.as_ref().is_some_and(|group| group.sockets().contains(&inode));
-        self.instances.iter().find(owns).map(|it| it.name.clone())
+        let owns = |it: &&mut Instance| it.group.as_ref().is_some_and(|group| group.sockets().contains(&inode));
+        let owner = self.instances.iter_mut().find(owns)?;
+        owner.has_connected = true;
+        Some(owner.name.clone())
     }
 
     pub(super) fn groups(&mut self) -> impl Iterator<Item = &mut ProcessGroup> {

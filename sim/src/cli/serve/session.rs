@@ -1,10 +1,9 @@
 //! One run of `serve`: advances virtual time with the wall clock, and carries bytes between the sockets and the world.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::IsTerminal;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,6 +13,7 @@ use tidelog_sim::lab::serve::{Input, Output, Traffic};
 use tidelog_sim::{Options, Outcome, World, catch_panic};
 
 use super::children::ProcessGroup;
+use super::logs::{self, CommandOutput};
 use super::memory::Memory;
 use super::processes::{self, Environment, Processes};
 use super::sockets::Sockets;
@@ -55,16 +55,18 @@ impl Server<'_> {
         directory: &Path,
         is_quiet: bool,
     ) -> Result<Option<(SavedRun, Outcome)>, String> {
-        let sockets = Sockets::reserve(run.spec.scenario(run.seed).brokers, self.args.port)?;
+        let brokers = run.spec.scenario(run.seed).brokers;
+        let sockets = Sockets::reserve(brokers, run.spec.has_schema_registry(), self.args.port)?;
         let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let traffic = Traffic::new(sockets.ports(), i64::try_from(wall.as_millis()).unwrap_or(0));
         let options = Options { mutants: self.args.plant.mutants()?, ..Options::default() };
         let mut world = World::with_traffic(&run.spec, run.seed, traffic, options);
-        let environment: Environment = vec![
+        let mut environment: Environment = vec![
             ("BOOTSTRAP_SERVERS", sockets.bootstrap_servers().into()),
             ("TIDELOG_LAB_SEED", run.seed.to_string().into()),
             ("TIDELOG_LAB_DIR", directory.join("data").into()),
         ];
+        environment.extend(sockets.registry_url().map(|url| ("SCHEMA_REGISTRY_URL", url.into())));
         let beside_file = self.args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let processes =
             Processes::new(&run.spec, beside_file.unwrap_or(Path::new(".")), directory, environment.clone());
@@ -73,6 +75,7 @@ impl Server<'_> {
             sockets,
             processes,
             command: None,
+            output: None,
             warnings: BTreeSet::new(),
             has_lagged: false,
             memory: Memory::default(),
@@ -83,24 +86,30 @@ impl Server<'_> {
                 return Ok(Ending::Violation);
             }
             session.sockets.listen(|broker| world.accepts_clients(broker))?;
-            session.start_command(environment, is_quiet.then(|| directory.join("command.log")).as_deref())?;
+            session.start_command(environment, directory, is_quiet)?;
             session.follow_wall_clock(&mut world)
         });
         if self.signal.load(Ordering::Relaxed) != 0 {
             session.terminate();
         }
-        drop(session);
+        let logs = session.into_logs(is_quiet);
         let outcome = match ending {
             Err(message) => world.panicked(&message),
             Ok(ending) => {
                 match ending? {
-                    Ending::Finished(failure) => world.apply(Input::Finish { failure }),
+                    Ending::Finished(failure) => {
+                        logs.into_iter().for_each(|log| world.apply(log));
+                        world.apply(Input::Finish { failure });
+                    }
                     Ending::Violation => {}
                     Ending::Interrupted => return Ok(None),
                 }
                 pool::finish(&mut world)
             }
         };
+        if outcome.code() == 0 && !is_quiet {
+            world.weak_faults().iter().for_each(|warning| eprintln!("warning: {warning}"));
+        }
         let mut recorded = run.clone();
         recorded.traffic = Some(world.traffic());
         Ok(Some((recorded, outcome)))
@@ -110,6 +119,7 @@ impl Server<'_> {
 struct Session<'a> {
     server: &'a Server<'a>,
     command: Option<ProcessGroup>,
+    output: Option<CommandOutput>,
     processes: Processes,
     sockets: Sockets,
     /// The warnings about invalid requests so far. Each is printed once.
@@ -119,10 +129,11 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Starts the command with its output in `log`, if that is given. Without a command, prints the addresses.
-    fn start_command(&mut self, environment: Environment, log: Option<&Path>) -> Result<(), String> {
+    /// Starts the command with its log in `directory`. Without a command, prints the addresses.
+    fn start_command(&mut self, environment: Environment, directory: &Path, is_quiet: bool) -> Result<(), String> {
         let Some((program, arguments)) = self.server.args.command.split_first() else {
             println!("BOOTSTRAP_SERVERS={}", self.sockets.bootstrap_servers());
+            self.sockets.registry_url().inspect(|url| println!("SCHEMA_REGISTRY_URL={url}"));
             eprintln!("The faults start with the first connection. Press Ctrl-C to stop.");
             return Ok(());
         };
@@ -133,13 +144,34 @@ impl Session<'_> {
             if std::io::stdin().is_terminal() {
                 command.stdin(Stdio::null());
             }
-            if let Some(log) = log.map(File::create).transpose()? {
-                command.stdout(log.try_clone()?).stderr(log);
-            }
-            ProcessGroup::spawn(&mut command)
+            let output = CommandOutput::capture(&mut command, directory.join("command.log"), is_quiet)?;
+            ProcessGroup::spawn(&mut command).map(|group| (group, output))
         };
-        self.command = Some(spawn().map_err(|error| format!("cannot run {}: {error}", program.display()))?);
+        let started = spawn().map_err(|error| format!("cannot run {}: {error}", program.display()))?;
+        (self.command, self.output) = Some(started).unzip();
         Ok(())
+    }
+
+    /// Kills the programs. Returns the ends of the logs of the command and of the processes that have failed.
+    fn into_logs(self, is_quiet: bool) -> Vec<Input> {
+        let mut logs = Vec::new();
+        if let Some(output) = &self.output {
+            let heading = format!("The output of the command is in {}", output.path.display());
+            logs.push(Input::Log { heading, lines: logs::last_lines(&output.path) });
+        }
+        for (text, lines) in self.processes.failures() {
+            if !is_quiet {
+                eprintln!("warning: the {text}");
+            }
+            logs.push(Input::Log { heading: format!("The {text}"), lines });
+        }
+        logs
+    }
+
+    /// Describes a failure of the command, with its own message.
+    fn describe_failure(&self, status: ExitStatus) -> String {
+        let message = self.output.as_ref().and_then(|output| logs::message(&logs::last_lines(&output.path)));
+        processes::describe(status) + &message.map(|message| format!(": {message}")).unwrap_or_default()
     }
 
     fn follow_wall_clock(&mut self, world: &mut World) -> Result<Ending, String> {
@@ -210,8 +242,15 @@ impl Session<'_> {
                 args.memory_limit
             ));
         }
-        if let Some(status) = self.command.as_mut().and_then(ProcessGroup::status) {
-            return Ok(Some(Ending::Finished((!status.success()).then(|| processes::describe(status)))));
+        let status = self.command.as_mut().and_then(ProcessGroup::status);
+        // This follows the look at the status, so that it includes the command's last output.
+        self.output.iter_mut().for_each(CommandOutput::copy);
+        match status {
+            Some(status) if !status.success() => {
+                return Ok(Some(Ending::Finished(Some(self.describe_failure(status)))));
+            }
+            Some(_) => return self.processes.never_started().map_or(Ok(Some(Ending::Finished(None))), Err),
+            None => {}
         }
         let exceeded = args.timeout.filter(|timeout| started.elapsed() >= Duration::from_secs(*timeout));
         Ok(exceeded.map(|timeout| Ending::Finished(Some(format!("was still running after {timeout} s")))))
@@ -227,6 +266,8 @@ impl Session<'_> {
         let deadline = Instant::now() + GRACE;
         while !groups.iter_mut().all(|group| group.has_ended()) && Instant::now() < deadline {
             std::thread::sleep(CHECK_INTERVAL);
+            self.output.iter_mut().for_each(CommandOutput::copy);
         }
+        self.output.iter_mut().for_each(CommandOutput::copy);
     }
 }

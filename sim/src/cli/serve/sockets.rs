@@ -117,46 +117,57 @@ fn client_id(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// The listeners of all brokers, and their connections.
+/// The listeners of all brokers and of the schema registry, and their connections.
 #[derive(Debug)]
 pub(super) struct Sockets {
+    /// The port of the registry, if there is one, follows those of the brokers.
     ports: Vec<Port>,
+    brokers: u32,
     connections: BTreeMap<u64, Connection>,
     last_conn: u64,
     buffer: Vec<u8>,
 }
 
 impl Sockets {
-    /// Reserves a port for each broker: consecutive ones from `first_port`, or any free ones.
-    pub(super) fn reserve(brokers: u32, first_port: Option<u16>) -> Result<Self, String> {
+    /// Reserves a port for each broker and for the registry: consecutive ones from `first_port`, or any free ones.
+    pub(super) fn reserve(brokers: u32, has_registry: bool, first_port: Option<u16>) -> Result<Self, String> {
         let reserve = |index: u32| {
             let port = first_port.map_or(0, |first| u32::from(first) + index);
             let reserved = u16::try_from(port).map_err(io::Error::other).and_then(Port::reserve);
             reserved.map_err(|error| format!("cannot listen on 127.0.0.1:{port}: {error}; choose another --port"))
         };
-        let mut ports: Vec<Port> = (0..brokers).map(reserve).collect::<Result<_, _>>()?;
+        let mut ports: Vec<Port> = (0..brokers + u32::from(has_registry)).map(reserve).collect::<Result<_, _>>()?;
         if !cfg!(target_os = "linux") {
             // On macOS, a reservation would keep the listener from binding, and would not refuse connections.
             for port in &mut ports {
                 port._reservation = None;
             }
         }
-        Ok(Self { ports, connections: BTreeMap::new(), last_conn: 0, buffer: vec![0; READ_BYTES] })
+        Ok(Self { ports, brokers, connections: BTreeMap::new(), last_conn: 0, buffer: vec![0; READ_BYTES] })
     }
 
+    fn broker_ports(&self) -> &[Port] {
+        &self.ports[..self.brokers as usize]
+    }
+
+    pub(super) fn registry_url(&self) -> Option<String> {
+        self.ports.get(self.brokers as usize).map(|port| format!("http://{}", port.address))
+    }
+
+    /// Returns the ports of the brokers.
     pub(super) fn ports(&self) -> Vec<u16> {
-        self.ports.iter().map(|port| port.address.port()).collect()
+        self.broker_ports().iter().map(|port| port.address.port()).collect()
     }
 
     /// Returns the addresses as a value of `bootstrap.servers`.
     pub(super) fn bootstrap_servers(&self) -> String {
-        self.ports.iter().map(|port| port.address.to_string()).collect::<Vec<_>>().join(",")
+        self.broker_ports().iter().map(|port| port.address.to_string()).collect::<Vec<_>>().join(",")
     }
 
     /// Listens on the port of each broker that accepts clients, and refuses connections to the others.
     pub(super) fn listen(&mut self, accepts_clients: impl Fn(u32) -> bool) -> Result<(), String> {
         for (broker, port) in (1..).zip(&mut self.ports) {
-            if !accepts_clients(broker) {
+            if broker <= self.brokers && !accepts_clients(broker) {
                 port.listener = None;
             } else if port.listener.is_none() {
                 let listener = TcpListener::bind(port.address).and_then(|it| it.set_nonblocking(true).map(|()| it));
@@ -186,7 +197,7 @@ impl Sockets {
     pub(super) fn poll(
         &mut self,
         timeout: Duration,
-        owner: impl Fn(u16, u16) -> Option<String>,
+        owner: impl FnMut(u16, u16) -> Option<String>,
     ) -> Result<Vec<Input>, String> {
         let (has_new, ready) = self.wait(timeout).map_err(|error| format!("cannot wait for the sockets: {error}"))?;
         let mut inputs = Vec::new();
@@ -221,7 +232,7 @@ impl Sockets {
         Ok((files[..listening].iter().any(is_ready), ready.map(|(conn, _)| *conn).collect()))
     }
 
-    fn accept(&mut self, owner: impl Fn(u16, u16) -> Option<String>, inputs: &mut Vec<Input>) -> io::Result<()> {
+    fn accept(&mut self, mut owner: impl FnMut(u16, u16) -> Option<String>, inputs: &mut Vec<Input>) -> io::Result<()> {
         for (broker, port) in (1..).zip(&self.ports) {
             let Some(listener) = &port.listener else { continue };
             let (socket, peer) = match listener.accept() {
@@ -233,6 +244,10 @@ impl Sockets {
             socket.set_nodelay(true)?;
             self.last_conn += 1;
             let state = match owner(peer.port(), port.address.port()) {
+                instance if broker > self.brokers => {
+                    inputs.push(Input::OpenRegistry { conn: self.last_conn, instance });
+                    State::Open
+                }
                 Some(client) => {
                     inputs.push(Input::Open { conn: self.last_conn, broker, client });
                     State::Open

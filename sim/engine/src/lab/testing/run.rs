@@ -179,6 +179,8 @@ impl Run {
             let message = "only `tidelog-sim serve` starts a [process]; a Rust test declares it with `Run::process`";
             return Err(LabError::new(process.line, message));
         }
+        spec.check_without_registry()?;
+        spec.check_for_application()?;
         for it in &self.processes {
             let invalid = |reason: &str| LabError::new(0, format!("invalid process {}: {reason}", quoted(&it.name)));
             values::name(&it.name).map_err(|reason| invalid(&reason.0))?;

@@ -5,6 +5,7 @@
 
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 
+use super::bad_records::{self, BadRecord};
 use super::cluster::{Topic, parse_partition};
 use super::document::{Item, Value};
 use super::error::{Invalid, LabError, suggestion};
@@ -54,6 +55,8 @@ pub(crate) struct LabFault {
     pub(crate) action: Action,
     /// The operator's change, for [`Action::Change`].
     pub(crate) change: Option<Change>,
+    /// The record, for [`Action::BadRecord`].
+    pub(crate) record: Option<BadRecord>,
     pub(crate) target: Option<LabTarget>,
     /// The value of `for`. 0 for a fault that is over at once.
     pub(crate) lasts: u64,
@@ -66,8 +69,8 @@ pub(crate) enum Trigger {
     At(u64, u64),
     /// Repeatedly, with seeded gaps of this mean.
     Every(u64),
-    /// Once, `after` the `nth` request of this API has reached a broker.
-    On { request: ApiKey, nth: u64, client: Option<String>, after: u64 },
+    /// Once, `after` the `nth` request of this API has reached a broker. If `before` is true, that request is lost.
+    On { request: ApiKey, nth: u64, client: Option<String>, after: u64, before: Option<bool> },
 }
 
 /// The effect of a fault.
@@ -111,6 +114,20 @@ pub(crate) enum Action {
         request: ApiKey,
         error: Option<ErrorCode>,
     },
+    /// Appends a corrupt record, or one of another schema.
+    BadRecord,
+    RegistryOutage(OutageResponse),
+}
+
+/// What happens to a request during an outage of the schema registry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OutageResponse {
+    /// Its connection is closed.
+    Close,
+    /// It waits for the end of the outage.
+    Hang,
+    /// It gets this HTTP status.
+    Status(u16),
 }
 
 /// The broker or client that a fault affects. It is resolved when the fault fires.
@@ -190,6 +207,11 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
         let request = read_request(section, trigger, &REJECTABLE)?;
         Ok(Action::Intercept { request, error: Some(section.required("error", error_code)?) })
     }),
+    ("corrupt_record", Targets::Nothing, None, |_, _, _| Ok(Action::BadRecord)),
+    ("other_schema", Targets::Nothing, None, |_, _, _| Ok(Action::BadRecord)),
+    ("registry_outage", Targets::Optional, Some("1s"), |section, _, _| {
+        Ok(Action::RegistryOutage(section.or("response", "close", outage_response)?))
+    }),
 ];
 
 /// Reads all faults of a file.
@@ -237,6 +259,7 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> R
         line: section.line_of(""),
         action: read_action(section, context, &trigger)?,
         change: scaling::read(kind, section, context.topics, context.brokers, joined)?,
+        record: bad_records::read(kind, section, context.topics)?,
         trigger,
         target,
         lasts: lasts.unwrap_or(0),
@@ -262,6 +285,7 @@ fn read_on(on: &mut Section<'_>) -> Result<Trigger, LabError> {
         nth: on.or("nth", 1, |text| values::integer(text, 1, INT_MAX))?,
         client: on.optional("client", |text| Ok(text.to_owned()))?,
         after: on.or("after", "0s", |text| values::duration(text, 0, HOUR))?,
+        before: on.optional("before", values::flag)?,
     })
 }
 
@@ -337,6 +361,13 @@ fn error_code(text: &str) -> Result<ErrorCode, Invalid> {
         }
         error => Ok(error),
     }
+}
+
+fn outage_response(text: &str) -> Result<OutageResponse, Invalid> {
+    let named = values::choice(text, &[("close", OutageResponse::Close), ("hang", OutageResponse::Hang)]);
+    named
+        .or_else(|_| values::integer(text, 400, 599).map(OutageResponse::Status))
+        .map_err(|_| Invalid("expected \"close\", \"hang\", or an HTTP status from 400 to 599".to_owned()))
 }
 
 fn per_million(percent: &str) -> Result<u64, Invalid> {

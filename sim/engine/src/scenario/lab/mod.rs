@@ -3,6 +3,7 @@
 //! Unlike a drawn [`Scenario`], they are the same for every seed: a seed changes only timing.
 
 mod application;
+pub(crate) mod bad_records;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod document;
@@ -33,6 +34,7 @@ const KEYS: &[&str] = &[
     "seeds",
     "settle",
     "allow_data_loss",
+    "schema_registry",
     "cluster",
     "topic",
     "producer",
@@ -59,6 +61,7 @@ pub struct LabSpec {
     /// How long brokers and clients may take to recover afterwards, in microseconds.
     pub(crate) settle: u64,
     pub(crate) allow_data_loss: bool,
+    pub(crate) has_schema_registry: bool,
     pub(crate) cluster: Cluster,
     pub(crate) topics: Vec<Topic>,
     pub(crate) producers: Vec<Producer>,
@@ -80,6 +83,7 @@ impl LabSpec {
         let duration = root.or("duration", "10s", |text| values::duration(text, SECOND / 10, HOUR))?;
         let settle = root.or("settle", "120s", |text| values::duration(text, SECOND, HOUR))?;
         let allow_data_loss = root.or("allow_data_loss", false, values::flag)?;
+        let has_schema_registry = root.optional("schema_registry", values::flag)?.unwrap_or(false);
         let cluster = root.table("cluster", Cluster::read)?;
         let topics = root.named("topic", |name, section| Topic::read(name, section, &cluster))?;
         if topics.iter().map(|topic| i64::from(topic.partitions)).sum::<i64>() > PARTITIONS_MAX.into() {
@@ -97,6 +101,7 @@ impl LabSpec {
             duration,
             settle,
             allow_data_loss,
+            has_schema_registry,
             cluster,
             topics,
             producers,
@@ -106,6 +111,7 @@ impl LabSpec {
             expectations,
         };
         spec.check_wipes()?;
+        spec.check_application_faults()?;
         spec.check_processes(spec.processes.iter().map(|it| (it.name.as_str(), it.instances, it.line)))?;
         Ok(spec)
     }
@@ -141,6 +147,7 @@ impl LabSpec {
         if let Some(process) = self.processes.first() {
             return Err(LabError::new(process.line, "only `tidelog-sim serve` starts a [process]"));
         }
+        self.check_without_application()?;
         let producers = self.producers.iter().map(|it| it.name.as_str());
         let clients: Vec<&str> = producers.chain(self.consumers.iter().map(|it| it.name.as_str())).collect();
         let groups: Vec<&str> = self.consumers.iter().filter_map(|it| it.group_id()).collect();

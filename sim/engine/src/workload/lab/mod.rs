@@ -4,6 +4,8 @@ mod admin;
 mod consumer;
 mod producer;
 mod reader;
+pub(crate) mod record_writer;
+pub(crate) mod registry;
 mod share_consumer;
 
 use std::collections::BTreeMap;

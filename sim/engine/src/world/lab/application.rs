@@ -4,12 +4,13 @@
 //! assume the simulator's own clients: their assignors, timeouts, topics and record values. They would blame tidelog
 //! for what the application does, so they do not see its traffic, and only [`INDEPENDENT_ORACLES`] stay on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::id::ConnId;
 use tidelog_core::kafka::{ApiKey, RequestBody};
-use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_properties::{DetailedViolation, Details, Fact, Stamp, Subject};
 
+use super::measurements::FiredFault;
 use super::{LabRun, Stage};
 use crate::oracle::Oracles;
 use crate::scenario::lab::LabSpec;
@@ -64,6 +65,10 @@ pub(super) struct Application {
     observer_index: Option<usize>,
     /// The consumer groups that it has joined. A report shows their events.
     groups: BTreeSet<String>,
+    /// The groups and transactional ids whose coordinator any client has looked up, with their key types.
+    pub(super) coordinated: BTreeSet<(i8, String)>,
+    /// What a client has noticed of a fault, by the fault's position among those that have fired.
+    noticed: BTreeMap<usize, Fact>,
     /// Whether it may have changed what the file's own clients see.
     has_interfered: bool,
     pub(super) failures: Vec<(String, DetailedViolation)>,
@@ -82,11 +87,25 @@ impl LabRun {
         Some(client)
     }
 
+    /// Adds a client that works for the application's faults. It has no name, so it triggers none.
+    pub(super) fn add_helper(&mut self, cluster: &mut Cluster, program: Box<dyn Program>) -> u32 {
+        let client = cluster.clients.all.len() as u32;
+        cluster.add_client(program, 1);
+        if let Some(application) = &mut self.application {
+            application.clients.insert(client);
+        }
+        client
+    }
+
     /// Starts the programs of the application that belong to a stage.
     pub(super) fn start_application(&mut self, cluster: &mut Cluster, stage: Stage) {
         let next_client = cluster.clients.all.len();
         let Some(application) = self.application.as_mut() else { return };
         match stage {
+            Stage::CreatingTopics => {
+                self.start_registry(cluster);
+                self.start_record_writer(cluster);
+            }
             Stage::Running => {
                 for (name, program) in std::mem::take(&mut application.processes) {
                     self.add_application_client(cluster, &name, program).expect("a test has few enough processes");
@@ -135,6 +154,10 @@ impl LabRun {
     /// Notes the application's groups, and stops checking the file's own clients once it can have changed what they
     /// see. A record that it deletes is not lost, and one that it writes back to its topic is no duplicate.
     pub(super) fn on_application_request(&mut self, oracles: &mut Oracles, client: u32, request: &RequestBody) {
+        if let (RequestBody::FindCoordinator(find), Some(application)) = (request, &mut self.application) {
+            let keys = find.coordinator_keys.iter().chain([&find.key]).filter(|key| !key.is_empty());
+            application.coordinated.extend(keys.map(|key| (find.key_type, key.clone())));
+        }
         if !self.is_application_client(client) {
             return;
         }
@@ -203,10 +226,24 @@ impl LabRun {
         true
     }
 
+    /// Adds a client's view of the fault that has just fired to the timeline, and to the report of a failure.
+    pub(super) fn note_effect(&mut self, rt: &mut Runtime, client: u32, action: &str) {
+        self.add_client_fault(rt, client, action, None);
+        let name = tidelog_text::escape(self.clients.name(client).unwrap_or_default());
+        let fact = Stamp::client(rt.now, client.into()).fact(format!("Fault: client {client} ({name}) {action}"));
+        if let (Some(application), Some(latest)) = (&mut self.application, self.faults.fired.len().checked_sub(1)) {
+            application.noticed.insert(latest, fact);
+        }
+    }
+
     pub(super) fn add_failure(&mut self, rt: &Runtime, failure: ApplicationFailure) {
         let ApplicationFailure { name, message, details } = failure;
-        let fired = self.faults.fired.iter().rev().take(FAULT_FACTS_MAX);
-        let facts: Vec<Fact> = fired.map(|it| Fact::new(it.at, format!("The fault `{}` fires", it.label))).collect();
+        let fired = self.faults.fired.iter().enumerate().rev().take(FAULT_FACTS_MAX);
+        let fact = |(index, fired): (usize, &FiredFault)| {
+            let noticed = self.application.as_ref().and_then(|it| it.noticed.get(&index).cloned());
+            noticed.unwrap_or_else(|| Fact::new(fired.at, format!("The fault `{}` fires", fired.label)))
+        };
+        let facts: Vec<Fact> = fired.map(fact).collect();
         let end = Fact::new(rt.now, &message);
         // The page then shows the elections of these partitions beside the application's requests.
         let partitions = self
@@ -216,7 +253,8 @@ impl LabRun {
             .flat_map(|topic| (0..topic.partitions).map(|index| Subject::Partition(topic.name.clone(), index)));
         let partitions: Vec<Subject> = partitions.collect();
         let Some(application) = self.application.as_mut() else { return };
-        let clients = application.clients.iter().map(|client| Subject::Client((*client).into()));
+        let clients = application.clients.iter().filter(|client| self.clients.name(**client).is_some());
+        let clients = clients.map(|client| Subject::Client((*client).into()));
         let groups = application.groups.iter().cloned().map(Subject::ConsumerGroup);
         let details = details.about(groups).about(clients).about(partitions).facts(facts).fact(end);
         application.failures.push((name, DetailedViolation::new("expectation", message + ".", details)));

@@ -92,6 +92,11 @@ impl LabRun {
         if matches!(fault.trigger, Trigger::Every(_)) {
             self.schedule_fault(rt, position);
         }
+        match fault.action {
+            Action::BadRecord => return self.write_bad_record(cluster, position),
+            Action::RegistryOutage(response) => return self.start_outage(rt, position, response),
+            _ => {}
+        }
         let mut rng = self.faults.progress[position].targets.clone();
         let victim = fault.target.as_ref().map(|target| self.find_victim(machines, clients, target, cause, &mut rng));
         self.faults.progress[position].targets = rng;
@@ -102,6 +107,7 @@ impl LabRun {
             found => found.flatten(),
         };
         let lasts = fault.lasts.min(rt.scenario.chaos.saturating_sub(rt.now));
+        let is_unnoticed = self.waits_for_connection(clients, position, victim, rt.now + lasts);
         match (fault.action, victim) {
             (Action::Intercept { .. }, _) => return self.start_interception(&cluster.rt, position, victim),
             (Action::Change, _) => {
@@ -131,6 +137,13 @@ impl LabRun {
             (action, Some(Victim::Broker(index))) => self.strike_broker(cluster, nemesis, action, index, lasts),
             (action, None) => strike_cluster(cluster, nemesis, action, lasts),
         }
+        if is_unnoticed {
+            return self.note_missed(
+                &cluster.rt,
+                position,
+                "its target had no connection during the fault that began at",
+            );
+        }
         self.note_fired(&cluster.rt, position, total_length(&fault, cluster.rt.scenario.brokers));
     }
 
@@ -151,7 +164,7 @@ impl LabRun {
         }
     }
 
-    fn note_missed(&mut self, rt: &Runtime, position: usize, reason: &'static str) {
+    pub(super) fn note_missed(&mut self, rt: &Runtime, position: usize, reason: &'static str) {
         let at = rt.now;
         self.faults.progress[position].missed = Some((at, reason));
     }

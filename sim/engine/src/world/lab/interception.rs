@@ -1,13 +1,16 @@
 //! Watches the requests of named clients, for the triggers `on` and for the faults `lose_response` and `error`.
 //!
-//! Both faults happen outside the view of the oracles. They see a lost response as it leaves the broker. In place of a
-//! rejected request the broker gets an ApiVersions request, so that the rejection keeps its place among the responses.
+//! A kill with `before` drops its request, and the later ones of that connection.
+//!
+//! The other two faults happen outside the view of the oracles. They see a lost response as it leaves the broker.
+//! In place of a rejected request the broker gets an ApiVersions request, so that the rejection keeps its place among
+//! the responses.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::messages::ApiVersionsRequest;
-use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader, Response};
+use tidelog_core::kafka::{ApiKey, ErrorCode, FrameReader, Request, RequestBody, RequestHeader, Response};
 
 use super::rejections::rejection;
 use super::targets::{Cause, Victim};
@@ -49,7 +52,8 @@ pub(super) struct Interceptions {
 }
 
 impl LabRun {
-    /// Returns the request that the broker gets in place of one that has arrived on a connection.
+    /// Returns the request that the broker gets in place of one that has arrived on a connection, or `None` if
+    /// its sender crashes first.
     pub(crate) fn intercept_request(
         &mut self,
         cluster: &mut Cluster,
@@ -57,8 +61,8 @@ impl LabRun {
         wire: u64,
         id: RequestId,
         request: Request,
-    ) -> Request {
-        let Some(connection) = cluster.network.wires.get(&wire) else { return request };
+    ) -> Option<Request> {
+        let Some(connection) = cluster.network.wires.get(&wire) else { return Some(request) };
         let cause = Cause { client: connection.client, broker_index: connection.broker };
         let watches = self.stage == Stage::Running && self.clients.name(cause.client).is_some();
         if matches!(&request.body, RequestBody::InitProducerId(init) if init.transactional_id.is_some()) {
@@ -67,10 +71,23 @@ impl LabRun {
         }
         self.on_application_request(&mut cluster.oracles, cause.client, &request.body);
         if !watches {
-            return request;
+            return Some(request);
         }
         let api = request.header.api_key;
-        self.count_request(cluster, nemesis, api, cause);
+        if self.count_request(cluster, nemesis, api, cause) {
+            let Cluster { rt, network, .. } = cluster;
+            let text = format!("crashes before its {api:?} request reaches broker {}", cause.broker_index + 1);
+            self.note_effect(rt, cause.client, &text);
+            network.break_wire(rt, wire, false);
+            network.wires.get_mut(&wire)?.frames = FrameReader::new();
+            return None;
+        }
+        Some(self.apply_armed(cluster, (wire, id), cause, request))
+    }
+
+    /// Lets an armed `lose_response` or `error` take a request, and returns what the broker gets.
+    fn apply_armed(&mut self, cluster: &mut Cluster, key: (u64, RequestId), cause: Cause, request: Request) -> Request {
+        let api = request.header.api_key;
         if matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0) {
             return request;
         }
@@ -83,7 +100,7 @@ impl LabRun {
                 &format!("will lose the {api:?} response of broker {node}"),
                 None,
             );
-            self.interceptions.pending.insert((wire, id), Interception::Lost);
+            self.interceptions.pending.insert(key, Interception::Lost);
             return request;
         };
         self.add_client_fault(
@@ -94,7 +111,7 @@ impl LabRun {
         );
         let process = cluster.machines[cause.broker_index].process.as_ref();
         let response = rejection(&request, error, || process?.broker.inspect().metadata());
-        self.interceptions.pending.insert((wire, id), Interception::Replaced(Box::new(response)));
+        self.interceptions.pending.insert(key, Interception::Replaced(Box::new(response)));
         Request {
             header: RequestHeader { api_key: ApiKey::ApiVersions, api_version: 0, ..request.header },
             body: RequestBody::ApiVersions(ApiVersionsRequest::default()),
@@ -103,11 +120,21 @@ impl LabRun {
         }
     }
 
-    /// Fires the faults whose trigger is this request.
-    fn count_request(&mut self, cluster: &mut Cluster, nemesis: &Nemesis, api: ApiKey, cause: Cause) {
+    /// Fires the faults whose trigger is this request. Returns whether one has killed its sender before it arrives.
+    fn count_request(&mut self, cluster: &mut Cluster, nemesis: &Nemesis, api: ApiKey, cause: Cause) -> bool {
+        let mut is_dropped = false;
         for fault in 0..self.spec.faults.len() {
             let spec = &self.spec.faults[fault];
-            let Trigger::On { request, nth, ref client, after } = spec.trigger else { continue };
+            let Trigger::On { request, nth, ref client, after, before } = spec.trigger else { continue };
+            let is_before = before == Some(true);
+            if let (true, Some(LabTarget::Client(name))) = (is_before, &spec.target) {
+                // Only a sender that the kill can strike counts.
+                let is_down = cluster.clients.all[cause.client as usize].down;
+                if is_down || self.clients.name(cause.client) != Some(name) || self.is_out_of_reach(name, cause.client)
+                {
+                    continue;
+                }
+            }
             if request != api || client.as_deref().is_some_and(|name| self.clients.name(cause.client) != Some(name)) {
                 continue;
             }
@@ -117,8 +144,9 @@ impl LabRun {
             }
             // An interception must start in time for this request. Other faults must not end the broker or the
             // connection while the request is being delivered.
-            if after == 0 && matches!(spec.action, Action::Intercept { .. }) {
+            if is_before || after == 0 && matches!(spec.action, Action::Intercept { .. }) {
                 self.fire_fault(cluster, nemesis, fault, Some(cause));
+                is_dropped |= is_before && self.faults.progress[fault].has_fired;
             } else {
                 cluster
                     .rt
@@ -126,6 +154,7 @@ impl LabRun {
                     .push(cluster.rt.now + after, SimEvent::Lab(LabEvent::Fire { fault, cause: Some(cause) }));
             }
         }
+        is_dropped
     }
 
     pub(super) fn start_interception(&mut self, rt: &Runtime, fault: usize, victim: Option<Victim>) {
@@ -168,13 +197,16 @@ impl LabRun {
         rt: &mut Runtime,
         machines: &Machines,
         network: &mut Network,
-        broker_index: u32,
-        conn: ConnId,
-        id: RequestId,
+        (broker_index, conn, id): (u32, ConnId, RequestId),
+        response: &Response,
     ) -> Option<Box<Response>> {
-        let pending = &mut self.interceptions.pending;
         let wire = *machines[broker_index].process.as_ref()?.connections.get(&conn)?;
-        match pending.remove(&(wire, id))? {
+        let Some(interception) = self.interceptions.pending.remove(&(wire, id)) else {
+            let client = network.wires.get(&wire).filter(|wire| wire.client_open)?.client;
+            self.note_fetched_records(rt, client, &response.body);
+            return None;
+        };
+        match interception {
             Interception::Replaced(response) => Some(response),
             Interception::Lost => {
                 // The severed stream drops the response.

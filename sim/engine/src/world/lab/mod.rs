@@ -5,13 +5,16 @@
 //! this module.
 
 pub(crate) mod application;
+mod bad_records;
 mod clients;
 mod faults;
 mod interception;
 pub(crate) mod measurements;
 pub(crate) mod outside;
+mod registry;
 mod rejections;
 mod scaling;
+mod shortfalls;
 mod targets;
 pub(crate) mod verdict;
 
@@ -31,11 +34,13 @@ use crate::scenario::lab::faults::Action;
 use crate::scenario::plan::Plan;
 use crate::workload;
 use application::Application;
+use bad_records::BadRecords;
 use clients::{LabClients, busy_client, unready_client};
 use faults::FaultSchedule;
 use interception::Interceptions;
 use measurements::Counters;
 use outside::Outside;
+use registry::RegistryPort;
 use scaling::{pending_change, remove_throttle};
 use targets::Cause;
 
@@ -100,6 +105,8 @@ pub(crate) struct LabRun {
     setup_failure: Option<Details>,
     application: Option<Application>,
     outside: Option<Outside>,
+    bad_records: BadRecords,
+    registry: RegistryPort,
 }
 
 impl LabRun {
@@ -285,6 +292,8 @@ impl World {
             setup_failure: None,
             application: None,
             outside: None,
+            bad_records: BadRecords::default(),
+            registry: RegistryPort::default(),
         }));
         LabRun::of(&mut world.lab).enter_stage(&mut world.cluster, Stage::FormingCluster);
         world.cluster.rt.queue.push(SETUP_INTERVAL, SimEvent::Lab(LabEvent::Poll));

@@ -13,9 +13,12 @@ use tidelog_properties::Details;
 use tidelog_text::escape;
 
 use super::application::ApplicationFailure;
+use super::targets::Victim;
 use super::{LabRun, Stage};
 use crate::machine::clock::EPOCH_MS;
+use crate::recording::LogExcerpt;
 use crate::scenario::lab::LabSpec;
+use crate::scenario::lab::faults::Action;
 use crate::workload::outside_connections::Output;
 use crate::workload::program::{Program, WorkloadContext};
 use crate::world::clients::Clients;
@@ -39,6 +42,8 @@ const SETUP_STEP: u64 = 10_000;
 pub enum Input {
     /// A client has connected to the broker with this id. `client` is the name of a process instance, or a `client.id`.
     Open { conn: u64, broker: u32, client: String },
+    /// A client has connected to the schema registry. `instance` is its process instance, if it has one.
+    OpenRegistry { conn: u64, instance: Option<String> },
     /// A client has sent bytes.
     Bytes { conn: u64, bytes: Bytes },
     /// A client has closed its connection.
@@ -49,7 +54,10 @@ pub enum Input {
     Exit { instance: String },
     /// A process instance has started again after its own exit.
     Restart { instance: String },
-    /// The application has ended. `failure` is a clause that follows "The command".
+    /// The end of a log that belongs on the page of a failure.
+    Log { heading: String, lines: Vec<String> },
+    /// The application has ended. `failure` is a clause that follows "The command". A colon and the command's own
+    /// message may end it.
     Finish { failure: Option<String> },
 }
 
@@ -90,14 +98,26 @@ pub(super) struct Outside {
     clients: BTreeMap<String, u32>,
     /// The process instances that have exited by themselves, and have not restarted since.
     exited: BTreeSet<String>,
+    /// The faults that have struck a client without a connection: the client, the fault's position, and its end.
+    unnoticed: Vec<(u32, usize, u64)>,
+    /// The clients that have connected to a broker.
+    connected: BTreeSet<u32>,
+    /// The faults that have struck a process before its first connection, each with that client.
+    early: Vec<(usize, u32)>,
     /// Whether the cluster is set up and waits for the first connection.
     is_ready: bool,
     has_finished: bool,
 }
 
 impl Outside {
-    pub(super) fn has_exited(&self, client: u32) -> bool {
-        self.exited.iter().any(|instance| self.clients.get(instance) == Some(&client))
+    /// Returns the positions of the faults that have struck a process before it connected, as it did later.
+    pub(super) fn early_faults(&self) -> impl Iterator<Item = usize> {
+        self.early.iter().filter(|(_, client)| self.connected.contains(client)).map(|(position, _)| *position)
+    }
+
+    /// Returns the process instance or `client.id` of a client.
+    fn name_of(&self, client: u32) -> Option<&String> {
+        self.clients.iter().find(|(_, known)| **known == client).map(|(name, _)| name)
     }
 }
 
@@ -150,6 +170,51 @@ impl LabRun {
         self.outside.as_mut().expect("the run has outside clients")
     }
 
+    /// Whether a client with this name cannot be the target of a fault: it has exited, or only its `client.id` is the
+    /// name of a process.
+    pub(super) fn is_out_of_reach(&self, name: &str, client: u32) -> bool {
+        let Some(outside) = &self.outside else { return false };
+        outside
+            .name_of(client)
+            .is_some_and(|own| outside.exited.contains(own) || own == name && self.spec.is_process(name))
+    }
+
+    /// Whether a fault affects only the connections of an outside client that has none. It then fires only if the
+    /// client connects before the time `until`.
+    pub(super) fn waits_for_connection(
+        &mut self,
+        clients: &Clients,
+        position: usize,
+        victim: Option<Victim>,
+        until: u64,
+    ) -> bool {
+        let (Some(outside), Some(Victim::Client(client))) = (&mut self.outside, victim) else { return false };
+        let is_process = self.clients.name(client).is_some_and(|name| self.spec.is_process(name));
+        let needs_connection = match self.spec.faults[position].action {
+            Action::Kill | Action::Pause => !is_process,
+            Action::Isolate { .. } => true,
+            _ => return false,
+        };
+        let waits =
+            needs_connection && outside.name_of(client).is_some() && !clients.shared.outside.is_connected(client);
+        if waits {
+            outside.unnoticed.push((client, position, until));
+        } else if is_process && !needs_connection && !outside.connected.contains(&client) {
+            outside.early.push((position, client));
+        }
+        waits
+    }
+
+    /// Returns the ends of the logs that the host has passed in.
+    pub(crate) fn log_excerpts(&self) -> Vec<LogExcerpt> {
+        let inputs = self.outside.iter().flat_map(|outside| &outside.traffic.inputs);
+        let excerpt = |(_, input): &(u64, Input)| match input {
+            Input::Log { heading, lines } => Some(LogExcerpt { heading: heading.clone(), lines: lines.clone() }),
+            _ => None,
+        };
+        inputs.filter_map(excerpt).collect()
+    }
+
     /// Whether a stage that is otherwise complete must go on, for the first connection or for the application's end.
     pub(super) fn waits_for_outside(&mut self, stage: Stage) -> bool {
         let Some(outside) = &mut self.outside else { return false };
@@ -157,11 +222,21 @@ impl LabRun {
         matches!(stage, Stage::JoiningClients | Stage::Settling) && !outside.has_finished
     }
 
-    fn open_from_outside(&mut self, cluster: &mut Cluster, conn: u64, broker: u32, name: &str) {
+    fn start_at_first_connection(&mut self, cluster: &mut Cluster) {
         if self.stage == Stage::JoiningClients {
             self.start_experiment(cluster);
         }
+    }
+
+    fn open_from_outside(&mut self, cluster: &mut Cluster, conn: u64, broker: u32, name: &str) {
+        self.start_at_first_connection(cluster);
         let client = self.outside_client(cluster, name);
+        self.outside_mut().connected.insert(client);
+        let now = cluster.rt.now;
+        let ended: Vec<_> = self.outside_mut().unnoticed.extract_if(.., |(target, ..)| *target == client).collect();
+        for (_, position, until) in ended.into_iter().filter(|(.., until)| now < *until) {
+            self.note_fired(&cluster.rt, position, until - now);
+        }
         if cluster.clients.all[client as usize].down {
             return cluster.clients.shared.outside.outputs.push(Output::Close { conn });
         }
@@ -190,13 +265,14 @@ impl LabRun {
     fn finish_outside(&mut self, cluster: &mut Cluster, failure: Option<String>) {
         self.outside_mut().has_finished = true;
         if let Some(failure) = failure {
-            let failure = escape(&failure);
+            let failure = escape(&failure).to_string();
+            let ending = failure.split(": ").next().unwrap_or_default();
             self.add_failure(
                 &cluster.rt,
                 ApplicationFailure {
                     name: "command".to_owned(),
-                    message: format!("The command {failure}"),
-                    details: Details::new("the command exits with status 0", format!("it {failure}")),
+                    message: format!("The command {}", failure.trim_end_matches('.')),
+                    details: Details::new("the command exits with status 0", format!("it {ending}")),
                 },
             );
         }
@@ -317,6 +393,18 @@ impl World {
             Input::Open { conn, broker, client } => {
                 LabRun::of(&mut self.lab).open_from_outside(&mut self.cluster, conn, broker, &client)
             }
+            Input::OpenRegistry { conn, instance } => {
+                let lab = LabRun::of(&mut self.lab);
+                lab.start_at_first_connection(&mut self.cluster);
+                lab.registry.open(conn, instance);
+            }
+            Input::Bytes { conn, bytes } if self.lab().registry.is_open(conn) => {
+                LabRun::of(&mut self.lab).receive_for_registry(&mut self.cluster, conn, &bytes);
+            }
+            Input::Close { conn } if self.lab().registry.is_open(conn) => {
+                LabRun::of(&mut self.lab).registry.close(conn)
+            }
+            Input::Log { .. } => {}
             Input::Bytes { conn, bytes } => {
                 submit(&mut self.cluster, conn, Effect::Transmit { conn, bytes: vec![bytes] })
             }

@@ -60,8 +60,7 @@ impl LabRun {
 
     /// Chooses a running instance, and prefers the one whose request has triggered the fault.
     fn find_client(&self, clients: &Clients, name: &str, cause: Option<Cause>, rng: &mut Rng) -> Option<u32> {
-        let has_exited = |client: u32| self.outside.as_ref().is_some_and(|outside| outside.has_exited(client));
-        let is_running = |client: &u32| !clients.all[*client as usize].down && !has_exited(*client);
+        let is_running = |client: &u32| !clients.all[*client as usize].down && !self.is_out_of_reach(name, *client);
         let instances: Vec<u32> = self.clients.named(name).filter(is_running).collect();
         let sender = cause.map(|cause| cause.client).filter(|sender| instances.contains(sender));
         sender.or_else(|| rng.pick(&instances).copied())

@@ -42,7 +42,10 @@ impl LabRun {
         let mut unfired = Vec::new();
         for (position, (fault, progress)) in self.spec.faults.iter().zip(&self.faults.progress).enumerate() {
             let refusal = clients.shared.scaling.refusals.get(&position);
-            if (progress.has_fired && refusal.is_none()) || nemesis.skipped_faults.contains(&position) {
+            let unused = self.unused_coordinator(fault);
+            if (progress.has_fired && refusal.is_none() && unused.is_none())
+                || nemesis.skipped_faults.contains(&position)
+            {
                 continue;
             }
             let reason = match (refusal, progress.missed) {
@@ -50,6 +53,7 @@ impl LabRun {
                 (None, Some((at, reason))) => format!("{reason} {}", show_duration(at - start)),
                 (None, None) => why_unfired(fault, progress.requests),
             };
+            let reason = unused.unwrap_or(reason) + &self.hint_for_unfired(clients, position);
             let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
             let label = tidelog_text::escape(&fault.label);
             let message = format!("Fault {} ({label}){line} never fired: {reason}.", position + 1);
