@@ -129,5 +129,8 @@ pub(super) fn run(args: &RestProxyArgs) -> Result<(), CommandError> {
     rest_service::check_brokers(&bootstrap, if let Identity::Shared(own) = &identity { Some(own) } else { None })?;
     let callers = CallerTarget { bootstrap, identity, has_acls: false };
     let plan = Plan { config, endpoint, callers, host: None, local_registry: None };
-    rest_service::run_until_signal(SERVICE, || rest_service::started(SERVICE, url, tidelog_proxy_server::start(plan)))
+    rest_service::run_until_signal(SERVICE, || {
+        let (_, running) = rest_service::started(SERVICE, url, tidelog_proxy_server::start(plan))?;
+        Ok((running, std::future::ready(())))
+    })
 }

@@ -229,16 +229,19 @@ pub(super) fn check_brokers(bootstrap: &[(String, u16)], own: Option<&Security>)
     Ok(own.map_or(Ok(()), |security| check_login(bootstrap, security.clone()))?)
 }
 
-/// Starts a service, and waits for a stop signal.
-pub(super) fn run_until_signal<S: 'static>(
+/// Starts a service, and waits for a stop signal. `start` also returns what to do after that.
+pub(super) fn run_until_signal<S: 'static, F: Future<Output = ()>>(
     service: &str,
-    start: impl FnOnce() -> Result<(String, Running<S>), String>,
+    start: impl FnOnce() -> Result<(Running<S>, F), String>,
 ) -> Result<(), CommandError> {
     let (runtime, mut signals) = catch_signals()?;
-    let (_, running) = start()?;
+    let (running, stop) = start()?;
     runtime.block_on(async {
         tokio::select! {
-            () = signals.next() => Ok(()),
+            () = signals.next() => {
+                stop.await;
+                Ok(())
+            }
             _ = running.failed => Err(format!("{service} has failed; the log has the cause").into()),
         }
     })

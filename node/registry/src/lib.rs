@@ -9,6 +9,7 @@ mod config;
 mod driver;
 mod metrics;
 mod port;
+mod presence;
 mod reader;
 
 use std::io;
@@ -48,11 +49,18 @@ pub fn start(plan: Plan) -> io::Result<(Running<Status>, Reader)> {
     let metrics = Metrics::new(METRICS);
     let own_metrics = metrics.clone();
     let (sender, requests) = mpsc::unbounded_channel();
-    let reader = Reader { calls: sender.clone(), topic: settings.topic.clone() };
+    let (departures, departure_requests) = mpsc::unbounded_channel();
+    let reader = Reader { calls: sender.clone(), topic: settings.topic.clone(), departures };
     let failed = endpoint.spawn("schema-registry", FILE_SHARES, |listener, gate| async move {
         let callers = callers::Callers::new(gate.access.clone(), callers, &settings);
         let port = Arc::new(port::Port::new(gate, callers, sender, own_metrics.clone()));
-        tokio::join!(port.serve(listener), driver::run(Registry::new(settings), security, requests, &own_metrics));
+        let mut presence = presence::Presence::new(&settings, security.clone());
+        let serve = async move {
+            // The topic is then protected before it gets its first schema.
+            presence.join().await;
+            tokio::join!(port.serve(listener), presence.stay(departure_requests));
+        };
+        tokio::join!(serve, driver::run(Registry::new(settings), security, requests, &own_metrics));
     })?;
     Ok((Running { metrics, failed }, reader))
 }

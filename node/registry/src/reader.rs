@@ -5,18 +5,27 @@ use tidelog_service::rest::Reservation;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::Responder;
+use crate::presence::Departure;
 
 /// A handle that can only read, which the registry allows all of its users. The holder logs its own users in.
 #[derive(Clone)]
 pub struct Reader {
     pub(crate) calls: mpsc::UnboundedSender<(Call, Responder)>,
     pub(crate) topic: String,
+    pub(crate) departures: mpsc::UnboundedSender<Departure>,
 }
 
 impl Reader {
     /// Returns the name of the registry's topic.
     pub fn topic(&self) -> &str {
         &self.topic
+    }
+
+    /// Ends the protection of the registry's topic, which would otherwise outlast the process by some seconds.
+    pub async fn announce_stop(self) {
+        let (departure, done) = oneshot::channel();
+        let _ = self.departures.send(departure);
+        let _ = done.await;
     }
 
     /// Returns the response to a GET request for a path with its query.

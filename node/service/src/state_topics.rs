@@ -1,26 +1,30 @@
 //! Recognizes the topics in which the schema registry, Connect and streaming SQL keep their state.
 //!
-//! It needs only Kafka's protocol, so it also finds services in other processes. Connect workers and SQL servers are
-//! members of a group while they run. A registry is in no group, so its topic counts as long as it has schemas.
+//! It needs only Kafka's protocol, so it also finds services in other processes. Each service is a member of a group
+//! while it runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use serde_json::Value as Json;
 use tidelog_client::call::{self, Call, Output};
 use tidelog_client::scan::{Scan, Selection};
-use tidelog_client::{Failure, OffsetSpec, TransactionFilter};
+use tidelog_client::{Consumed, Failure, GroupListing, OffsetSpec};
 use tidelog_protocol::kafka::ErrorCode;
 
 use crate::client::Driver;
 
+/// The protocol type of a registry's group. The group's id is this, a hyphen and the name of the topic.
+pub const REGISTRY_PROTOCOL: &str = "tidelog-registry";
+/// The protocol type of Confluent's registry, which is assumed to use [`REGISTRY_TOPIC`].
+const CONFLUENT_PROTOCOL: &str = "sr";
 const REGISTRY_TOPIC: &str = "_schemas";
-/// A registry's transactional id is this and the name of its topic.
-const REGISTRY_WRITER: &str = "tidelog-registry-";
 const SQL_PREFIX: &str = "_tidelog-sql-";
 /// The names in Kafka's sample configuration, for workers that do not announce their topics.
 const USUAL_WORKER_TOPICS: [&str; 3] = ["connect-configs", "connect-offsets", "connect-status"];
+/// How much of a topic is searched.
+const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
 const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
 
 /// A service that has topics of its own.
@@ -29,6 +33,8 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
 pub enum Owner {
     /// The schema registry.
     Registry,
+    /// A schema registry that has written to the topic, and is not known to run.
+    FormerRegistry,
     /// A cluster of Connect workers.
     Connect,
     /// A service of SQL servers.
@@ -36,10 +42,15 @@ pub enum Owner {
 }
 
 impl Owner {
+    /// Returns whether a change that destroys the topic must be forced. Otherwise it deserves a warning.
+    pub fn is_running(self) -> bool {
+        self != Self::FormerRegistry
+    }
+
     /// Returns a short name for lists.
     pub fn label(self) -> &'static str {
         match self {
-            Self::Registry => "schema registry",
+            Self::Registry | Self::FormerRegistry => "schema registry",
             Self::Connect => "Connect",
             Self::Sql => "SQL",
         }
@@ -48,7 +59,9 @@ impl Owner {
     /// Returns a clause on what is lost with the topic's records, without a capital letter or a period.
     pub fn loss(self) -> &'static str {
         match self {
-            Self::Registry => "without it, existing records cannot be decoded, or are decoded with the wrong schema",
+            Self::Registry | Self::FormerRegistry => {
+                "without it, existing records cannot be decoded, or are decoded with the wrong schema"
+            }
             Self::Connect => "without it, the workers stop, and lose connectors, offsets or states",
             Self::Sql => "without it, streams, tables or the progress of queries are lost",
         }
@@ -60,6 +73,7 @@ impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Registry => "the schema registry",
+            Self::FormerRegistry => "a schema registry that does not seem to run",
             Self::Connect => "running Connect workers",
             Self::Sql => "a running SQL server",
         })
@@ -88,11 +102,16 @@ pub async fn state_owner(driver: &mut Driver, topic: &str) -> Option<Owner> {
         };
         return (!has_stopped && kind != "errors").then_some(Owner::Sql);
     }
-    if topic == REGISTRY_TOPIC || starts_with_registry_record(driver, topic).await {
+    let groups = active_groups(driver).await;
+    if groups.iter().any(|group| registry_topic(group) == Some(topic)) {
         return Some(Owner::Registry);
     }
-    let brokers = brokers(driver).await;
-    worker_topics(driver, &brokers).await.iter().any(|it| it == topic).then_some(Owner::Connect)
+    for topics in worker_topics(driver, &groups).await {
+        if topics.iter().any(|it| it == topic) || has_connector_with_offsets_in(driver, &topics[0], topic).await {
+            return Some(Owner::Connect);
+        }
+    }
+    starts_with_registry_record(driver, topic).await.then_some(Owner::FormerRegistry)
 }
 
 /// The topics of all services, for marks in a list. Unlike [`state_owner`], it takes no request for each topic, and
@@ -103,13 +122,11 @@ pub struct ServiceTopics(BTreeMap<String, Owner>);
 impl ServiceTopics {
     /// Finds the services that the driver's user may describe.
     pub async fn find(driver: &mut Driver) -> Self {
-        let brokers = brokers(driver).await;
-        let mut filter = TransactionFilter::default();
-        filter.pattern = Some(format!("{REGISTRY_WRITER}.*"));
-        let writers = read_all(driver, brokers.iter().map(|id| call::list_transactions(*id, filter.clone()))).await;
-        let of_registries = writers.iter().flatten().filter_map(|it| it.transactional_id.strip_prefix(REGISTRY_WRITER));
-        let of_registries = of_registries.chain([REGISTRY_TOPIC]).map(|topic| (topic.to_owned(), Owner::Registry));
-        let of_workers = worker_topics(driver, &brokers).await.into_iter().map(|topic| (topic, Owner::Connect));
+        let groups = active_groups(driver).await;
+        let of_registries = groups.iter().filter_map(registry_topic).chain([REGISTRY_TOPIC]);
+        let of_registries = of_registries.map(|topic| (topic.to_owned(), Owner::Registry));
+        let of_workers = worker_topics(driver, &groups).await;
+        let of_workers = of_workers.into_iter().flatten().map(|topic| (topic, Owner::Connect));
         Self(of_registries.chain(of_workers).collect())
     }
 
@@ -131,37 +148,74 @@ fn sql_topic(topic: &str) -> Option<(&str, &str)> {
     group.starts_with(SQL_PREFIX).then_some((group, kind))
 }
 
-async fn starts_with_registry_record(driver: &mut Driver, topic: &str) -> bool {
-    let mut scan = Scan::new(Selection::new(topic, OffsetSpec::Earliest));
-    loop {
-        if let Some(record) = scan.next_record() {
-            let key: Json = serde_json::from_slice(&record.key.unwrap_or_default()).unwrap_or_default();
-            return key["keytype"].is_string() && key["magic"].is_number();
-        }
-        let Some(operation) = scan.next_operation() else { return false };
-        let Some(result) = read(driver, operation.into()).await else { return false };
-        if scan.on_result(result).is_err() || scan.partition_count() > 1 {
-            return false;
-        }
+/// Returns the topic of the registries in a group.
+fn registry_topic(group: &GroupListing) -> Option<&str> {
+    match group.protocol_type.as_str() {
+        REGISTRY_PROTOCOL => group.id.strip_prefix(REGISTRY_PROTOCOL)?.strip_prefix('-'),
+        CONFLUENT_PROTOCOL => Some(REGISTRY_TOPIC),
+        _ => None,
     }
 }
 
-/// Returns the topics of the running Connect workers, which each of them names in its metadata as a group member.
-async fn worker_topics(driver: &mut Driver, brokers: &[i32]) -> Vec<String> {
-    let groups = read_all(driver, brokers.iter().map(|id| call::list_all_groups(*id))).await;
-    let groups = groups.iter().flatten().filter(|it| it.protocol_type == "connect" && !it.id.starts_with(SQL_PREFIX));
-    let groups = read_all(driver, groups.map(|it| call::describe_any_group(&it.id))).await;
-    let topics = |metadata: &[u8]| {
-        let mut metadata: BTreeMap<String, Json> = serde_json::from_slice(metadata).ok()?;
-        serde_json::from_value::<Vec<String>>(metadata.remove("topics")?).ok()
-    };
-    let members = groups.iter().flat_map(|group| &group.member_metadata);
-    members.flat_map(|it| topics(it).unwrap_or_else(|| USUAL_WORKER_TOPICS.map(str::to_owned).into())).collect()
+async fn starts_with_registry_record(driver: &mut Driver, topic: &str) -> bool {
+    let mut scan = Scan::new(Selection::new(topic, OffsetSpec::Earliest));
+    let key = parse(next_record(driver, &mut scan).await.and_then(|record| record.key).as_deref());
+    key["keytype"].is_string() && key["magic"].is_number()
 }
 
-async fn brokers(driver: &mut Driver) -> Vec<i32> {
+/// Returns whether a connector in the workers' topic `configs` has `topic` as its own `offsets.storage.topic`.
+async fn has_connector_with_offsets_in(driver: &mut Driver, configs: &str, topic: &str) -> bool {
+    let mut scan = Scan::new(Selection::new(configs, OffsetSpec::Earliest));
+    let mut connectors = BTreeSet::new();
+    while let Some(record) = next_record(driver, &mut scan).await {
+        let key = record.key.unwrap_or_default();
+        if key.starts_with(b"connector-")
+            && parse(record.value.as_deref())["properties"]["offsets.storage.topic"].as_str() == Some(topic)
+        {
+            connectors.insert(key);
+        } else {
+            connectors.remove(&key);
+        }
+    }
+    !connectors.is_empty()
+}
+
+fn parse(bytes: Option<&[u8]>) -> Json {
+    serde_json::from_slice(bytes.unwrap_or_default()).unwrap_or_default()
+}
+
+/// Returns `None` at the end, after a failure, and for a topic with several partitions.
+async fn next_record(driver: &mut Driver, scan: &mut Scan) -> Option<Consumed> {
+    loop {
+        if let Some(record) = scan.next_record() {
+            return Some(record);
+        }
+        if scan.partition_count() > 1 || scan.bytes_read() > SCAN_BYTES_MAX {
+            return None;
+        }
+        let operation = scan.next_operation()?;
+        let result = read(driver, operation.into()).await?;
+        scan.on_result(result).ok()?;
+    }
+}
+
+/// Returns the topics of each cluster of Connect workers, starting with that of the configs. Each worker names them in
+/// its metadata as a group member.
+async fn worker_topics(driver: &mut Driver, groups: &[GroupListing]) -> BTreeSet<[String; 3]> {
+    let groups = groups.iter().filter(|it| it.protocol_type == "connect" && !it.id.starts_with(SQL_PREFIX));
+    let calls: Vec<_> = groups.map(|it| call::describe_any_group(&it.id)).collect();
+    let groups = read_all(driver, calls).await;
+    let topics = |metadata: &[u8]| serde_json::from_value::<[String; 3]>(parse(Some(metadata))["topics"].clone());
+    let members = groups.iter().flat_map(|group| &group.member_metadata);
+    members.map(|it| topics(it).unwrap_or_else(|_| USUAL_WORKER_TOPICS.map(str::to_owned))).collect()
+}
+
+/// Returns the groups that have members.
+async fn active_groups(driver: &mut Driver) -> Vec<GroupListing> {
     let clusters = read_all(driver, [call::describe(Some(Vec::new()))]).await;
-    clusters.iter().flat_map(|cluster| &cluster.brokers).map(|broker| broker.id).collect()
+    let calls: Vec<_> = clusters.iter().flat_map(|it| &it.brokers).map(|it| call::list_all_groups(it.id)).collect();
+    let groups = read_all(driver, calls).await;
+    groups.into_iter().flatten().filter(|it| !matches!(it.state.as_str(), "Empty" | "Dead")).collect()
 }
 
 /// Returns `None` if the broker for the call is unreachable.

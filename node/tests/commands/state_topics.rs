@@ -1,4 +1,4 @@
-//! The commands for a node with a schema registry: its topic is protected, and its compatibility levels can be set.
+//! The topics of running services are protected, and a registry's compatibility levels can be set.
 
 use std::fs;
 
@@ -6,8 +6,10 @@ use serde_json::Value;
 use tidelog_core::connect::builtin::Request;
 use tidelog_core::time::Duration;
 use tidelog_service::web::UreqClient;
-use tidelog_testkit::{Scratch, eventually, free_address};
+use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 
+use super::Cluster;
+use crate::common::worker::Worker;
 use crate::common::{await_address, node_command, tidelog};
 
 #[test]
@@ -45,6 +47,8 @@ fn registry_keeps_its_topic_and_its_levels() {
     let ids: Value = serde_json::from_slice(&response.body).expect("JSON");
     assert_eq!(ids["scope"]["clusters"]["kafka-cluster"], status["cluster"]);
 
+    // The brokers refuse this change too, so it is safe while a slow registry still joins its group.
+    wait_until(|| run("topic alter _schemas -p 1").is_err_and(|stderr| stderr.contains("--force")));
     for line in [
         "topic delete _schemas",
         "topic delete-records _schemas --before end",
@@ -60,10 +64,72 @@ fn registry_keeps_its_topic_and_its_levels() {
     }
     // Retention does not apply to a compacted topic.
     run("topic alter _schemas -c retention.ms=1d").expect("the change is harmless");
+    assert_eq!(run("group list").as_deref(), Ok(""));
     for line in ["topic delete -r .*", "kafka-script -- kafka-topics.sh --delete --topic .*"] {
         run("topic create own").expect("the topic does not exist");
         run(line).expect(line);
         assert_eq!(run("topic list -r .*").as_deref(), Ok("_schemas\n"), "{line}");
     }
     assert_eq!(run("topic delete _schemas --force").as_deref(), Ok("deleted topic _schemas\n"));
+}
+
+#[test]
+fn topic_of_a_registry_is_protected_only_while_it_runs() {
+    let cluster = Cluster::start();
+    cluster.exits(0, "topic create _schemas -c cleanup.policy=compact", "");
+    assert_eq!(cluster.ok(&["topic", "delete", "_schemas"], ""), "deleted topic _schemas\n");
+
+    let scratch = Scratch::new();
+    fs::write(scratch.join("registry.properties"), "kafkastore.topic=types").expect("the directory is writable");
+    fs::write(scratch.join("int.avsc"), r#""int""#).expect("the directory is writable");
+    let address = free_address();
+    let mut registry = cluster
+        .command(&["schema", "server", "--command-config=registry.properties", &format!("--listen={address}")])
+        .current_dir(scratch.path())
+        .spawn();
+    // The brokers refuse this change too.
+    let refusal = || cluster.exits(1, "topic alter types -p 1", "").1;
+    wait_until(|| refusal().contains("holds the state of the schema registry"));
+    let register = ["schema", "register", "s", "int.avsc", &format!("--url=http://{address}")];
+    wait_until(|| tidelog().args(register).current_dir(scratch.path()).output().status.success());
+
+    registry.stop();
+    let (stdout, stderr) = cluster.exits(0, "topic delete types", "");
+    assert_eq!(stdout, "deleted topic types\n");
+    assert!(stderr.contains("a schema registry that does not seem to run"), "{stderr}");
+}
+
+#[test]
+fn topics_of_connect_and_sql_are_protected() {
+    let mut node = Worker::new(
+        "group.id=workers\nconfig.storage.topic=a-configs\noffset.storage.topic=a-offsets\n\
+         status.storage.topic=a-states\noffset.storage.partitions=1\nstatus.storage.partitions=1\n",
+    );
+    node.write("in", "line\n");
+    node.write(
+        "source.properties",
+        "name=s\nconnector.class=FileStreamSource\nfile=in\ntopic=t\noffsets.storage.topic=own",
+    );
+    node.start(&[&format!("--sql={}", free_address())]);
+    let run = |line: &str| {
+        let line = format!("{line} --bootstrap-server={}", node.broker);
+        let output = node.run(&line.split(' ').collect::<Vec<_>>(), b"");
+        (output.status.success(), String::from_utf8(output.stderr).expect("text"))
+    };
+    wait_until(|| run(&format!("apply -f source.properties --url=http://{}", node.rest)).0);
+    for (topic, owner) in [
+        ("a-configs", "Connect"),
+        ("a-offsets", "Connect"),
+        ("a-states", "Connect"),
+        ("own", "Connect"),
+        ("_tidelog-sql-default_-configs", "SQL"),
+    ] {
+        // The brokers refuse this change too, so it is safe while the service still starts.
+        wait_until(|| run(&format!("topic alter {topic} -p 1")).1.contains("--force"));
+        let (is_deleted, stderr) = run(&format!("topic delete {topic}"));
+        assert!(!is_deleted && stderr.contains(owner), "{topic}: {stderr}");
+    }
+    for line in ["topic create connect-configs -c cleanup.policy=compact", "topic delete connect-configs"] {
+        assert_eq!(run(line), (true, String::new()), "{line}");
+    }
 }

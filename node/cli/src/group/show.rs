@@ -7,6 +7,7 @@ use serde_json::json;
 use tidelog_core::client::{Failure, GroupDescription, GroupListing, GroupType, call};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_service::availability::OFFSETS_TOPIC;
+use tidelog_service::state_topics::REGISTRY_PROTOCOL;
 
 use super::progress::{self, PartitionProgress, member_label};
 use super::share;
@@ -20,6 +21,8 @@ use tidelog_service::client::Driver;
 pub(crate) async fn list_all(driver: &mut Driver) -> Result<Listing<GroupListing>, CommandError> {
     let mut listing =
         list_on_coordinators(driver, "list the consumer groups", OFFSETS_TOPIC, call::list_all_groups).await?;
+    // A schema registry's group only shows that it runs, and no command can do anything with it.
+    listing.items.retain(|(group, _)| group.protocol_type != REGISTRY_PROTOCOL);
     listing.items.sort_unstable();
     // Two brokers can list a group while its coordinator moves.
     listing.items.dedup_by(|(a, _), (b, _)| a.id == b.id);

@@ -108,6 +108,7 @@ impl Service for Bound {
         running.urls.push(("Schema registry", address.url.clone()));
         running.metrics.push(Box::new(registry.metrics));
         running.registry = Some(address);
+        running.stops.push(Box::pin(reader.clone().announce_stop()));
         running.schemas = Some(reader);
         Ok(())
     }
@@ -120,7 +121,7 @@ pub(super) fn run(args: &ServerArgs) -> Result<(), CommandError> {
     let logins = Logins::connect(&bound.port, &bound.config.client, &args.bootstrap_server, &auth)?;
     let rules = Rules { auth: &auth, hosts: &args.http_hosts };
     rest_service::run_until_signal(SERVICE, || {
-        let (LocalRegistry { url, .. }, (running, _)) = bound.open(logins, &rules, None)?;
-        Ok((url, running))
+        let (_, (running, reader)) = bound.open(logins, &rules, None)?;
+        Ok((running, reader.announce_stop()))
     })
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use tidelog_core::client::{Operation, call};
 use tidelog_service::client::Driver;
-use tidelog_service::state_topics::state_owner;
+use tidelog_service::state_topics::{Owner, state_owner};
 use tidelog_service::warn;
 
 use crate::error::CommandError;
@@ -20,12 +20,22 @@ pub(crate) struct Force {
 }
 
 impl Force {
-    /// Fails if a service keeps its state in the topic. `verb` completes "cannot ... topic".
-    pub(crate) async fn check(self, driver: &mut Driver, verb: &str, topic: &str) -> Result<(), CommandError> {
+    /// Returns the running service that keeps its state in the topic, and warns of one that does not run.
+    async fn objector(self, driver: &mut Driver, topic: &str) -> Option<Owner> {
         if self.force {
-            return Ok(());
+            return None;
         }
-        let Some(owner) = state_owner(driver, topic).await else { return Ok(()) };
+        let owner = state_owner(driver, topic).await?;
+        if !owner.is_running() {
+            warn!("topic {topic} holds the state of {owner}: {}", owner.loss());
+            return None;
+        }
+        Some(owner)
+    }
+
+    /// Fails if a running service keeps its state in the topic. `verb` completes "cannot ... topic".
+    pub(crate) async fn check(self, driver: &mut Driver, verb: &str, topic: &str) -> Result<(), CommandError> {
+        let Some(owner) = self.objector(driver, topic).await else { return Ok(()) };
         let loss = owner.loss();
         Err(format!(
             "cannot {verb} topic {topic}, which holds the state of {owner}: {loss}. To do it anyway, pass --force"
@@ -35,7 +45,7 @@ impl Force {
 
     /// Like [`Self::check`], for a topic that a pattern has matched. That one is skipped with a warning.
     pub(crate) async fn allows_match(self, driver: &mut Driver, topic: &str) -> bool {
-        let owner = if self.force { None } else { state_owner(driver, topic).await };
+        let owner = self.objector(driver, topic).await;
         if let Some(owner) = owner {
             warn!("skipping topic {topic}, which holds the state of {owner}: to include it, pass --force");
         }

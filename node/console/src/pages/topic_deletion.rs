@@ -27,19 +27,19 @@ pub(super) fn describe(owner: Owner) -> String {
     format!("This topic holds the state of {owner}: {}.", owner.loss())
 }
 
-/// Fails if a service keeps its state in the topic, unless the form forces the change.
+/// Fails if a running service keeps its state in the topic, unless the form forces the change.
 pub(super) async fn require_no_owner(cx: &Cx, client: &mut Client<'_>, topic: &str) -> Result<(), Problem> {
     if cx.form.has("force") {
         return Ok(());
     }
-    let Some(owner) = owner(cx, client, topic).await else { return Ok(()) };
+    let Some(owner) = owner(cx, client, topic).await.filter(|it| it.is_running()) else { return Ok(()) };
     let message = format!("{} Nothing was changed. To continue anyway, check \"Force\".", describe(owner));
     Err(Problem::new(StatusCode::CONFLICT, "Topic in use", message))
 }
 
 /// The box is never checked in advance, not even after a rejected form.
 pub(super) fn force_box(owner: Option<Owner>) -> Markup {
-    html! { @if owner.is_some() { (checkbox(&Params::default(), FORCE, "force")) } }
+    html! { @if owner.is_some_and(Owner::is_running) { (checkbox(&Params::default(), FORCE, "force")) } }
 }
 
 pub(super) fn forms(topic: &Topic, owner: Option<Owner>, is_only_compacted: bool) -> Markup {
