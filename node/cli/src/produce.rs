@@ -300,6 +300,7 @@ impl<'a> LineProducer<'a> {
 
     /// Produces all lines, and waits for their results.
     async fn write_lines(&mut self, mut parser: Parser<'_>) -> Result<(), CommandError> {
+        self.feed.begin();
         // The reason that the input ends early. It is reported once the earlier lines have been written.
         let mut invalid = None;
         let mut more = true;

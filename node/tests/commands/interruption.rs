@@ -1,12 +1,13 @@
-//! A stop signal loses no line that a producer was given.
+//! A stop signal or a failed start loses no line that a producer was given.
 
 use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
 
-use tidelog_testkit::{Process, Scratch, Signal};
+use tidelog_testkit::{Command, Process, Scratch, Signal};
 
-use crate::common::{await_address, node_command, tidelog};
+use super::Cluster;
+use crate::common::{TIDELOG, await_address, node_command, tidelog};
 
 /// More than the producer's queue and read buffer hold.
 const LINES: usize = 2_000;
@@ -51,4 +52,14 @@ fn producers_write_their_input_before_they_stop() {
     producer.await_stderr("record(s) may not have been written");
     assert!(!producer.wait().success());
     node.signal(Signal::CONT);
+}
+
+#[test]
+fn producer_that_fails_to_start_leaves_its_input_to_the_next_attempt() {
+    let cluster = Cluster::start();
+    cluster.exits(0, "topic create t -p 1", "");
+    let script = r#""$0" produce t -b "$1" -p 9 || "$0" produce t -b "$1""#;
+    let output = Command::new("sh").args(["-c", script, TIDELOG, &cluster.address]).input("a\nb\n").output();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(cluster.exits(0, "consume t -e", "").0, "a\nb\n");
 }

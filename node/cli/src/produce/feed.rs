@@ -1,6 +1,7 @@
 //! Reads the input of `tidelog produce` on a thread of its own: the lines of stdin or of a file, or whole files.
 //!
-//! Reading starts before the command connects, because Ctrl-C makes a terminal discard the lines that are still unread.
+//! A terminal is read before the command connects, because Ctrl-C makes it discard the lines that are still unread.
+//! Other input stays unread until then, so that a script can run the command again if it could not connect.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, PipeReader, Read, Seek as _};
@@ -9,6 +10,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{self as blocking, RecvTimeoutError};
+use std::time::Duration;
 
 use clap::{Args, Command};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -23,6 +26,7 @@ use crate::log;
 
 /// More lines than anyone pastes while the brokers are away.
 const TYPED_LINES_MAX: usize = 1 << 20;
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The files to produce, in kcat's syntax.
 #[derive(Default, Args)]
@@ -98,10 +102,11 @@ pub(crate) struct Feed {
     files: Vec<PathBuf>,
     /// The input and the position of its first line, if it is a regular file.
     regular: Option<(File, u64)>,
+    start: blocking::Sender<()>,
 }
 
 impl Feed {
-    /// Starts to read. A transaction aborts on a stop signal, so it catches them itself.
+    /// Starts the reader. A transaction aborts on a stop signal, so it catches them itself.
     pub(crate) fn start(source: Source, is_transaction: bool) -> Result<Self, CommandError> {
         Self::spawn(source, is_transaction)
             .map_err(|error| format!("could not start to read the input ({error})").into())
@@ -121,7 +126,16 @@ impl Feed {
         let (sender, items) = mpsc::channel(capacity);
         let shared = Arc::clone(&progress);
         let is_regular = regular.is_some();
+        let is_terminal = matches!(&source, Source::Lines(file) if file.is_terminal());
+        let (start, started) = blocking::channel();
         std::thread::Builder::new().spawn(move || {
+            while !is_terminal && !shared.is_stopped() {
+                match started.recv_timeout(STOP_CHECK_INTERVAL) {
+                    Ok(()) => break,
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return shared.has_input_ended.store(true, SeqCst),
+                }
+            }
             let send = |item: io::Result<Vec<u8>>| {
                 shared.read.fetch_add(1, SeqCst);
                 let is_ok = item.is_ok();
@@ -135,7 +149,13 @@ impl Feed {
             }
             shared.has_input_ended.store(true, SeqCst);
         })?;
-        Ok(Self { items, progress, files, regular })
+        Ok(Self { items, progress, files, regular, start })
+    }
+
+    /// Lets the reader take the input, which a stop signal does too.
+    pub(super) fn begin(&self) {
+        // The reader may have ended.
+        let _ = self.start.send(());
     }
 
     /// Returns what an item of the input is called.
