@@ -28,7 +28,7 @@ use serde_json::json;
 use tidelog_service::warn;
 
 use super::change::{Change, Effect};
-use super::client::{ClientArgs, Service, UrlSource, print_json};
+use super::client::{ClientArgs, NO_URL, Service, UrlSource, print_json};
 use super::connector::plan::{ConnectorPlan, DeclaredConnector};
 use super::connector::rest::{self, RestClient};
 use super::error::CommandError;
@@ -41,9 +41,6 @@ use group_plan::GroupPlan;
 pub(super) use test_broker::run_on_test_broker;
 use topic_file::DeclaredTopic;
 use topic_plan::TopicPlan;
-
-/// The value of a `--sql-url` without a URL.
-const NO_URL: &str = "default";
 
 /// Arguments of `tidelog apply`.
 #[derive(Clone, Debug, Args)]
@@ -76,7 +73,7 @@ pub struct ApplyArgs {
     /// Also apply the .sql files in directories, and send statements to the SQL server at this URL [default:
     /// TIDELOG_SQL_URL, sql.url of the client properties, or http://127.0.0.1:8088]
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = NO_URL)]
-    #[arg(value_parser = |text: &str| if text == NO_URL { Ok(text.to_owned()) } else { rest::url(text) })]
+    #[arg(value_parser = |text: &str| rest::url(if text == NO_URL { connection::DEFAULT_URL } else { text }))]
     pub sql_url: Option<String>,
     #[command(flatten)]
     force: Force,
@@ -170,8 +167,8 @@ fn apply(args: &ApplyArgs, declared: Declarations, report: &Report) -> Result<()
 }
 
 fn named_sql_url(args: &ApplyArgs) -> Result<Option<String>, CommandError> {
-    match (args.sql_url.as_deref(), std::env::var("TIDELOG_SQL_URL")) {
-        (Some(url), _) if url != NO_URL => Ok(Some(url.to_owned())),
+    match (args.sql_url.as_deref().and_then(|url| args.url_source.named_sql(url)), std::env::var("TIDELOG_SQL_URL")) {
+        (Some(url), _) => Ok(Some(url.to_owned())),
         (_, Ok(url)) if !url.is_empty() => Ok(Some(rest::url(&url).map_err(|why| format!("TIDELOG_SQL_URL: {why}"))?)),
         _ => Ok(None),
     }

@@ -20,6 +20,8 @@ use crate::connector::rest;
 use crate::error::CommandError;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The raw value of a `--sql-url` without a URL. No argument of a process can have this byte.
+pub(crate) const NO_URL: &str = "\0";
 
 /// A service with a REST API.
 #[derive(Clone, Copy)]
@@ -136,12 +138,13 @@ fn cluster_of(brokers: &[(String, u16)], properties: &ClientProperties) -> Optio
     std::thread::scope(|scope| std::thread::Builder::new().spawn_scoped(scope, describe).ok()?.join().ok()?)
 }
 
-/// Tells the default of `--url` from the same URL on the command line or in the environment.
+/// Tells the default of `--url` or `--sql-url` from the same URL on the command line or in the environment.
 ///
 /// This declares no flag. It must precede the field of that flag, which removes its value from the matches.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UrlSource {
     is_default: bool,
+    is_sql_default: bool,
 }
 
 impl UrlSource {
@@ -149,12 +152,19 @@ impl UrlSource {
     pub(crate) fn named(self, url: &str) -> Option<&str> {
         (!self.is_default || url != rest::DEFAULT_URL).then_some(url)
     }
+
+    /// Like [`Self::named`], for `--sql-url`.
+    pub(crate) fn named_sql(self, url: &str) -> Option<&str> {
+        (!self.is_sql_default || url != crate::sql::connection::DEFAULT_URL).then_some(url)
+    }
 }
 
 impl FromArgMatches for UrlSource {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let has_flag = matches.ids().any(|id| id == "url");
-        Ok(Self { is_default: has_flag && matches.value_source("url") == Some(ValueSource::DefaultValue) })
+        let is_default = has_flag && matches.value_source("url") == Some(ValueSource::DefaultValue);
+        let sql_url = matches.try_get_raw("sql_url").ok().flatten().and_then(|mut values| values.next());
+        Ok(Self { is_default, is_sql_default: sql_url.is_some_and(|url| url == NO_URL) })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -178,7 +188,54 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
+    use clap::Parser as _;
+    use tidelog_server::options::Options;
+
     use super::*;
+
+    #[test]
+    fn sql_url_without_a_value_is_the_default_url() {
+        let cli = crate::Cli::parse_from(["tidelog", "apply", "-f", "a.sql", "--sql-url"]);
+        let crate::Command::Apply(args) = cli.command else { panic!("the command is apply") };
+        assert_eq!(args.sql_url.as_deref(), Some(Service::SQL.default_url));
+    }
+
+    #[test]
+    fn default_server_of_another_cluster_is_refused() {
+        let directory = tempfile::tempdir().expect("a new directory");
+        let data_dir = directory.path().join("data");
+        let options = Options { listen: "127.0.0.1:0".to_owned(), data_dir, ..Options::default() };
+        let broker = tidelog_server::server::start(&options).expect("a node starts");
+        assert!(broker.wait_ready());
+        let brokers = [("127.0.0.1".to_owned(), broker.address().port())];
+        let properties = ClientProperties::default();
+        let own = cluster_of(&brokers, &properties).expect("the broker responds");
+        for (service, id, profile, is_refused) in [
+            (Service::SQL, own.as_str(), Some("production"), false),
+            (Service::SQL, "other", Some("production"), true),
+            (Service::CONNECT, "other", None, true),
+            (Service::REGISTRY, "other", Some("production"), true),
+            (Service::REGISTRY, "other", None, false),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+            let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+            let keys = service.cluster_id.1.trim_start_matches('/').rsplit('/');
+            let body = keys.fold(format!("\"{id}\""), |inner, key| format!("{{\"{key}\":{inner}}}"));
+            let server = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept().expect("the client connects");
+                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+                let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+                stream.write_all(response.as_bytes()).expect("the client reads");
+            });
+            let result = Service { default_url: &url, ..service }.check_default(&brokers, &properties, profile);
+            server.join().expect("the server ends");
+            let result = format!("{result:?}");
+            assert!(
+                if is_refused { result.contains("belongs to another cluster") } else { result == "Ok(())" },
+                "{result}"
+            );
+        }
+    }
 
     #[test]
     fn profile_does_not_use_a_default_server_that_is_absent_or_unknown() {
