@@ -77,10 +77,16 @@ fn command_finds_what_files_for_a_real_cluster_declare() {
         "name=source\nconnector.class=DatagenSource\nquickstart=orders\nkafka.topic=orders\n\
          value.converter=io.confluent.connect.avro.AvroConverter\nvalue.converter.schema.registry.url=unusable",
     );
+    fixture.write(
+        "app/creator.properties",
+        "name=creator\nconnector.class=DatagenSource\nquickstart=orders\nkafka.topic=created\n\
+         topic.creation.default.partitions=1\ntopic.creation.default.replication.factor=3",
+    );
     let script = r#"set -e
         for name in orders ids; do "$TIDELOG" topic describe $name --json; done
         "$TIDELOG" schema get users-value
         "$TIDELOG" connector list
+        until "$TIDELOG" topic list created 2> /dev/null; do :; done
         "$TIDELOG" sql -e 'SHOW STREAMS;'
         "$TIDELOG" consume orders -b "$BOOTSTRAP_SERVERS" --from-beginning -n 1 --schema-registry "$SCHEMA_REGISTRY_URL"
         exit 7"#;

@@ -48,8 +48,20 @@ pub(crate) fn from_environment() -> impl Iterator<Item = Result<ListedTopic, Inv
 }
 
 fn parse(list: &str, separators: &str) -> Vec<Result<ListedTopic, InvalidEntry>> {
-    let entries = list.split(|c| separators.contains(c)).map(str::trim).filter(|entry| !entry.is_empty());
-    entries.map(|entry| parse_entry(entry).ok_or_else(|| InvalidEntry(entry.to_owned()))).collect()
+    let mut topics: Vec<Result<ListedTopic, InvalidEntry>> = Vec::new();
+    for entry in list.split(|c| separators.contains(c)).map(str::trim).filter(|entry| !entry.is_empty()) {
+        // The comma in the policy `compact,delete` does not start a topic.
+        if matches!(entry, "compact" | "delete")
+            && let Some(Ok(previous)) = topics.last_mut()
+            && let Some((_, policy)) = previous.configs.first_mut()
+        {
+            policy.push(',');
+            policy.push_str(entry);
+        } else {
+            topics.push(parse_entry(entry).ok_or_else(|| InvalidEntry(entry.to_owned())));
+        }
+    }
+    topics
 }
 
 fn parse_entry(entry: &str) -> Option<ListedTopic> {
@@ -166,6 +178,12 @@ mod tests {
     fn each_character_of_the_separator_splits() {
         let expected = [topic("a", Some(1), Some(1), Some("compact,delete")), topic("b", Some(2), None, None)];
         assert_eq!(parse("a:1:1:compact,delete\nb:2", "$'\n'"), expected.map(Ok));
+    }
+
+    #[test]
+    fn comma_in_a_policy_does_not_start_a_topic() {
+        let expected = [topic("a", Some(1), Some(1), Some("compact,delete")), topic("b", None, None, None)];
+        assert_eq!(parse("a:1:1:compact,delete,b", ","), expected.map(Ok));
     }
 
     #[test]

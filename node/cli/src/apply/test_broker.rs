@@ -20,8 +20,11 @@ pub(crate) fn run_on_test_broker(args: &ApplyArgs, listed: Vec<ListedTopic>) -> 
         topic.replication_factor = Some(1);
         topic.configs.remove("min.insync.replicas");
     }
-    if let Some(url) = &args.schema_registry {
-        declared.connectors.iter_mut().for_each(|connector| connector.set_registry(url));
+    for connector in &mut declared.connectors {
+        connector.use_one_replica();
+        if let Some(url) = &args.schema_registry {
+            connector.set_registry(url);
+        }
     }
     apply(args, declared, &Report { json: false, dry_run: false, is_silent: true })
 }
