@@ -73,6 +73,18 @@ fn commands_and_flags_of_rpk_and_kcat_work() {
     assert_eq!(tidelog().arg("version").output().stdout, tidelog().arg("--version").output().stdout);
 }
 
+#[test]
+fn group_adds_the_topics_that_match_later() {
+    let cluster = Cluster::start();
+    cluster.prints("topic create tide-a -p 1");
+    cluster.produce_at("tide-a", &[(0, 1)]);
+    let mut consumer = cluster.command(&["consume", "-g", "g", "-r", "tide.*", "--from-beginning", "-n", "2"]).spawn();
+    consumer.await_stdout("1");
+    cluster.prints("topic create tide-b -p 1");
+    cluster.produce_at("tide-b", &[(0, 2)]);
+    assert_eq!(consumer.output().stdout, b"1\n2\n");
+}
+
 fn check_reads(cluster: &Cluster) {
     for (flags, expected) in [
         ("-t tide-a -e", "1 2 3"),

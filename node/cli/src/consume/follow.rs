@@ -16,7 +16,7 @@ use tidelog_service::client::Driver;
 
 /// A partition may fail for this long without a warning, which is enough for an election.
 const STALL_MAX: Duration = Duration::from_secs(5);
-const NEW_PARTITIONS_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const NEW_PARTITIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Warns of partitions whose fetches keep failing. They would look like partitions without new records.
 #[derive(Default)]
@@ -45,6 +45,20 @@ impl StallWatch {
     }
 }
 
+/// Returns `topics`, and those that match the pattern now if the brokers respond.
+pub(super) async fn with_matches(driver: &mut Driver, topics: &[String], pattern: Option<&str>) -> Vec<String> {
+    let mut topics = topics.to_vec();
+    if let Some(pattern) = pattern
+        && let Some(Some(Ok(mut cluster))) = driver.request_all([call::describe(None)], UNREACHABLE_MAX).await.pop()
+    {
+        cluster.topics.retain(|topic| !topic_pattern::is_internal(topic));
+        topics.extend(topic_pattern::matching(cluster.topics, pattern).into_iter().flatten().map(|it| it.name));
+        topics.sort_unstable();
+        topics.dedup();
+    }
+    topics
+}
+
 /// Extends the assignment of a consumer without a group when a topic gains partitions, or a new topic matches.
 pub(super) struct NewPartitions {
     /// Where the original partitions start.
@@ -69,15 +83,7 @@ impl NewPartitions {
             return Ok(());
         }
         // A failure only postpones the check.
-        let mut topics = topics.to_vec();
-        if let Some(pattern) = &self.pattern
-            && let Some(Some(Ok(mut cluster))) = driver.request_all([call::describe(None)], UNREACHABLE_MAX).await.pop()
-        {
-            cluster.topics.retain(|topic| !topic_pattern::is_internal(topic));
-            topics.extend(topic_pattern::matching(cluster.topics, pattern).into_iter().flatten().map(|it| it.name));
-            topics.sort_unstable();
-            topics.dedup();
-        }
+        let topics = with_matches(driver, topics, self.pattern.as_deref()).await;
         let described = driver.request_all([call::describe(Some(topics))], UNREACHABLE_MAX).await;
         self.checked = Instant::now();
         let mut all: Vec<TopicPartition> = Vec::new();

@@ -8,7 +8,7 @@ use tidelog_core::client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Oper
 use tokio::time::Instant;
 
 use super::bounds::Start;
-use super::follow::{StallWatch, warn_of_resets, warn_of_truncations};
+use super::follow::{NEW_PARTITIONS_INTERVAL, StallWatch, warn_of_resets, warn_of_truncations, with_matches};
 use super::source::{Ends, Source, offsets, partition_of};
 use super::{ConsumeArgs, Destination, poll, warn_of_leaderless};
 use crate::client::operation_error;
@@ -28,10 +28,7 @@ pub(super) async fn consume(
     let source = Source::open(args, &args.topics(), driver).await?;
     let failed = |failure| operation_error(&format!("read {} in group {group}", source.label), &failure);
     let reset = if args.start() == Start::At(OffsetSpec::Earliest) { OffsetSpec::Earliest } else { OffsetSpec::Latest };
-    // A short session, because the group waits for it to expire if this process is killed.
-    let config =
-        GroupConfig { reset, commits: !args.no_commit, session: limits::CLIENT_SESSION, ..GroupConfig::new(group) };
-    let subscribe = args.group_protocol.subscribe(args.topics(), config);
+    let subscribe = subscription(args, group, args.topics(), reset);
     // The records that retention has left are still unread.
     driver.client().set_out_of_range_reset(OffsetSpec::Earliest);
     if args.exit_at_end && args.skips_by_default() {
@@ -44,12 +41,36 @@ pub(super) async fn consume(
     };
     let read = match joined {
         None => Ok(()),
-        Some(Ok(_)) => poll_group(args, &source, driver, &mut signals, &failed, destination).await,
+        Some(Ok(_)) => poll_group(args, group, &source, driver, &mut signals, &failed, destination).await,
         Some(Err(failure)) => Err(failed(failure)),
     };
     let left = signals.run_to_completion(driver.run(Operation::Unsubscribe { for_good: false })).await;
     read?;
     left.map(drop).map_err(failed)
+}
+
+fn subscription(args: &ConsumeArgs, group: &str, topics: Vec<String>, reset: OffsetSpec) -> Operation {
+    // A short session, because the group waits for it to expire if this process is killed.
+    let config =
+        GroupConfig { reset, commits: !args.no_commit, session: limits::CLIENT_SESSION, ..GroupConfig::new(group) };
+    args.group_protocol.subscribe(topics, config)
+}
+
+/// Joins the group again if further topics match the pattern, and adds them to `topics`.
+async fn add_matches(
+    args: &ConsumeArgs,
+    group: &str,
+    topics: &mut Vec<String>,
+    driver: &mut Driver,
+) -> Result<(), Failure> {
+    let all = with_matches(driver, topics, args.more_topics.pattern.as_deref()).await;
+    // After this commit, only the new topics lack offsets. A failure postpones the change.
+    if all.len() > topics.len() && driver.run(Operation::Commit { at: None }).await.is_ok() {
+        driver.run(Operation::Unsubscribe { for_good: false }).await?;
+        driver.run(subscription(args, group, all.clone(), OffsetSpec::Earliest)).await?;
+        *topics = all;
+    }
+    Ok(())
 }
 
 /// Warns if the group starts after the records of a partition, which would then look empty.
@@ -75,6 +96,7 @@ async fn warn_of_skipped(driver: &mut Driver, source: &Source, group: &str) {
 
 async fn poll_group(
     args: &ConsumeArgs,
+    group: &str,
     source: &Source,
     driver: &mut Driver,
     signals: &mut Signals,
@@ -93,6 +115,8 @@ async fn poll_group(
     let mut committed = Instant::now();
     let mut last_assigned = Instant::now();
     let mut stalls = StallWatch::default();
+    let mut topics = args.topics();
+    let mut matched = Instant::now();
     while left > 0 && !signals.received() && destination.wants_more() {
         // A signal must not cancel the poll, or the final commit would cover records that were never printed.
         let Polled { records, progress, .. } =
@@ -132,6 +156,10 @@ async fn poll_group(
         if !args.no_commit && committed.elapsed() > limits::CLIENT_COMMIT_EVERY {
             committed = Instant::now();
             signals.run_to_completion(commit(driver)).await;
+        }
+        if !args.no_commit && !args.exit_at_end && matched.elapsed() > NEW_PARTITIONS_INTERVAL {
+            signals.run_to_completion(add_matches(args, group, &mut topics, driver)).await.map_err(failed)?;
+            matched = Instant::now();
         }
     }
     if !args.no_commit {
