@@ -13,7 +13,7 @@ use tidelog_core::client::{GroupOperation, GroupType, Operation, call};
 
 pub(super) use self::progress::committed_offsets;
 pub(super) use self::reset::{ResetArgs, ResetPlan, plan_reset};
-pub(super) use self::seek::{SeekArgs, seek};
+pub(super) use self::seek::{SeekArgs, read_offsets, seek};
 pub(super) use self::show::list_all;
 use super::client::{ClientArgs, operation_error, print_result, request};
 use super::error::{CommandError, Failures};

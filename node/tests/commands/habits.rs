@@ -62,6 +62,12 @@ fn commands_and_flags_of_rpk_and_kcat_work() {
 
     assert_eq!(cluster.prints("topic trim-prefix tide-a -o 1 -p 0 --no-confirm"), "tide-a-0 now starts at offset 1\n");
     assert_eq!(cluster.prints("topic trim tide-a -o @0000000003"), "tide-a-0 now starts at offset 2\n");
+    let from_file = |status, text| cluster.exits(status, "topic trim-prefix --from-file /dev/stdin", text);
+    assert!(from_file(1, "tide-a 0 3\ntide-b 0 2\n").1.contains("nothing was deleted"));
+    assert_eq!(
+        from_file(0, "tide-b 0 1\r\ntide-a 0 2\r\n").0,
+        "tide-a-0 now starts at offset 2\ntide-b-0 now starts at offset 1\n"
+    );
     assert_eq!(cluster.prints("topic add-partitions tide-a --num 2"), "topic tide-a now has 3 partitions\n");
     assert_eq!(cluster.prints("topic list -r tide.* x"), "tide-a\ntide-b\n");
     assert_eq!(cluster.prints("topic describe -r o.*"), cluster.prints("topic describe other"));

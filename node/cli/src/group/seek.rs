@@ -111,7 +111,8 @@ async fn commit(
     print_plan(&reset, &plan.offsets)
 }
 
-fn read_offsets(file: &Path) -> Result<BTreeMap<TopicPartition, i64>, CommandError> {
+/// Reads a file whose lines are `TOPIC PARTITION OFFSET`.
+pub(crate) fn read_offsets(file: &Path) -> Result<BTreeMap<TopicPartition, i64>, CommandError> {
     let text = text_file::read(file).map_err(|error| error.to_string())?;
     let parse = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [topic, index, offset] => {

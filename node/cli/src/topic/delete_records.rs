@@ -1,6 +1,7 @@
 //! `tidelog topic delete-records` and `trim-prefix`: delete the oldest records of a topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
@@ -12,7 +13,7 @@ use super::Force;
 use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
 use crate::client::{ClientArgs, print_result, request};
 use crate::error::CommandError;
-use crate::{risks, values};
+use crate::{group, risks, values};
 use tidelog_service::client::Driver;
 use tidelog_service::limits;
 
@@ -41,11 +42,14 @@ pub(super) fn before(text: &str) -> Result<Before, String> {
 #[command(alias = "trim")]
 pub(crate) struct TrimArgs {
     /// Name of the topic
-    #[arg(value_name = "TOPIC")]
-    name: String,
+    #[arg(value_name = "TOPIC", required_unless_present = "from_file")]
+    name: Option<String>,
     /// Delete the records before this offset, before @TIME, or all current records with `end`
-    #[arg(short, long, value_name = "OFFSET", value_parser = trim_offset)]
-    offset: Before,
+    #[arg(short, long, value_name = "OFFSET", value_parser = trim_offset, required_unless_present = "from_file")]
+    offset: Option<Before>,
+    /// Read the new start offsets from this file, whose lines are TOPIC PARTITION OFFSET
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["name", "offset", "partitions"])]
+    from_file: Option<PathBuf>,
     /// Delete from these partitions only [default: all partitions]
     #[arg(short, long, alias = "partition", value_name = "N,...", value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -69,12 +73,46 @@ fn trim_offset(text: &str) -> Result<Before, &'static str> {
 }
 
 pub(crate) fn trim_prefix(args: &TrimArgs) -> Result<(), CommandError> {
-    let TrimArgs { name, offset, partitions, no_confirm, force, client } = args;
+    let TrimArgs { name, offset, from_file, partitions, no_confirm, force, client } = args;
+    let (Some(name), Some(offset)) = (name, offset) else {
+        return trim_listed(from_file.as_deref().expect("the parser requires a file or both of these"), args);
+    };
     if !no_confirm {
         risks::confirm(&format!("the records of topic {name} before --offset will be deleted"), client.json)?;
     }
     client.run_on_brokers(client.config(), async |mut driver| {
         run(&mut driver, name, (partitions, *offset), *force, client.json).await
+    })
+}
+
+fn trim_listed(file: &Path, TrimArgs { no_confirm, force, client, .. }: &TrimArgs) -> Result<(), CommandError> {
+    let starts = group::read_offsets(file)?;
+    let file = file.display();
+    if starts.is_empty() {
+        return Err(format!("{file} has no offsets: write lines of TOPIC PARTITION OFFSET").into());
+    }
+    if !no_confirm {
+        risks::confirm(&format!("the records before the offsets in {file} will be deleted"), client.json)?;
+    }
+    client.run_on_brokers(client.config(), async |mut driver| {
+        // A mistake in one line must not leave the others applied.
+        for name in starts.keys().map(|(name, _)| name).collect::<BTreeSet<_>>() {
+            find_topic(&mut driver, name).await?;
+            force.check(&mut driver, "delete records from", name).await?;
+        }
+        let partitions: Vec<TopicPartition> = starts.keys().cloned().collect();
+        let ends = list_offsets(&mut driver, &partitions, OffsetSpec::Latest, limits::CLIENT_TOPIC_MAX).await?;
+        for (key, start) in &starts {
+            if ends.get(key).copied().flatten().is_none_or(|end| end < *start) {
+                let (name, partition) = key;
+                let why = format!("{name}-{partition} is missing, unavailable or ends before offset {start}");
+                return Err(format!("{why}, so nothing was deleted: correct {file}").into());
+            }
+        }
+        for (key, start) in &starts {
+            delete(&mut driver, key, Some(*start), client.json).await?;
+        }
+        Ok(())
     })
 }
 
@@ -122,12 +160,21 @@ pub(super) async fn run(
     let chosen = all.filter(|it| partitions.is_empty() || partitions.contains(it));
     let chosen: Vec<_> = chosen.map(|partition| (name.to_owned(), partition)).collect();
     let available = new_starts(driver, &chosen, before).await?;
-    for (&(_, partition), start) in &available {
-        let action = format!("delete records from {name}-{partition}");
-        let log_start = request(driver, &action, call::delete_records(name, partition, start.map(Offset))).await?;
-        let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
-        print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))?;
+    for (key, start) in &available {
+        delete(driver, key, *start, json).await?;
     }
     let skipped = chosen.iter().filter(|partition| !available.contains_key(partition));
     require_available(driver, &format!("delete records from every partition of topic {name}"), skipped).await
+}
+
+async fn delete(
+    driver: &mut Driver,
+    (name, partition): &TopicPartition,
+    start: Option<i64>,
+    json: bool,
+) -> Result<(), CommandError> {
+    let action = format!("delete records from {name}-{partition}");
+    let log_start = request(driver, &action, call::delete_records(name, *partition, start.map(Offset))).await?;
+    let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
+    print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))
 }
