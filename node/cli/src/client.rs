@@ -33,7 +33,7 @@ use tidelog_service::limits;
 pub(super) use properties::{ProfileArgs, PropertySource};
 pub(super) use reach::wait_for_broker;
 use server_source::ServerSource;
-pub(super) use service_url::{NO_URL, Service, UrlSource};
+pub(super) use service_url::{CONNECT_URL, NO_URL, SQL_URL, Service, UrlSource, parse_url};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 pub(crate) const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];

@@ -19,13 +19,13 @@ use tidelog_core::client::{AcknowledgeType, Config, GroupProtocol, IsolationLeve
 use tidelog_core::id::Offset;
 use tidelog_core::time::{Duration, Timestamp};
 
+use super::added_flags::Added;
 use super::client::ClientArgs;
 use super::error::CommandError;
 use super::format::Format;
-use super::grammar::Added;
 use super::names::MoreTopics;
 use super::schema::records::DecodeArgs;
-use super::topic::Regex;
+use super::topic_pattern::Regex;
 use super::{log, topic_pattern, values};
 use bounds::{Bounds, Start, Stop};
 pub(super) use print::Destination;

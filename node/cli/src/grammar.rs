@@ -8,10 +8,11 @@ mod tips;
 
 use std::ffi::OsString;
 
-use clap::{ArgMatches, Args, Command, CommandFactory as _, FromArgMatches};
+use clap::{ArgMatches, Args, Command, CommandFactory as _};
 
+use crate::added_flags::read;
 use crate::error::CommandError;
-use crate::{Cli, consume, group, produce, topic};
+use crate::{Cli, consume, group, produce, topic, topic_pattern};
 
 type Augment = fn(Command) -> Command;
 type Run = fn(&ArgMatches) -> Result<(), CommandError>;
@@ -26,7 +27,7 @@ const COMMANDS: [(&str, &str, Augment, Run); 3] = [
 /// The flags that were added to the commands of [`Cli`].
 const FLAGS: [(&[&str], Augment); 9] = [
     (&["topic", "list"], topic::ListFlags::augment_args),
-    (&["topic", "describe"], topic::Regex::augment_args),
+    (&["topic", "describe"], topic_pattern::Regex::augment_args),
     (&["topic", "alter"], topic::Force::augment_args),
     (&["topic", "delete-records"], topic::Force::augment_args),
     (&["topic", "delete"], topic::DeleteFlags::augment_args),
@@ -74,28 +75,6 @@ pub(crate) fn added_command(matches: &ArgMatches) -> Option<(Run, &ArgMatches)> 
     let (parent, matches) = matches.subcommand()?;
     let (name, matches) = matches.subcommand()?;
     COMMANDS.iter().find(|it| (it.0, it.1) == (parent, name)).map(|it| (it.3, matches))
-}
-
-fn read<T: FromArgMatches>(matches: &ArgMatches) -> Result<T, CommandError> {
-    T::from_arg_matches(matches).map_err(|error| CommandError::Usage(error.to_string()))
-}
-
-/// The added flags of a command. A program that has parsed [`Cli`] itself has none.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Added<'a>(Option<&'a ArgMatches>);
-
-impl<'a> Added<'a> {
-    pub(crate) fn of(mut matches: &'a ArgMatches) -> Self {
-        while let Some((_, inner)) = matches.subcommand() {
-            matches = inner;
-        }
-        Self(Some(matches))
-    }
-
-    /// `T` must be the type that [`FLAGS`] has for the command.
-    pub(crate) fn flags<T: FromArgMatches + Default>(self) -> Result<T, CommandError> {
-        self.0.map_or_else(|| Ok(T::default()), read)
-    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! This crate is a part of the `tidelog` crate, which re-exports it as `tidelog::cli`.
 
 mod acl;
+mod added_flags;
 mod apply;
 mod cert;
 mod change;
@@ -50,11 +51,11 @@ mod values;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use added_flags::Added;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches as _, Parser, Subcommand};
 pub use console::ConsoleArgs;
 use error::CommandError;
-use grammar::Added;
 use tidelog_service::build_info;
 
 pub use acl::AclArgs;

@@ -19,9 +19,9 @@ use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
 use tidelog_service::warn;
 
+use super::added_flags::Added;
 use super::client::{ClientArgs, ProfileArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
-use super::grammar::Added;
 use super::names::TopicFlag;
 use super::schema::records::{EncodeArgs, Encoder};
 use super::values;

@@ -16,16 +16,17 @@ use tidelog_core::client::{Failure, Operation};
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::ErrorCode;
 
+use super::added_flags::Added;
 use super::client::lookup::find_topic;
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::consume::{self, ConsumeArgs};
 use super::error::{CommandError, Failures};
-use super::grammar::Added;
 use super::names::{MoreTopics, TopicFlag};
 use super::output::{self, Rows, or_dash};
 use super::produce::{self, ProduceArgs};
 use super::risks::warn_of_two_replicas;
-use super::{topic_pattern, values};
+use super::topic_pattern::{self, Regex};
+use super::values;
 pub(super) use add_partitions::{AddPartitionsArgs, add_partitions};
 use delete_records::Before;
 pub(super) use delete_records::{TrimArgs, trim_prefix};
@@ -169,30 +170,6 @@ pub enum TopicCommand {
     Produce(Box<ProduceArgs>),
     /// Print the records of topics, as `tidelog consume` does
     Consume(Box<ConsumeArgs>),
-}
-
-/// The flag that selects topics by patterns.
-#[derive(Clone, Copy, Default, Args)]
-pub(super) struct Regex {
-    /// Take each TOPIC as a regular expression that must match a whole name; none matches an internal topic
-    #[arg(short, long)]
-    pub(super) regex: bool,
-}
-
-impl Regex {
-    /// Returns the topics that the arguments stand for. An empty one stands for all, and is kept.
-    async fn select(self, driver: &mut Driver, names: Vec<String>) -> Result<Vec<String>, CommandError> {
-        if !self.regex || names.iter().all(String::is_empty) {
-            topic_pattern::warn_of_patterns(&names);
-            return Ok(names);
-        }
-        let pattern = topic_pattern::any_of(&names);
-        let found = topic_pattern::find(driver, &pattern).await?;
-        if found.is_empty() {
-            tidelog_service::warn!("{}", topic_pattern::no_match(&pattern));
-        }
-        Ok(found)
-    }
 }
 
 /// The added arguments of `tidelog topic list`.

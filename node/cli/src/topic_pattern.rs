@@ -1,5 +1,6 @@
 //! Selects topics by a regular expression, as Kafka's tools and rpk do.
 
+use clap::Args;
 use tidelog_core::client::Topic;
 use tidelog_pattern::Pattern;
 use tidelog_service::client::Driver;
@@ -7,6 +8,30 @@ use tidelog_service::client::Driver;
 use crate::client::INTERNAL_TOPICS;
 use crate::client::lookup::select_topics;
 use crate::error::CommandError;
+
+/// The flag that selects topics by patterns.
+#[derive(Clone, Copy, Default, Args)]
+pub(crate) struct Regex {
+    /// Take each TOPIC as a regular expression that must match a whole name; none matches an internal topic
+    #[arg(short, long)]
+    pub(crate) regex: bool,
+}
+
+impl Regex {
+    /// Returns the topics that the arguments stand for. An empty one stands for all, and is kept.
+    pub(crate) async fn select(self, driver: &mut Driver, names: Vec<String>) -> Result<Vec<String>, CommandError> {
+        if !self.regex || names.iter().all(String::is_empty) {
+            warn_of_patterns(&names);
+            return Ok(names);
+        }
+        let pattern = any_of(&names);
+        let found = find(driver, &pattern).await?;
+        if found.is_empty() {
+            tidelog_service::warn!("{}", no_match(&pattern));
+        }
+        Ok(found)
+    }
+}
 
 pub(crate) fn is_internal(topic: &Topic) -> bool {
     INTERNAL_TOPICS.contains(&topic.name.as_str())

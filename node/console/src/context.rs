@@ -10,7 +10,6 @@ use tidelog_service::http::Guard;
 use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
-use super::records::window::Decoder;
 use super::schemas::Schemas;
 use super::sessions::{Session, Sessions};
 use super::worker::{Requester, Worker};
@@ -49,12 +48,6 @@ impl Cx {
 
     pub(super) fn requester(&self) -> Requester<'_> {
         Requester { access: &self.console.access, caller: &self.caller, authorization: self.authorization.clone() }
-    }
-
-    /// Returns a decoder, unless the `format` parameter asks for the bytes of messages.
-    pub(super) fn decoder(&self) -> Option<Decoder> {
-        let wants_bytes = matches!(self.query.text("format"), "text" | "hex");
-        (!wants_bytes).then(|| Decoder { schemas: self.console.schemas.clone() })
     }
 
     /// Returns the topic of the schema registry in this process.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 use tidelog_client::Consumed;
+use tidelog_protocol::time::Timestamp;
 use tidelog_schemas::client::{Client, Expiry, Miss, Part, Query, Registered, Response};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, SchemaType};
@@ -17,7 +18,6 @@ use tidelog_service::http::StatusCode;
 use tidelog_service::registry_client::{RegistryHttp, header};
 
 use super::problem::Problem;
-use super::records::window::Window;
 use super::worker::Requester;
 use crate::host::run_blocking;
 
@@ -76,6 +76,13 @@ pub(crate) struct Content {
     pub(crate) id: SchemaId,
     pub(crate) schema_type: SchemaType,
     pub(crate) json: String,
+}
+
+/// The bounds of a window. Only the key of a session has an end.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
+    pub(crate) start: Timestamp,
+    pub(crate) end: Option<Timestamp>,
 }
 
 /// The result of looking for a schema id in a key or value.

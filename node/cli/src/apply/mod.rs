@@ -73,7 +73,7 @@ pub struct ApplyArgs {
     /// Also apply the .sql files in directories, and send statements to the SQL server at this URL [default:
     /// TIDELOG_SQL_URL, sql.url of the client properties, or http://127.0.0.1:8088]
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = NO_URL)]
-    #[arg(value_parser = |text: &str| rest::url(if text == NO_URL { connection::DEFAULT_URL } else { text }))]
+    #[arg(value_parser = |text: &str| rest::url(if text == NO_URL { crate::client::SQL_URL } else { text }))]
     pub sql_url: Option<String>,
     #[command(flatten)]
     force: Force,

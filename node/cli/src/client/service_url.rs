@@ -16,12 +16,23 @@ use tidelog_service::warn;
 use tidelog_service::web::UreqClient;
 
 use super::{PropertySource, runtime};
-use crate::connector::rest;
 use crate::error::CommandError;
 
+pub(crate) const CONNECT_URL: &str = "http://127.0.0.1:8083";
+pub(crate) const SQL_URL: &str = "http://127.0.0.1:8088";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The raw value of a `--sql-url` without a URL. No argument of a process can have this byte.
 pub(crate) const NO_URL: &str = "\0";
+
+/// Validates the URL of a service and strips trailing slashes.
+pub(crate) fn parse_url(text: &str) -> Result<String, String> {
+    let url = text.trim().trim_end_matches('/');
+    let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+    match host {
+        Some(host) if !host.is_empty() => Ok(url.to_owned()),
+        _ => Err("expected http://HOST:PORT or https://HOST:PORT".to_owned()),
+    }
+}
 
 /// A service with a REST API.
 #[derive(Clone, Copy)]
@@ -47,14 +58,14 @@ impl Service<'_> {
     pub(crate) const CONNECT: Self = Self {
         name: "Connect worker",
         property: "connect.url",
-        default_url: rest::DEFAULT_URL,
+        default_url: CONNECT_URL,
         cluster_id: ("/", "/kafka_cluster_id"),
         is_shareable: false,
     };
     pub(crate) const SQL: Self = Self {
         name: "SQL server",
         property: "sql.url",
-        default_url: crate::sql::connection::DEFAULT_URL,
+        default_url: SQL_URL,
         cluster_id: ("/info", "/KsqlServerInfo/kafkaClusterId"),
         is_shareable: false,
     };
@@ -66,7 +77,7 @@ impl Service<'_> {
         }
         let properties = source.read()?;
         if let Some(url) = properties.get(self.property) {
-            return Ok(rest::url(url).map_err(|why| source.locate_error(&format!("{}: {why}", self.property)))?);
+            return Ok(parse_url(url).map_err(|why| source.locate_error(&format!("{}: {why}", self.property)))?);
         }
         let brokers = if source.brokers.is_empty() { properties.bootstrap()? } else { source.brokers.clone() };
         if brokers.is_empty() {
@@ -150,12 +161,12 @@ pub(crate) struct UrlSource {
 impl UrlSource {
     /// Returns the value of a worker's `--url` if the user, or a program that embeds the commands, has set it.
     pub(crate) fn named(self, url: &str) -> Option<&str> {
-        (!self.is_default || url != rest::DEFAULT_URL).then_some(url)
+        (!self.is_default || url != CONNECT_URL).then_some(url)
     }
 
     /// Like [`Self::named`], for `--sql-url`.
     pub(crate) fn named_sql(self, url: &str) -> Option<&str> {
-        (!self.is_sql_default || url != crate::sql::connection::DEFAULT_URL).then_some(url)
+        (!self.is_sql_default || url != SQL_URL).then_some(url)
     }
 }
 

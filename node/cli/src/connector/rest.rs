@@ -11,22 +11,12 @@ use crate::client::PropertySource;
 use tidelog_service::web::{UreqClient, json_endpoint};
 
 /// The address of a worker with the default `listeners`.
-pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8083";
+pub(crate) use crate::client::{CONNECT_URL as DEFAULT_URL, parse_url as url};
 
 const REBALANCE_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
 /// Longer than the 90 seconds after which a worker times out a request itself.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Validates `--url` and strips trailing slashes.
-pub(crate) fn url(text: &str) -> Result<String, String> {
-    let url = text.trim().trim_end_matches('/');
-    let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    match host {
-        Some(host) if !host.is_empty() => Ok(url.to_owned()),
-        _ => Err("expected http://HOST:PORT or https://HOST:PORT".to_owned()),
-    }
-}
 
 /// Returns the path of a connector resource, with the name percent-encoded.
 pub(super) fn connector_path(connector: &str, suffix: &str) -> String {

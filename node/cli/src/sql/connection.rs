@@ -10,8 +10,6 @@ use crate::connector::rest::url;
 use crate::error::CommandError;
 use crate::user::read_password;
 
-pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8088";
-
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConnectionArgs {
     /// Connect to the SQL server at this URL; for basic authentication, put USER:PASSWORD@ before the host, or pass

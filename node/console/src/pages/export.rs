@@ -66,8 +66,8 @@ pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     let partitions = partitions(&cx.query)?;
     // Producing the records again must keep their order, although a page shows the newest first.
     let query = if cx.query.has("from") { cx.query.clone() } else { cx.query.with("from", "oldest") };
-    let search = Search::new(&query, partitions.clone(), cx.decoder())?;
-    let mut export = Export { session: Rc::clone(&cx.session), decoder: cx.decoder(), query, partitions, search };
+    let search = Search::new(&query, partitions.clone(), Decoder::of(cx))?;
+    let mut export = Export { session: Rc::clone(&cx.session), decoder: Decoder::of(cx), query, partitions, search };
     let mut next = export.next().await?.map(Ok);
     export.search.require_partition(&cx.query, export.partitions.start)?;
     let (sender, chunks) = mpsc::channel(1);

@@ -11,6 +11,7 @@ use crate::params::{Params, url};
 use crate::problem::Problem;
 use crate::records::decode::{Decoded, FORMATS, Kind};
 use crate::records::search::read_one;
+use crate::records::window::Decoder;
 use crate::schemas::Decoding;
 use crate::view::form::input;
 use crate::view::format::{bytes, count, time};
@@ -34,7 +35,7 @@ pub(super) fn record_url(record: &Consumed, format: &str) -> String {
 
 /// Decodes the key and the value, unless the page asks for bytes.
 pub(super) async fn decode(cx: &Cx, record: &Consumed) -> [Decoding; 2] {
-    match cx.decoder() {
+    match Decoder::of(cx) {
         Some(decoder) => decoder.decode(record).await,
         None => Default::default(),
     }

@@ -17,6 +17,7 @@ use crate::problem::Problem;
 use crate::records::decode::FORMATS;
 use crate::records::filter::MODES;
 use crate::records::search::{STARTS, Search, partitions};
+use crate::records::window::Decoder;
 use crate::schemas::Decoding;
 use crate::view::form::{checkbox, hidden, input, select};
 use crate::view::format::{bytes, count, or_dash, time};
@@ -65,7 +66,7 @@ fn restart(query: &Params, path: &str, change: (&str, &str)) -> String {
 
 async fn results(cx: &Cx) -> Result<Markup, Problem> {
     let (query, is_live, selected) = (&cx.query, cx.query.has("live"), partitions(&cx.query)?);
-    let mut search = Search::new(query, selected.clone(), cx.decoder())?;
+    let mut search = Search::new(query, selected.clone(), Decoder::of(cx))?;
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
     let (rows, outage) = rows(cx, &records).await;
     let total = search.require_partition(query, selected.start)?;

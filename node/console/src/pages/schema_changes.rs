@@ -5,16 +5,15 @@ use serde_json::{Value as Json, json};
 use tidelog_protocol::security::AclOperation;
 use tidelog_schemas::client::encoded;
 
-use super::schemas::{readable_text, registry, version_path};
+use super::schemas::{ALL_VERSIONS, readable_text, registry, version_path};
 use crate::context::Cx;
 use crate::params::{Params, named, url};
 use crate::problem::Problem;
 use crate::schemas::{Change, Schemas};
-use crate::view::form::{Confirmation, input, select, textarea};
+use crate::view::form::{input, select, textarea};
 use crate::view::layout::{Reply, View};
 
 const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
-const ALL_VERSIONS: &str = "all";
 
 /// Shows an empty form, or one with the latest version of the subject that the URL names.
 pub(crate) async fn form(cx: &Cx) -> Result<View, Problem> {
@@ -88,22 +87,6 @@ pub(crate) async fn register(cx: &Cx) -> Result<Reply, Problem> {
     let path = format!("/subjects/{}/versions", encoded(subject));
     let id = send(cx, Change { api: "RegisterSchema", subject, method: "POST", path, body }).await?["id"].to_string();
     Ok(Reply::Redirect(url("/schema", &[("name", subject), ("id", &id), ("done", "registered")])))
-}
-
-pub(super) fn deletion_form(cx: &Cx, subject: &str, version: i64) -> Markup {
-    let version = version.to_string();
-    let one = format!("Version {version}");
-    let scopes = [(version.as_str(), one.as_str()), (ALL_VERSIONS, "All versions")];
-    let form = Confirmation {
-        title: "Delete schema",
-        operation: "delete",
-        label: "Name to confirm",
-        name: subject,
-        consequence: "This is a soft deletion: records that use the schema still decode.",
-        // The page's own URL may name another subject with the same id.
-        action: Some(url("/schema", &[("name", subject), ("version", &version)])),
-    };
-    form.render(html! { div.row.short { (select(&cx.form, "Versions to delete", "versions", &scopes)) } })
 }
 
 pub(crate) async fn delete(cx: &Cx) -> Result<Reply, Problem> {

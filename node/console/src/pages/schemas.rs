@@ -7,14 +7,13 @@ use tidelog_schemas::client::{Query, encoded};
 use tidelog_schemas::wire::SchemaId;
 use tidelog_schemas::{Guid, Policy, SchemaType, can_read};
 
-use super::schema_changes::deletion_form;
 use crate::context::Cx;
 use crate::params::{Params, named, url};
 use crate::problem::Problem;
 use crate::records::decode::indent;
 use crate::schemas::{Schemas, title};
 use crate::view::diff::diff;
-use crate::view::form::{hidden, select};
+use crate::view::form::{Confirmation, hidden, select};
 use crate::view::format::or_dash;
 use crate::view::json::highlight;
 use crate::view::layout::View;
@@ -27,6 +26,7 @@ const VERSIONS_MAX: usize = 500;
 const FORMAT: &str = "Format";
 const LATEST_VERSION: &str = "#Latest version";
 const ID: &str = "#Id";
+pub(super) const ALL_VERSIONS: &str = "all";
 
 pub(super) fn registry(cx: &Cx) -> Result<&Schemas, Problem> {
     let message = "This node has no schema registry. Start it with --schema-registry, or pass the address of a \
@@ -50,6 +50,22 @@ fn type_of(version: &Json) -> Option<SchemaType> {
 pub(super) fn readable_text(version: &Json) -> String {
     let text = version["schema"].as_str().unwrap_or_default();
     if matches!(type_of(version), Some(SchemaType::Avro | SchemaType::Json)) { indent(text) } else { text.to_owned() }
+}
+
+fn deletion_form(cx: &Cx, subject: &str, version: i64) -> Markup {
+    let version = version.to_string();
+    let one = format!("Version {version}");
+    let scopes = [(version.as_str(), one.as_str()), (ALL_VERSIONS, "All versions")];
+    let form = Confirmation {
+        title: "Delete schema",
+        operation: "delete",
+        label: "Name to confirm",
+        name: subject,
+        consequence: "This is a soft deletion: records that use the schema still decode.",
+        // The page's own URL may name another subject with the same id.
+        action: Some(url("/schema", &[("name", subject), ("version", &version)])),
+    };
+    form.render(html! { div.row.short { (select(&cx.form, "Versions to delete", "versions", &scopes)) } })
 }
 
 /// A subject, and its latest version once that has been read.

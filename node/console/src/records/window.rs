@@ -10,18 +10,12 @@ use std::rc::Rc;
 use tidelog_client::Consumed;
 use tidelog_protocol::time::Timestamp;
 
-use crate::schemas::{Decoding, Schemas};
+use crate::context::Cx;
+use crate::schemas::{Decoding, Schemas, Window};
 use crate::view::format::time;
 
 /// From 2000 to 2109. A smaller number is more likely an id, unless the record is that old too.
 const PLAUSIBLE_MS: Range<i64> = 946_684_800_000..1 << 42;
-
-/// The bounds of a window. Only the key of a session has an end.
-#[derive(Clone, Copy)]
-pub(crate) struct Window {
-    pub(crate) start: Timestamp,
-    end: Option<Timestamp>,
-}
 
 impl fmt::Display for Window {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -39,6 +33,12 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
+    /// Returns a decoder, unless the `format` parameter asks for the bytes of messages.
+    pub(crate) fn of(cx: &Cx) -> Option<Self> {
+        let wants_bytes = matches!(cx.query.text("format"), "text" | "hex");
+        (!wants_bytes).then(|| Self { schemas: cx.console.schemas.clone() })
+    }
+
     /// Returns the key and the value.
     pub(crate) async fn decode(&self, record: &Consumed) -> [Decoding; 2] {
         let [key, value] = match &self.schemas {

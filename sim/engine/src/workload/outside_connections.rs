@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::client::{Effect, Input};
-
-use super::lab::registry::RegistryQueue;
+use tidelog_registry::{Call, Response};
 
 /// An action that the host of `serve` must take.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,6 +16,23 @@ pub enum Output {
     Close { conn: u64 },
     /// Tell the user why a broker has closed a connection.
     Rejected { message: String },
+}
+
+/// The sender of a request to the registry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Caller {
+    /// An HTTP connection, with its id. It carries only one request.
+    Connection(u64),
+    /// The fault at this position in the file.
+    Fault(usize),
+}
+
+/// The requests that the registry has not taken yet, and its responses to faults.
+#[derive(Debug, Default)]
+pub(crate) struct RegistryQueue {
+    /// Each has the time before which it is not handled.
+    pub(crate) requests: Vec<(u64, Caller, Call)>,
+    pub(crate) responses: BTreeMap<usize, Response>,
 }
 
 #[derive(Debug)]

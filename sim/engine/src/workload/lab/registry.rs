@@ -3,27 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{self, CallId, Config, Failure, Outcome};
-use tidelog_registry::{CONTENT_TYPE, Call, Effect, Input, Registry, Response, Settings};
+use tidelog_registry::{CONTENT_TYPE, Effect, Input, Registry, Response, Settings};
 
-use crate::workload::outside_connections::Output;
+use crate::workload::outside_connections::{Caller, Output};
 use crate::workload::program::{Program, WorkloadContext};
-
-/// The sender of a request to the registry.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Caller {
-    /// An HTTP connection, with its id. It carries only one request.
-    Connection(u64),
-    /// The fault at this position in the file.
-    Fault(usize),
-}
-
-/// The requests that the registry has not taken yet, and its responses to faults.
-#[derive(Debug, Default)]
-pub(crate) struct RegistryQueue {
-    /// Each has the time before which it is not handled.
-    pub(crate) requests: Vec<(u64, Caller, Call)>,
-    pub(super) responses: BTreeMap<usize, Response>,
-}
 
 /// Returns the outputs that send an HTTP response and close its connection.
 pub(crate) fn http_response(conn: u64, response: &Response) -> [Output; 2] {

@@ -12,7 +12,7 @@ use super::LabRun;
 use crate::scenario::lab::bad_records::BadRecord;
 use crate::workload::lab::own_config;
 use crate::workload::lab::record_writer::{FAULT_HEADER, RecordWriter, registration};
-use crate::workload::lab::registry::Caller;
+use crate::workload::outside_connections::Caller;
 use crate::world::cluster::Cluster;
 use crate::world::runtime::Runtime;
 
