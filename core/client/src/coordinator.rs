@@ -22,6 +22,7 @@ impl CoordinatorKey {
     }
 
     /// Extracts the coordinator's broker id.
+    #[expect(clippy::result_large_err, reason = "the error is the reply to the caller, which is built once")]
     pub(super) fn interpret(&self, response: &FindCoordinatorResponse) -> Result<Node, AdminReply> {
         let one = response.coordinators.first().map(|one| (one.error_code, one.error_message.as_ref(), one.node_id));
         let (error, message, node) =

@@ -25,7 +25,7 @@ use super::names::{MoreTopics, TopicFlag};
 use super::output::{self, Rows, or_dash};
 use super::produce::{self, ProduceArgs};
 use super::risks::warn_of_two_replicas;
-use super::topic_pattern::{self, Regex};
+use super::topic_pattern::Regex;
 use super::values;
 pub(super) use add_partitions::{AddPartitionsArgs, add_partitions};
 use delete_records::Before;

@@ -1,6 +1,6 @@
 //! The forms that register a schema, and delete a version or a subject.
 
-use maud::{Markup, html};
+use maud::html;
 use serde_json::{Value as Json, json};
 use tidelog_protocol::security::AclOperation;
 use tidelog_schemas::client::encoded;

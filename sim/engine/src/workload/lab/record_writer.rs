@@ -8,7 +8,7 @@ use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
 use tidelog_registry::{Call, Request};
 use tidelog_schemas::wire::SchemaId;
 
-use super::registry::Caller;
+use crate::workload::outside_connections::Caller;
 use crate::scenario::lab::bad_records::{BadRecord, Registration};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext};
 
