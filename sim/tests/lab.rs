@@ -21,27 +21,27 @@ const GROUP: &str = r#"
 "#;
 
 /// Returns the settings of [`BASE`] and `more`, with overrides of the form `KEY=VALUE`.
-fn spec(more: &str, overrides: &[&str]) -> LabSpec {
+pub(crate) fn spec(more: &str, overrides: &[&str]) -> LabSpec {
     let pairs = overrides.iter().map(|it| it.split_once('=').expect("KEY=VALUE"));
     let overrides: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let experiment = Experiment::parse(&format!("{BASE}{more}"), &overrides).unwrap_or_else(|error| panic!("{error}"));
     experiment.points()[0].spec.clone()
 }
 
-fn run(spec: &LabSpec) -> (Outcome, Measurements) {
+pub(crate) fn run(spec: &LabSpec) -> (Outcome, Measurements) {
     let mut world = World::with_lab(spec, 1, Options::default());
     world.run();
     (world.outcome(), world.measurements().expect("a lab run"))
 }
 
 /// Runs with these faults, which are inline tables, and returns the measures of a run that must pass.
-fn measure(more: &str, faults: &str, overrides: &[&str]) -> impl Fn(Measure) -> u64 + use<> {
+pub(crate) fn measure(more: &str, faults: &str, overrides: &[&str]) -> impl Fn(Measure) -> u64 + use<> {
     let (outcome, measurements) = run(&spec(more, &[overrides, &[&format!("fault=[{faults}]")]].concat()));
     assert_eq!(outcome.code(), 0, "{faults}: {:?}", outcome.findings);
     move |measure| measurements.get(measure).unwrap_or_else(|| panic!("{measure:?} was not measured"))
 }
 
-fn error(more: &str) -> String {
+pub(crate) fn error(more: &str) -> String {
     let parsed = Experiment::parse(&format!("{BASE}{more}"), &[]);
     parsed.and_then(|it| it.points()[0].spec.check_names()).expect_err(more).to_string()
 }

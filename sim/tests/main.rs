@@ -34,6 +34,8 @@ mod fixtures;
 mod focus;
 mod group_protocols;
 mod lab;
+mod lab_applications;
+mod lab_report;
 mod planted_bugs;
 mod planted_pairs;
 mod released;

@@ -163,6 +163,10 @@ impl Consumer {
         self.assigned.get(tp).map(|state| (Offset(state.position), state.last_stable))
     }
 
+    pub(super) fn assigned_partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.assigned.keys()
+    }
+
     /// Replaces the assignment. The call completes once all start offsets are known.
     pub(super) fn assign(
         &mut self,

@@ -40,6 +40,7 @@ pub(super) struct Delivery {
     load: VecMap<Node, usize>,
     identity: Option<Identity>,
     identity_requested: bool,
+    prefetches_identity: bool,
     identity_not_before: Instant,
     /// The lowest producer id generation that satisfies every waiting partition.
     identity_wanted: Option<u64>,
@@ -62,6 +63,7 @@ impl Delivery {
             load: VecMap::new(),
             identity: None,
             identity_requested: false,
+            prefetches_identity: false,
             identity_not_before: Instant(0),
             identity_wanted: None,
             rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_PRODUCER])),
@@ -71,6 +73,11 @@ impl Delivery {
 
     pub(super) fn producer(&mut self) -> &mut Producer {
         &mut self.producer
+    }
+
+    pub(super) fn prefetch_identity(&mut self) -> bool {
+        self.prefetches_identity = true;
+        self.identity.is_some()
     }
 
     /// Returns the producer, and the partitions whose batches the last [`Self::drive`] held back for AddPartitionsToTxn.
@@ -109,7 +116,7 @@ impl Delivery {
             }
         }
         rejected.iter().for_each(|(tp, rejection)| self.producer.fail_partition(tp, rejection, done));
-        self.identity_wanted = None;
+        self.identity_wanted = (self.prefetches_identity && self.identity.is_none()).then_some(1);
         for (leader, tps) in by_leader {
             while self.load.get(&leader).copied().unwrap_or(0) < self.producer.in_flight_max()
                 && metadata.reach(now, net, leader, Channel::Main, out)

@@ -193,6 +193,19 @@ impl Client {
         self.fetcher.partition_max_bytes = bytes;
     }
 
+    /// Makes an idempotent producer without transactions request its id in the next step, instead of with its first
+    /// record. Returns whether it has one.
+    #[doc(hidden)]
+    pub fn prefetch_producer_id(&mut self) -> bool {
+        self.delivery.prefetch_identity()
+    }
+
+    /// Returns the consumer's partitions whose positions are known, in order.
+    #[doc(hidden)]
+    pub fn assigned_partitions(&self) -> impl Iterator<Item = &(String, i32)> {
+        self.consumer.assigned_partitions()
+    }
+
     /// Makes a [rejected record](Failure::is_record_rejection) fail alone, for a caller that skips such records.
     ///
     /// A batch is then also split for an invalid timestamp. A transaction can commit without a rejected record, if that

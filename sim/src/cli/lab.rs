@@ -15,11 +15,15 @@ use super::{lab_file, out, pool};
 const TIMELINE_ROWS_MAX: u64 = 10_000_000;
 
 /// The measures that are printed.
-const PRINTED: [Measure; 11] = [
+const PRINTED: [Measure; 15] = [
     Measure::Unavailable,
     Measure::LatencyP50,
     Measure::LatencyP99,
     Measure::DeliveryP99,
+    Measure::LagMax,
+    Measure::Rebalances,
+    Measure::PauseMax,
+    Measure::PauseMean,
     Measure::Failed,
     Measure::Unknown,
     Measure::Lost,
@@ -86,10 +90,11 @@ fn print_measures(experiment: &Experiment, results: &Report<'_>, seeds: u64) {
         for measure in PRINTED {
             let spread = results.spread(point, measure);
             let is_basic = matches!(measure, Measure::Lost | Measure::Duplicated);
-            if let Some(spread) = spread.filter(|spread| is_basic || spread.max > 0) {
-                println!("  {:<13} {}", measure.name(), spread.format(measure));
+            if spread.is_some_and(|spread| is_basic || spread.max > 0) {
+                println!("  {:<13} {}", measure.name(), results.describe(point, measure).unwrap_or_default());
             }
         }
+        results.notes(point).iter().for_each(|note| println!("  note: {}", tidelog_text::escape(note)));
     }
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     if let Some(measurements) = world.measurements() {
         let values = Measure::ALL.iter().filter_map(|measure| Some((measure, measurements.get(*measure)?)));
         values.for_each(|(measure, value)| println!("{:<13} {}", measure.name(), measure.format(value)));
+        measurements.notes.iter().for_each(|note| println!("note: {}", tidelog_text::escape(note)));
     }
     let history = args.history.as_ref().map(|file| (file, world.history()));
     let cut_short = world.was_cut_short();

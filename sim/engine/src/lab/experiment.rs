@@ -105,6 +105,9 @@ fn axes(sweep: &Item) -> Result<Vec<Axis<'_>>, LabError> {
     for (key, item) in sweep.flattened() {
         let problem = match &item.value {
             _ if axes.iter().any(|(known, _)| *known == key) => "occurs twice",
+            _ if axes.iter().any(|(known, _)| known.starts_with(&format!("{key}.")) && !key.contains("config.")) => {
+                "replaces the table of an earlier swept key; put it first"
+            }
             Value::List(values) if !values.is_empty() => {
                 axes.push((key, values));
                 continue;

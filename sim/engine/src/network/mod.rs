@@ -1,9 +1,12 @@
 //! The simulated network: reachability between brokers and clients, and the delivery of messages between brokers.
 //!
-//! Each directed link between brokers has its own random stream. Client connections are affected only by cuts, and
-//! their bytes stay in order (see [`connection`]). The network never inspects the content of a message.
+//! Each directed link between brokers has its own random stream. Client connections are affected only by cuts and by
+//! clogs of their client, and their bytes stay in order (see [`connection`]). The network never inspects the
+//! content of a message.
 
 pub(crate) mod connection;
+
+use std::collections::BTreeMap;
 
 use tidelog_core::rng::Rng;
 
@@ -68,8 +71,10 @@ pub(crate) struct Net {
     storm: Option<(u64, NetworkFaults)>,
     cuts: Vec<Cut>,
     clogs: Vec<(u64, Endpoint, u64)>,
-    pub(crate) peer_latency: Latency,
-    pub(crate) client_latency: Latency,
+    peer_latency: Latency,
+    client_latency: Latency,
+    /// The links that have a latency of their own, by their lower and their higher endpoint.
+    link_latencies: BTreeMap<(Endpoint, Endpoint), Latency>,
     /// When the latest message on each link arrives. Empty if messages may overtake each other.
     arrivals: Vec<u64>,
 }
@@ -88,6 +93,7 @@ impl Net {
             clogs: Vec::new(),
             peer_latency: Latency::Weighted(distribution::PEER_LATENCY),
             client_latency: Latency::Weighted(distribution::WIRE_LATENCY),
+            link_latencies: BTreeMap::new(),
             arrivals: Vec::new(),
         }
     }
@@ -97,6 +103,29 @@ impl Net {
         self.peer_latency = peer;
         self.client_latency = client;
         self.arrivals = vec![0; self.links.len()];
+    }
+
+    /// Sets the latency of one link, in both directions.
+    pub(crate) fn set_link_latency(&mut self, one: Endpoint, other: Endpoint, latency: Latency) {
+        self.link_latencies.insert((one.min(other), one.max(other)), latency);
+    }
+
+    /// Returns the latency between two brokers, without their clogs.
+    pub(crate) fn peer_latency(&self, from: Endpoint, to: Endpoint) -> Latency {
+        *self.link_latencies.get(&(from.min(to), from.max(to))).unwrap_or(&self.peer_latency)
+    }
+
+    /// Returns the latency between the client and the broker with these indexes.
+    pub(crate) fn client_latency(&self, client: u32, broker: Endpoint) -> Latency {
+        let endpoint = CLIENTS + client;
+        match *self.link_latencies.get(&(broker, endpoint)).unwrap_or(&self.client_latency) {
+            Latency::Uniform(low, high) => {
+                let clog: u64 = self.clogs.iter().filter(|clog| clog.1 == endpoint).map(|clog| clog.2).sum();
+                Latency::Uniform(low + clog, high + clog)
+            }
+            // Only the lab clogs a client, and its latencies are uniform.
+            weighted @ Latency::Weighted(_) => weighted,
+        }
     }
 
     /// Returns when a message arrives that its own latency would deliver at `at`.
@@ -113,11 +142,12 @@ impl Net {
         }
         let faults = self.storm.map_or(self.base, |(_, storm)| storm);
         let clog: u64 = self.clogs.iter().filter(|clog| clog.1 == from || clog.1 == to).map(|clog| clog.2).sum();
+        let usual = self.peer_latency(from, to);
         let rng = &mut self.links[(from * self.brokers + to) as usize];
         let latency = |rng: &mut Rng| {
             let table = match rng.per_million(faults.slow) {
                 true => Latency::Weighted(distribution::PEER_LATENCY_BAD),
-                false => self.peer_latency,
+                false => usual,
             };
             clog + table.draw(rng)
         };
@@ -142,7 +172,8 @@ impl Net {
         self.cuts.push(Cut { id, from, to });
     }
 
-    /// Adds `extra` microseconds of latency to every message from or to a broker, until [`Net::end_fault`].
+    /// Adds `extra` microseconds of latency to every message of a client, or between a broker and its peers, until
+    /// [`Net::end_fault`].
     pub(crate) fn clog(&mut self, id: u64, endpoint: Endpoint, extra: u64) {
         self.clogs.push((id, endpoint, extra));
     }

@@ -378,6 +378,9 @@ impl World {
         id: RequestId,
         response: Response,
     ) {
+        if self.lab.is_some() {
+            self.cluster.observe_lab_response(broker_index, conn, &response.body);
+        }
         let Cluster { rt, machines, network, .. } = &mut self.cluster;
         let response = network.take_sasl_reply(machines, broker_index, conn, id).unwrap_or(response);
         let replacement = self

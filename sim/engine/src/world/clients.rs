@@ -82,7 +82,8 @@ impl Clients {
         trace::client_bytes(&mut rt.digest, &bytes);
         if let Some(wire) = network.wires.get_mut(&id) {
             let node = wire.broker + 1;
-            wire.up.send(rt.now, bytes.clone(), network.net.client_latency, &mut network.client_rngs[client as usize]);
+            let latency = network.net.client_latency(client, wire.broker);
+            wire.up.send(rt.now, bytes.clone(), latency, &mut network.client_rngs[client as usize]);
             rt.if_recording(|scope| scope.client_sent(id, (client, node), &bytes));
         }
         network.schedule(rt, id, Direction::Up);
@@ -122,6 +123,11 @@ impl Clients {
             network.break_wire(rt, id, delivered);
         }
         rt.queue.push(rt.now.saturating_add(down), SimEvent::RestartClient { client, incarnation });
+    }
+
+    /// Adds the latest events of the lab's clients to the timeline.
+    pub(super) fn report_lab_news(&mut self, rt: &mut Runtime) {
+        self.shared.lab.news.drain(..).for_each(|text| rt.add_to_timeline(None, text));
     }
 
     /// Reports that a lease granted until now may outlast its worker's session.

@@ -23,7 +23,8 @@ impl World {
             return;
         };
         let (broker_index, incarnation, client) = (wire.broker, wire.incarnation, wire.client);
-        let at = rt.now + network.net.client_latency.draw(&mut network.client_rngs[client as usize]);
+        let at =
+            rt.now + network.net.client_latency(client, broker_index).draw(&mut network.client_rngs[client as usize]);
         let Some(process) = machines[broker_index].alive(incarnation) else {
             rt.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;

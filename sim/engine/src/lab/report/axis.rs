@@ -2,6 +2,8 @@
 
 use maud::{Markup, html};
 
+use crate::random::logarithm::log2;
+
 /// The margins around a plot, in pixels.
 pub(super) const LEFT: u64 = 52;
 pub(super) const RIGHT: u64 = 12;
@@ -12,7 +14,7 @@ pub(super) const TOP: u64 = 10;
 pub(super) struct Axis {
     /// The values of the grid lines, ascending. The first is at the bottom, and the last at the top.
     ticks: Vec<u64>,
-    is_logarithmic: bool,
+    pub(super) is_logarithmic: bool,
     /// The y coordinate of the plot's lower edge.
     pub(super) bottom: u64,
 }
@@ -32,7 +34,7 @@ impl Axis {
 
     /// Returns the y coordinate of a value.
     pub(super) fn y(&self, value: u64) -> u64 {
-        let scale = |value: u64| if self.is_logarithmic { log2_fixed(value) } else { value };
+        let scale = |value: u64| if self.is_logarithmic { log2(value) } else { value };
         let [low, high] = [self.ticks[0], self.ticks[self.ticks.len() - 1]].map(scale);
         self.bottom - (scale(value).clamp(low, high) - low) * (self.bottom - TOP) / (high - low)
     }
@@ -54,16 +56,12 @@ pub(super) fn round_step(least: u64) -> u64 {
     [power, 2 * power, 5 * power].into_iter().find(|step| *step >= least).unwrap_or(10 * power)
 }
 
-/// Returns the binary logarithm with 12 fractional bits. Each squaring of the mantissa yields one bit.
-fn log2_fixed(value: u64) -> u64 {
-    let whole = value.max(1).ilog2();
-    let mut mantissa = (u128::from(value.max(1)) << 32) >> whole;
-    let mut logarithm = u64::from(whole);
-    for _ in 0..12 {
-        mantissa = (mantissa * mantissa) >> 32;
-        let bit = mantissa >> 33;
-        mantissa >>= bit;
-        logarithm = 2 * logarithm + bit as u64;
+/// Formats a round number with few digits.
+pub(super) fn short_count(count: u64) -> String {
+    let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
+    match units.into_iter().find(|(scale, _)| count >= *scale) {
+        Some((scale, unit)) if count.is_multiple_of(scale) => format!("{}{unit}", count / scale),
+        Some((scale, unit)) => format!("{}.{}{unit}", count / scale, count % scale * 10 / scale),
+        None => count.to_string(),
     }
-    logarithm
 }

@@ -25,16 +25,17 @@ impl Report<'_> {
 
     /// Returns a row for each 100 ms of each run.
     pub fn timeline_csv(&self) -> String {
-        let columns =
-            "time_ms,sent,acknowledged,latency_p50_ms,latency_max_ms,delivery_max_ms,throughput,elections,faults";
+        let columns = "time_ms,sent,acknowledged,latency_p50_ms,latency_max_ms,delivery_max_ms,throughput,elections,\
+                       faults,lag,rebalances";
         let mut csv = format!("{},{columns}\n", self.heading());
         for run in &self.runs {
             let identity = self.identity(run);
             for (index, interval) in (0..).zip(&run.measurements.timeline) {
-                let Interval { sent, acknowledged, throughput, elections, faults, .. } = interval;
+                let Interval { sent, acknowledged, throughput, elections, faults, rebalances, .. } = interval;
                 let times = [interval.latency_p50, interval.latency_max, interval.delivery_max].map(millis).join(",");
                 let time = index * Interval::LENGTH / 1_000;
-                csv += &format!("{identity},{time},{sent},{acknowledged},{times},{throughput},{elections},{faults}\n");
+                csv += &format!("{identity},{time},{sent},{acknowledged},{times},{throughput},{elections},{faults}");
+                csv += &format!(",{},{rebalances}\n", interval.lag.map(|lag| lag.to_string()).unwrap_or_default());
             }
         }
         csv

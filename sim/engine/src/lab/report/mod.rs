@@ -4,7 +4,10 @@ mod axis;
 mod csv;
 mod measure_chart;
 mod page;
+mod sweep_axis;
 mod timeline_chart;
+
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
@@ -12,6 +15,9 @@ use super::experiment::Experiment;
 use crate::report::verdict::Outcome;
 use crate::scenario::lab::measures::Measure;
 use crate::world::lab::measurements::{Measurements, percentile};
+
+/// The most notes that are shown for a point.
+const NOTES_MAX: usize = 4;
 
 /// One finished run of an experiment.
 #[derive(Clone, Debug)]
@@ -31,6 +37,16 @@ impl RunResult {
     /// Combines the parts of a result.
     pub fn new(point: usize, outcome: Outcome, measurements: Measurements, replay: String) -> Self {
         Self { point, outcome, measurements, replay }
+    }
+
+    /// Whether the experiment happened as written. A run that an oracle stopped, or whose fault never fired, did not.
+    fn is_valid(&self) -> bool {
+        self.outcome.code() == 0 || self.outcome.failed_expectation()
+    }
+
+    /// Returns a measure for the medians and the charts.
+    fn value(&self, measure: Measure) -> Option<u64> {
+        if self.is_valid() { self.measurements.get(measure) } else { None }
     }
 }
 
@@ -85,9 +101,26 @@ impl<'a> Report<'a> {
         &self.runs[start..end]
     }
 
-    /// Returns the values of a measure at a point, or `None` if no run has one.
+    /// Returns the values of a measure at a point, or `None` if no run has one. Only the runs that passed or failed an
+    /// expectation count.
     pub fn spread(&self, point: usize, measure: Measure) -> Option<Spread> {
-        Spread::of(self.runs_of(point).iter().filter_map(|run| run.measurements.get(measure)))
+        Spread::of(self.runs_of(point).iter().filter_map(|run| run.value(measure)))
+    }
+
+    /// Formats the [spread](Report::spread) of a measure at a point, with its number of runs unless all have a value.
+    pub fn describe(&self, point: usize, measure: Measure) -> Option<String> {
+        let text = self.spread(point, measure)?.format(measure);
+        let runs = self.runs_of(point);
+        let count = runs.iter().filter_map(|run| run.value(measure)).count();
+        Some(if count == runs.len() { text } else { format!("{text}, in {count} of {} runs", runs.len()) })
+    }
+
+    /// Returns a few of the [notes](Measurements::notes) of the runs at a point.
+    pub fn notes(&self, point: usize) -> Vec<&str> {
+        let notes = self.runs_of(point).iter().flat_map(|run| &run.measurements.notes);
+        let mut known = BTreeSet::new();
+        // The details of an error differ between seeds.
+        notes.map(String::as_str).filter(|note| known.insert(note.split(':').next())).take(NOTES_MAX).collect()
     }
 
     /// Names a point by its swept values. The name is empty without a sweep.

@@ -66,6 +66,9 @@ impl Report<'_> {
                         br; code { (escape(&run.replay)) }
                     }
                 }
+                @if self.runs.iter().any(|run| !run.is_valid()) {
+                    p.muted { "The charts and medians have only the runs that passed or failed an expectation." }
+                }
             }
         }
     }
@@ -92,12 +95,16 @@ impl Report<'_> {
                                 tr {
                                     th scope="row" title=(measure.about()) { (measure.name()) }
                                     @for point in points.clone() {
-                                        @let spread = self.spread(point, measure);
-                                        td.number { @if let Some(it) = spread { (it.format(measure)) } }
+                                        td.number { (self.describe(point, measure).unwrap_or_default()) }
                                     }
                                 }
                             }
                         }
+                    }
+                }
+                @for point in points {
+                    @for note in self.notes(point) {
+                        p.muted { @if is_swept { (self.point_name(point)) ": " } (escape(note)) }
                     }
                 }
             }

@@ -5,22 +5,36 @@ use tidelog_core::client::{
 };
 use tidelog_core::time::Duration;
 
-use super::cluster::{Topic, find_topic};
+use super::cluster::{Cluster, Topic, find_topic};
 use super::error::{Invalid, LabError};
+use super::load::{Keys, Schedule};
+use super::racks::{Location, Racks};
 use super::section::Section;
 use super::values::{self, HOUR, INT_MAX};
+use crate::random::distribution::Latency;
 
 /// The most producers and consumer instances. The network has room for some more clients, which the lab adds itself.
 pub(super) const CLIENTS_MAX: u32 = 32;
 
-/// A producer that sends records at a fixed rate.
+/// The declarations in the rest of the file.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) duration: u64,
+    pub(super) cluster: &'a Cluster,
+    pub(super) topics: &'a [Topic],
+    pub(super) racks: &'a Racks,
+}
+
+/// A producer that sends records on a fixed schedule.
 #[derive(Clone, Debug)]
 pub(crate) struct Producer {
     pub(crate) name: String,
     /// The position of its topic in the file.
     pub(crate) topic: usize,
-    /// Records per second.
-    pub(crate) rate: u64,
+    pub(crate) location: Location,
+    pub(crate) schedule: Schedule,
+    /// `None` if each record has a key of its own.
+    pub(crate) keys: Option<Keys>,
     /// The size of a record's value, in bytes.
     pub(crate) size: usize,
     /// The number of records after which it stops, if any.
@@ -44,6 +58,12 @@ pub(crate) struct Consumer {
     /// The position of its topic in the file.
     pub(crate) topic: usize,
     pub(crate) instances: u32,
+    pub(crate) location: Location,
+    /// The time that it spends on each record.
+    pub(crate) processing_time: Latency,
+    /// When it starts and when it stops for good, in microseconds since the start of the experiment.
+    pub(crate) join_at: Option<u64>,
+    pub(crate) leave_at: Option<u64>,
     pub(crate) config: Config,
     pub(crate) isolation: IsolationLevel,
     pub(crate) poll_records: usize,
@@ -78,9 +98,17 @@ fn read_common(name: &str, section: &mut Section<'_>) -> Result<Config, LabError
 }
 
 impl Producer {
-    pub(super) fn read(name: &str, section: &mut Section<'_>, topics: &[Topic]) -> Result<Self, LabError> {
-        let topic = read_topic(section, topics)?;
-        let rate = section.or("rate", 100, |text| values::integer(text, 1, 100_000))?;
+    pub(super) fn read(name: &str, section: &mut Section<'_>, context: Context<'_>) -> Result<Self, LabError> {
+        let topic = read_topic(section, context.topics)?;
+        let location = context.racks.read_location(section)?;
+        let schedule = Schedule::read(section)?;
+        if schedule.burst.is_some_and(|burst| burst.start() >= context.duration) {
+            let end = values::show_duration(context.duration);
+            return Err(
+                section.error("burst", format_args!("starts after the experiment ends at {end}; raise `duration`"))
+            );
+        }
+        let keys = Keys::read(section, &context.topics[topic])?;
         let size = section.or("size", 100, |text| values::integer(text, 8, 8 << 20))?;
         let records = section.optional("records", |text| values::integer(text, 0, INT_MAX))?;
         let (config, transaction) = section.table("config", |config| read_producer_config(name, config))?;
@@ -94,12 +122,12 @@ impl Producer {
             }
             None => None,
         };
-        Ok(Self { name: name.to_owned(), topic, rate, size, records, config, transactions })
+        Ok(Self { name: name.to_owned(), topic, location, schedule, keys, size, records, config, transactions })
     }
 
     /// Returns the number of records that are due within `duration` microseconds.
     pub(crate) fn records_in(&self, duration: u64) -> u64 {
-        (self.rate * duration).div_ceil(crate::scenario::SECOND).min(self.records.unwrap_or(u64::MAX))
+        self.schedule.records_in(duration).min(self.records.unwrap_or(u64::MAX))
     }
 }
 
@@ -132,8 +160,15 @@ fn read_producer_config(name: &str, it: &mut Section<'_>) -> Result<(Config, Opt
 }
 
 impl Consumer {
-    pub(super) fn read(name: &str, section: &mut Section<'_>, topics: &[Topic]) -> Result<Self, LabError> {
-        let topic = read_topic(section, topics)?;
+    pub(super) fn read(name: &str, section: &mut Section<'_>, context: Context<'_>) -> Result<Self, LabError> {
+        let topic = read_topic(section, context.topics)?;
+        let location = context.racks.read_location(section)?;
+        let processing_time = section.or("processing_time", "0s", values::processing_time)?;
+        let join_at = section.optional("join_at", |text| values::moment(text, context.duration))?;
+        let leave_at = section.optional("leave_at", |text| values::moment(text, context.duration))?;
+        if leave_at.is_some() && leave_at <= join_at {
+            return Err(section.error("leave_at", "must be later than `join_at`"));
+        }
         let group = section.optional("group", values::name)?;
         let share_group = section.optional("share_group", values::name)?;
         if group.is_some() && share_group.is_some() {
@@ -160,7 +195,24 @@ impl Consumer {
                 (None, Some(key)) => return Err(it.error(key, "needs the consumer's `group`")),
                 (None, None) => None,
             };
-            Ok(Self { name: name.to_owned(), topic, instances, config, isolation, poll_records, group, share_group })
+            // Any other member that the brokers refuse keeps the experiment from starting.
+            if let (Some(group), Some(_)) = (&group, join_at) {
+                group.check_session(it, context.cluster)?;
+            }
+            Ok(Self {
+                name: name.to_owned(),
+                topic,
+                instances,
+                location,
+                processing_time,
+                join_at,
+                leave_at,
+                config,
+                isolation,
+                poll_records,
+                group,
+                share_group,
+            })
         })
     }
 
@@ -207,6 +259,17 @@ impl Group {
         let mut commit_every = Duration::from_secs(5);
         it.millis("auto.commit.interval.ms", &mut commit_every, 0)?;
         Ok(Self { config, protocol, remote_assignor, commit_every })
+    }
+
+    fn check_session(&self, it: &Section<'_>, cluster: &Cluster) -> Result<(), LabError> {
+        let groups = &cluster.settings.groups;
+        let allowed = groups.session_min..=groups.session_max;
+        if self.protocol == GroupProtocol::Classic && !allowed.contains(&self.config.session) {
+            let problem =
+                "must be between the brokers' `group.min.session.timeout.ms` and `group.max.session.timeout.ms`";
+            return Err(it.error("session.timeout.ms", problem));
+        }
+        Ok(())
     }
 }
 

@@ -30,6 +30,8 @@ pub(crate) struct Cluster {
     pub(crate) brokers: u32,
     pub(crate) network_latency: Latency,
     pub(crate) client_latency: Latency,
+    /// The latency between two racks whose tables state none.
+    pub(super) rack_latency: Option<Latency>,
     pub(crate) disk_sync: Latency,
     pub(crate) auto_create: bool,
     pub(crate) settings: Settings,
@@ -45,6 +47,7 @@ pub(crate) struct Topic {
     pub(crate) overrides: Overrides,
     /// The configs that result from the overrides and the brokers' defaults.
     pub(crate) config: TopicConfig,
+    pub(super) is_compacted: bool,
 }
 
 /// Returns a node's settings, with the files of a simulated disk.
@@ -71,6 +74,7 @@ impl Cluster {
             brokers,
             network_latency: section.or("network_latency", network, values::latency)?,
             client_latency: section.or("client_latency", network, values::latency)?,
+            rack_latency: section.optional("rack_latency", values::latency)?,
             disk_sync: section.or("disk_sync", "1ms..3ms", values::latency)?,
             auto_create: true,
             settings,
@@ -206,7 +210,9 @@ impl Topic {
             Ok(overrides)
         })?;
         let config = TopicConfig::of(&overrides, &cluster.settings.topics);
-        Ok(Self { name: name.to_owned(), partitions, replication, overrides, config })
+        let policy = overrides.get("cleanup.policy").or(cluster.settings.topics.get("cleanup.policy"));
+        let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+        Ok(Self { name: name.to_owned(), partitions, replication, overrides, config, is_compacted })
     }
 }
 

@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 16;
 
 /// The tables whose keys are names that the user chooses.
-pub(crate) const NAMED_TABLES: &[&str] = &["topic", "producer", "consumer", "process"];
+pub(crate) const NAMED_TABLES: &[&str] = &["topic", "producer", "consumer", "process", "rack"];
 
 /// A TOML value.
 #[derive(Clone, PartialEq, Eq, Debug)]

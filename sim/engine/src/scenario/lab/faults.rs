@@ -101,6 +101,9 @@ pub(crate) enum Action {
     SlowDisk {
         sync: Latency,
     },
+    SlowConsumer {
+        processing_time: Latency,
+    },
     FullDisk,
     DiskError,
     Wipe,
@@ -170,15 +173,15 @@ type ReadAction = fn(&mut Section<'_>, Context<'_>, &Trigger) -> Result<Action, 
 const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("kill", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Kill)),
     ("power_loss", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::PowerLoss)),
-    ("stop", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::Stop)),
+    ("stop", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Stop)),
     ("pause", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Pause)),
     ("isolate", Targets::BrokerOrClient, Some("1s"), |section, _, _| read_isolate(section)),
     ("split", Targets::Nothing, Some("1s"), |section, context, _| read_split(section, context.brokers)),
     ("blackout", Targets::Nothing, Some("1s"), |_, _, _| Ok(Action::Blackout)),
-    ("rolling_restart", Targets::Nothing, Some("1s"), |section, _, _| {
+    ("rolling_restart", Targets::Optional, Some("1s"), |section, _, _| {
         Ok(Action::RollingRestart { gap: section.or("gap", "2s", |text| values::duration(text, 0, HOUR))? })
     }),
-    ("slow_network", Targets::Broker, Some("1s"), |section, _, _| {
+    ("slow_network", Targets::BrokerOrClient, Some("1s"), |section, _, _| {
         Ok(Action::SlowNetwork { delay: section.required("delay", |text| values::duration(text, 0, 60 * SECOND))? })
     }),
     ("message_loss", Targets::Nothing, Some("1s"), |section, _, _| {
@@ -187,6 +190,9 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("reset", Targets::Broker, None, |_, _, _| Ok(Action::Reset)),
     ("slow_disk", Targets::Broker, Some("1s"), |section, _, _| {
         Ok(Action::SlowDisk { sync: section.required("disk_sync", values::latency)? })
+    }),
+    ("slow_consumer", Targets::BrokerOrClient, Some("1s"), |section, _, _| {
+        Ok(Action::SlowConsumer { processing_time: section.required("processing_time", values::processing_time)? })
     }),
     ("full_disk", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::FullDisk)),
     ("disk_error", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::DiskError)),

@@ -1,5 +1,6 @@
 //! The measures of a lab run, and the table `[expect]`, which bounds them.
 
+use super::clients::Consumer;
 use super::error::LabError;
 use super::section::Section;
 use super::values::{self, HOUR};
@@ -53,16 +54,35 @@ measures! {
     Received, "received", false, "Records that consumers received, without repeats";
     Redelivered, "redelivered", false, "Records that a consumer or its group received again";
     Missed, "missed", false, "Acknowledged, stored records that a consumer never received";
-    Elections, "elections", false, "Changes of leader in all Raft groups";
+    Elections, "elections", false, "Won elections in all Raft groups";
     Messages, "messages", false, "Messages between brokers";
     Bytes, "bytes", false, "Bytes between brokers";
     Syncs, "syncs", false, "Disk syncs of all brokers";
+    LagMax, "lag_max", false, "Most acknowledged records that a group had yet to process";
+    LagEnd, "lag_end", false, "Records that a group had yet to process at the end";
+    Rebalances, "rebalances", false, "Completed rebalances of all groups";
+    PauseMax, "pause_max", true, "Longest time in which a partition had no consumer";
+    PauseMean, "pause_mean", true, "Total time without a consumer, for the average partition";
 }
 
 impl Measure {
     /// Whether the measure is about the records of the file's producers.
     fn is_about_records(self) -> bool {
-        !matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs)
+        let is_about_groups = matches!(self, Self::Rebalances | Self::PauseMax | Self::PauseMean);
+        !is_about_groups && !matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs)
+    }
+
+    /// Describes the consumer that the measure needs, if the file has none of that kind.
+    fn missing_consumer(self, consumers: &[Consumer]) -> Option<&'static str> {
+        let (exists, kind) = match self {
+            Self::LagMax | Self::LagEnd => (!consumers.is_empty(), "a [consumer.NAME]"),
+            Self::Rebalances => (consumers.iter().any(|it| it.group_id().is_some()), "a [consumer.NAME] in a group"),
+            Self::PauseMax | Self::PauseMean => {
+                (consumers.iter().any(|it| it.group.is_some()), "a [consumer.NAME] with a `group`")
+            }
+            _ => return None,
+        };
+        (!exists).then_some(kind)
     }
 
     /// Formats a value of this measure for a reader. A duration is rounded to three digits, and has a unit.
@@ -70,8 +90,7 @@ impl Measure {
         if !self.is_duration() {
             return value.to_string();
         }
-        let step = 10_u64.pow(value.max(1).ilog10().saturating_sub(2));
-        values::show_duration((value + step / 2) / step * step)
+        values::show_rounded(value)
     }
 }
 
@@ -86,7 +105,11 @@ pub(crate) struct Expectation {
 }
 
 impl Expectation {
-    pub(super) fn read_all(section: &mut Section<'_>, has_producer: bool) -> Result<Vec<Self>, LabError> {
+    pub(super) fn read_all(
+        section: &mut Section<'_>,
+        has_producer: bool,
+        consumers: &[Consumer],
+    ) -> Result<Vec<Self>, LabError> {
         let mut all = Vec::new();
         for &measure in Measure::ALL {
             for suffix in ["", "_max", "_min"] {
@@ -100,6 +123,9 @@ impl Expectation {
                     let problem = "counts only the records of the file's producers, and the file has none; add a \
                                    [producer.NAME], or check the application's records in your test";
                     return Err(section.error(&key, problem));
+                }
+                if let Some(kind) = measure.missing_consumer(consumers) {
+                    return Err(section.error(&key, format_args!("needs {kind}, and the file has none")));
                 }
                 let (min, max) = match suffix {
                     "_min" => (bound, u64::MAX),

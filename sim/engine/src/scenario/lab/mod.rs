@@ -9,11 +9,15 @@ pub(crate) mod cluster;
 pub(crate) mod document;
 pub(crate) mod error;
 pub(crate) mod faults;
+pub(crate) mod load;
 pub(crate) mod measures;
 pub(crate) mod processes;
+pub(crate) mod racks;
 pub(crate) mod scaling;
 pub(crate) mod section;
 pub(crate) mod values;
+
+use tidelog_core::kafka::ApiKey;
 
 use clients::{CLIENTS_MAX, Consumer, Producer};
 use cluster::{Cluster, PARTITIONS_MAX, Topic};
@@ -22,6 +26,7 @@ use error::{LabError, quoted, suggestion};
 use faults::{Action, Context, LabFault, LabTarget, Trigger};
 use measures::Expectation;
 use processes::ProcessSpec;
+use racks::Racks;
 use scaling::Change;
 use section::{EffectiveSettings, Section};
 use values::HOUR;
@@ -36,6 +41,7 @@ const KEYS: &[&str] = &[
     "allow_data_loss",
     "schema_registry",
     "cluster",
+    "rack",
     "topic",
     "producer",
     "consumer",
@@ -63,6 +69,7 @@ pub struct LabSpec {
     pub(crate) allow_data_loss: bool,
     pub(crate) has_schema_registry: bool,
     pub(crate) cluster: Cluster,
+    pub(crate) racks: Racks,
     pub(crate) topics: Vec<Topic>,
     pub(crate) producers: Vec<Producer>,
     pub(crate) consumers: Vec<Consumer>,
@@ -85,16 +92,20 @@ impl LabSpec {
         let allow_data_loss = root.or("allow_data_loss", false, values::flag)?;
         let has_schema_registry = root.optional("schema_registry", values::flag)?.unwrap_or(false);
         let cluster = root.table("cluster", Cluster::read)?;
+        let racks = Racks::read(&mut root, &cluster)?;
+        let racks_line = root.line_of("rack");
         let topics = root.named("topic", |name, section| Topic::read(name, section, &cluster))?;
         if topics.iter().map(|topic| i64::from(topic.partitions)).sum::<i64>() > PARTITIONS_MAX.into() {
             return Err(root.error("topic", format_args!("may have at most {PARTITIONS_MAX} partitions in all")));
         }
-        let producers = root.named("producer", |name, section| Producer::read(name, section, &topics))?;
-        let consumers = root.named("consumer", |name, section| Consumer::read(name, section, &topics))?;
+        let context = clients::Context { duration, cluster: &cluster, topics: &topics, racks: &racks };
+        let producers = root.named("producer", |name, section| Producer::read(name, section, context))?;
+        let consumers = root.named("consumer", |name, section| Consumer::read(name, section, context))?;
         check_clients(&root, &producers, &consumers, duration)?;
         let processes = root.named("process", ProcessSpec::read)?;
         let faults = faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, topics: &topics })?;
-        let expectations = root.table("expect", |section| Expectation::read_all(section, !producers.is_empty()))?;
+        let expectations =
+            root.table("expect", |section| Expectation::read_all(section, !producers.is_empty(), &consumers))?;
         let spec = Self {
             document,
             settings,
@@ -103,6 +114,7 @@ impl LabSpec {
             allow_data_loss,
             has_schema_registry,
             cluster,
+            racks,
             topics,
             producers,
             consumers,
@@ -110,6 +122,8 @@ impl LabSpec {
             faults,
             expectations,
         };
+        spec.racks.check_brokers(spec.brokers(), racks_line)?;
+        spec.faults.iter().try_for_each(|fault| spec.check_consumer_fault(fault))?;
         spec.check_wipes()?;
         spec.check_application_faults()?;
         spec.check_processes(spec.processes.iter().map(|it| (it.name.as_str(), it.instances, it.line)))?;
@@ -171,6 +185,44 @@ impl LabSpec {
             }
         }
         Ok(())
+    }
+
+    /// Checks the target of a fault that only the file's own consumers can carry out.
+    fn check_consumer_fault(&self, fault: &LabFault) -> Result<(), LabError> {
+        let fail = |problem: String| Err(LabError::new(fault.line, format!("{} {problem}", quoted(&fault.label))));
+        let name = match (fault.action, &fault.target) {
+            (
+                Action::Stop | Action::RollingRestart { .. } | Action::SlowConsumer { .. },
+                Some(LabTarget::Client(name)),
+            ) => name,
+            (Action::RollingRestart { .. } | Action::SlowConsumer { .. }, Some(_)) => {
+                return fail("needs a consumer as its target; write `client:NAME`".to_owned());
+            }
+            _ => return Ok(()),
+        };
+        let Some(consumer) = self.consumers.iter().find(|consumer| consumer.name == *name) else {
+            let names: Vec<&str> = self.consumers.iter().map(|consumer| consumer.name.as_str()).collect();
+            return fail(format!("needs the name of a [consumer]; {}", suggestion(name, &names)));
+        };
+        if let (Action::RollingRestart { gap }, Trigger::At(_, latest)) = (fault.action, &fault.trigger) {
+            let last = latest + u64::from(consumer.instances - 1) * (fault.lasts + gap);
+            if last >= self.duration {
+                let [last, end] = [last, self.duration].map(values::show_duration);
+                return fail(format!(
+                    "stops its last instance at {last}, and the experiment ends at {end}; raise `duration`"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether producers connect and get their ids before time starts. A fault may wait for those requests.
+    pub(crate) fn warms_up_producers(&self) -> bool {
+        let is_startup = |api| matches!(api, ApiKey::ApiVersions | ApiKey::Metadata | ApiKey::InitProducerId);
+        !self.faults.iter().any(|fault| {
+            matches!(fault.trigger, Trigger::On { request, .. } if is_startup(request))
+                || matches!(fault.action, Action::Intercept { request, .. } if is_startup(request))
+        })
     }
 
     fn changes(&self) -> impl Iterator<Item = &Change> {

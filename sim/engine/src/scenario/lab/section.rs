@@ -1,6 +1,7 @@
 //! Reads the keys of one table of a lab file. It rejects the keys that were not read, and lists the effective value of
 //! each that was.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use tidelog_config::definition::nearest;
@@ -140,6 +141,11 @@ impl<'a> Section<'a> {
         };
         let prefix = format!("{}{path}.", self.prefix);
         let mut section = Section { prefix, line, entries, known: Vec::new(), settings: &mut *self.settings };
+        // TOML allows both `linger.ms` and `"linger.ms"` in one table.
+        let mut keys = BTreeSet::new();
+        if let Some((key, _)) = section.entries.iter().find(|(key, _)| !keys.insert(key.as_str())) {
+            return Err(section.error(key, "is set twice"));
+        }
         let result = read(&mut section)?;
         section.expect_only(&section.known)?;
         Ok(result)

@@ -51,6 +51,18 @@ pub(crate) fn latency(text: &str) -> Result<Latency, Invalid> {
     range(text, 10 * SECOND).map(|(low, high)| Latency::Uniform(low, high))
 }
 
+pub(crate) fn processing_time(text: &str) -> Result<Latency, Invalid> {
+    range(text, HOUR).map(|(low, high)| Latency::Uniform(low, high))
+}
+
+/// Parses a time within an experiment that lasts until `end`.
+pub(crate) fn moment(text: &str, end: u64) -> Result<u64, Invalid> {
+    match duration(text, 0, HOUR)? {
+        time if time < end => Ok(time),
+        _ => Err(Invalid(format!("the experiment ends at {}; raise `duration`", show_duration(end)))),
+    }
+}
+
 /// Parses an integer from `min` to `max`, which must fit into `T`.
 pub(crate) fn integer<T: TryFrom<i64>>(text: &str, min: i64, max: i64) -> Result<T, Invalid> {
     let number = text.trim().parse::<i64>().ok().filter(|number| (min..=max).contains(number));
@@ -78,6 +90,12 @@ pub(crate) fn name(text: &str) -> Result<String, Invalid> {
         return Err(Invalid("use 1 to 200 letters, digits, `.`, `_` and `-`".to_owned()));
     }
     Ok(text.to_owned())
+}
+
+/// Formats a duration with three digits.
+pub(crate) fn show_rounded(micros: u64) -> String {
+    let step = 10_u64.pow(micros.max(1).ilog10().saturating_sub(2));
+    show_duration((micros + step / 2) / step * step)
 }
 
 /// Formats a duration exactly, as a lab file spells it.

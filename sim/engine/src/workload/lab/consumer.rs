@@ -1,4 +1,4 @@
-//! A consumer that polls without a pause until the run ends.
+//! A consumer that polls again as soon as it has processed the records of a poll.
 //!
 //! In a group it commits in the background, like a Kafka consumer with `enable.auto.commit`. Without one it reads all
 //! partitions, and resumes at its last positions after a restart.
@@ -13,6 +13,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
 use super::RETRY_BACKOFF;
+use super::instance::Instance;
 use crate::scenario::lab::clients::Consumer;
 use crate::scenario::lab::cluster::Topic;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
@@ -27,12 +28,15 @@ enum Call {
     Poll,
     Commit,
     Leave,
+    /// The steps of a graceful stop.
+    FinalCommit,
+    Close,
+    Exit,
 }
 
 #[derive(Debug)]
 pub(super) struct SteadyConsumer {
-    /// The consumer's position in the ledger's subscribers.
-    subscriber: usize,
+    instance: Instance,
     spec: Consumer,
     topic: Topic,
     pending: PendingCalls<Call>,
@@ -42,13 +46,16 @@ pub(super) struct SteadyConsumer {
     /// When the next commit is due. `None` while one is pending.
     commit_at: Option<u64>,
     positions: BTreeMap<i32, Offset>,
+    /// When the latest poll returned, and the positions that count once its records are processed.
+    polled_at: u64,
+    progress: Vec<Progress>,
     last_failure: Option<Failure>,
 }
 
 impl SteadyConsumer {
-    pub(super) fn new(subscriber: usize, spec: Consumer, topic: Topic) -> Self {
+    pub(super) fn new(member: usize, spec: Consumer, topic: Topic) -> Self {
         Self {
-            subscriber,
+            instance: Instance::new(member, &spec),
             spec,
             topic,
             pending: PendingCalls::default(),
@@ -56,6 +63,8 @@ impl SteadyConsumer {
             has_subscribed: false,
             commit_at: None,
             positions: BTreeMap::new(),
+            polled_at: 0,
+            progress: Vec::new(),
             last_failure: None,
         }
     }
@@ -81,20 +90,68 @@ impl SteadyConsumer {
         self.commit_at = self.spec.group.as_ref().map(|group| now + group.commit_every.0);
     }
 
-    fn on_progress(&mut self, progress: &[Progress], cx: &mut WorkloadContext<'_>) {
-        for at in progress.iter().filter(|at| at.position.0 >= 0) {
+    fn work(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.instance.work(cx, |record| {
+            self.positions.insert(record.partition, Offset(record.offset.0 + 1));
+        });
+        if self.instance.is_busy() {
+            return;
+        }
+        let subscriber = self.instance.member(cx).subscriber;
+        for at in self.progress.drain(..).filter(|at| at.position.0 >= 0) {
             self.positions.insert(at.partition, at.position);
-            let highest = cx.shared.lab.subscribers[self.subscriber].positions.entry(at.partition).or_default();
+            let highest = cx.shared.lab.subscribers[subscriber].positions.entry(at.partition).or_default();
             *highest = at.position.0.max(*highest);
         }
     }
 
+    /// Leaves the group once the records of a poll have taken `max.poll.interval.ms`, as Kafka's clients do.
+    fn check_poll_interval(&mut self, cx: &mut WorkloadContext<'_>) {
+        let Some(group) = &self.spec.group else { return };
+        let deadline = self.polled_at + group.config.rebalance.0;
+        if self.next != Some(Call::Poll) || deadline >= cx.faults_end {
+            return;
+        }
+        if cx.now < deadline {
+            cx.wake = cx.wake.min(Some(deadline));
+            return;
+        }
+        self.instance.report_problem(&self.spec.name, "exceeds max.poll.interval.ms, and leaves its group", cx);
+        self.next = None;
+        self.pending.begin(Call::Leave, Operation::Unsubscribe { for_good: false }, cx);
+    }
+
+    fn poll(&mut self, cx: &mut WorkloadContext<'_>) -> Operation {
+        if self.commit_at.take_if(|at| *at <= cx.now).is_some() {
+            self.pending.begin(Call::Commit, Operation::Commit { at: None }, cx);
+        }
+        let mut max_records = self.spec.poll_records;
+        // A group whose members keep exceeding the interval would never catch up.
+        if let Some(group) = &self.spec.group
+            && cx.shared.lab.window.is_some_and(|(_, end)| cx.now >= end)
+        {
+            max_records = max_records.min(self.instance.records_within(group.config.rebalance.0 / 2));
+        }
+        Operation::Poll { max_records, max_wait: POLL_WAIT }
+    }
+
+    /// Returns the step of a graceful stop that takes the place of `call`.
+    fn step_of_stop(&self, call: Call) -> Call {
+        match call {
+            _ if self.spec.group.is_none() => Call::Exit,
+            Call::SetIsolation | Call::Subscribe | Call::Exit => Call::Exit,
+            Call::Poll | Call::Commit | Call::FinalCommit => Call::FinalCommit,
+            Call::Leave | Call::Close => Call::Close,
+        }
+    }
+
     /// Returns the call that follows a failed one.
-    fn on_failure(&mut self, call: Call, failure: Failure) -> Call {
+    fn on_failure(&mut self, call: Call, failure: Failure, cx: &mut WorkloadContext<'_>) -> Call {
         let is_out_of_range = matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. });
         if call == Call::Leave {
             return Call::Subscribe;
         }
+        self.instance.report_failure(&self.spec.name, &failure, cx);
         self.last_failure = Some(failure);
         if self.spec.group.is_some() {
             // The client retries what it can, so the error may have ended the membership. An application would restart
@@ -123,21 +180,32 @@ impl Program for SteadyConsumer {
         self.pending = PendingCalls::default();
         self.next = Some(Call::SetIsolation);
         self.commit_at = None;
+        self.progress.clear();
+        self.instance.restarted();
         config_for_incarnation(&self.spec.config, incarnation)
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let Some(call) = self.next.take() else { return };
+        if !self.instance.is_present(cx) {
+            return;
+        }
+        self.work(cx);
+        if self.instance.is_busy() {
+            return self.check_poll_interval(cx);
+        }
+        let Some(mut call) = self.next.take() else { return };
+        if self.instance.must_stop(cx) {
+            call = self.step_of_stop(call);
+        }
         let operation = match call {
             Call::SetIsolation => Operation::SetIsolationLevel { level: self.spec.isolation },
             Call::Subscribe => self.subscription(),
-            Call::Leave => Operation::Unsubscribe { for_good: false },
-            Call::Poll | Call::Commit => {
-                if self.commit_at.take_if(|at| *at <= cx.now).is_some() {
-                    self.pending.begin(Call::Commit, Operation::Commit { at: None }, cx);
-                }
-                Operation::Poll { max_records: self.spec.poll_records, max_wait: POLL_WAIT }
-            }
+            Call::Leave | Call::Close => Operation::Unsubscribe { for_good: false },
+            Call::Poll | Call::Commit => self.poll(cx),
+            // The client takes one commit at a time.
+            Call::FinalCommit if !self.pending.is_idle() => return self.next = Some(call),
+            Call::FinalCommit => Operation::Commit { at: None },
+            Call::Exit => return self.instance.exit(cx),
         };
         self.pending.begin(call, operation, cx);
     }
@@ -145,16 +213,24 @@ impl Program for SteadyConsumer {
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let call = self.pending.end(call);
         if call == Call::Commit {
+            if self.next == Some(Call::FinalCommit) {
+                cx.wake = Some(cx.now);
+            }
             return self.schedule_commit(cx.now);
         }
         cx.wake = Some(if result.is_ok() { cx.now } else { cx.now + RETRY_BACKOFF });
         self.next = Some(match (call, result) {
-            (_, Err(failure)) => self.on_failure(call, failure),
+            (Call::FinalCommit, _) => Call::Close,
+            (Call::Close | Call::Exit, _) => Call::Exit,
+            (_, Err(failure)) => self.on_failure(call, failure, cx),
             (Call::SetIsolation | Call::Leave, Ok(_)) => Call::Subscribe,
             (_, Ok(Outcome::Polled { records, progress })) => {
-                cx.recorder.reads(records.len());
-                records.iter().for_each(|record| cx.shared.lab.receive(self.subscriber, record, cx.now));
-                self.on_progress(&progress, cx);
+                let has_fetched = |at: &&Progress| at.high_watermark.is_some() || !self.instance.awaits_first_fetch;
+                self.instance.member(cx).fetched = progress.iter().filter(has_fetched).count();
+                self.polled_at = cx.now;
+                self.progress = progress;
+                self.instance.take(records, cx);
+                self.work(cx);
                 self.has_subscribed = true;
                 Call::Poll
             }
@@ -166,15 +242,19 @@ impl Program for SteadyConsumer {
         });
     }
 
+    fn exits_for(&self) -> Option<u64> {
+        self.instance.exits_for
+    }
+
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
         // Only the ledger knows whether the whole group has caught up.
-        true
+        !self.instance.is_busy()
     }
 
     fn ready(&self) -> bool {
-        self.has_subscribed
+        self.has_subscribed || self.instance.joins_later()
     }
 
     fn waiting_for(&self) -> String {

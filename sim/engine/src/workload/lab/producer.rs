@@ -1,14 +1,17 @@
 //! A producer that keeps its rate whatever the cluster does, so that an outage shows in every percentile that it
-//! affects. It sends to the partitions of its topic in turn, with or without transactions.
+//! affects. It sends to the partitions of its topic in turn or by key, with or without transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, BytesMut};
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record, TransactionFailure};
+use tidelog_core::client::{
+    CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure, partition_of,
+};
 use tidelog_core::rng::Rng;
 use tidelog_properties::history::{self, OpId};
 
 use super::RETRY_BACKOFF;
+use super::keys::KeySource;
 use crate::scenario::SECOND;
 use crate::scenario::lab::clients::Producer;
 use crate::scenario::lab::cluster::Topic;
@@ -18,6 +21,8 @@ use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_fo
 
 #[derive(Clone, Copy, Debug)]
 enum Call {
+    /// Looks up an offset, only to connect to a partition's leader before time starts.
+    Connect,
     Produce(u64, OpId),
     Init,
     Begin,
@@ -45,8 +50,12 @@ pub(super) struct RateProducer {
     index: usize,
     spec: Producer,
     topic: Topic,
-    /// The delay of the first record, in microseconds.
+    /// The delay of all records, in millionths of the time between two.
     phase: u64,
+    keys: Option<KeySource>,
+    /// Whether it has yet to start connecting to the leaders.
+    must_connect: bool,
+    is_bursting: bool,
     /// The position of the next record in the schedule.
     next: u64,
     /// Whether it must skip the records that were due while it was down.
@@ -62,10 +71,13 @@ pub(super) struct RateProducer {
 }
 
 impl RateProducer {
-    pub(super) fn new(index: usize, spec: Producer, topic: Topic, rng: &mut Rng) -> Self {
+    pub(super) fn new(index: usize, spec: Producer, topic: Topic, must_connect: bool, rng: &mut Rng) -> Self {
         Self {
             index,
-            phase: rng.below(SECOND / spec.rate),
+            phase: rng.below(SECOND / spec.schedule.rate) * spec.schedule.rate,
+            keys: spec.keys.map(|keys| KeySource::new(keys, Rng::stream(spec.config.seed, &[super::STREAM_PROGRAM]))),
+            must_connect,
+            is_bursting: false,
             next: 0,
             was_killed: false,
             is_finished: false,
@@ -84,20 +96,44 @@ impl RateProducer {
         let (start, end) = cx.shared.lab.window?;
         let skips = std::mem::take(&mut self.was_killed);
         loop {
-            let due = start + self.phase + self.next * SECOND / self.spec.rate;
+            let due = start + self.spec.schedule.due(self.next, self.phase);
             self.is_finished = due >= end || self.spec.records.is_some_and(|records| self.next >= records);
             if self.is_finished || due > cx.now {
                 return (!self.is_finished).then_some(due);
             }
-            let index = (self.next % self.topic.partitions as u64) as i32;
+            self.report_burst(due - start, cx);
+            let key = self.keys.as_mut().map(KeySource::draw);
+            let index = match key {
+                Some(_) => partition_of(ledger::key(0, key).as_bytes(), self.topic.partitions),
+                None => (self.next % self.topic.partitions as u64) as i32,
+            };
             self.next += 1;
             if !skips {
                 let id = cx.recorder.value();
                 let partition = (self.spec.topic, index);
-                let entry = Entry { producer: self.index, partition, due, sent: cx.now, result: None, copies: 0 };
+                let entry = Entry { producer: self.index, partition, key, due, sent: cx.now, result: None, copies: 0 };
                 cx.shared.lab.entries.insert(id, entry);
                 self.queued.push_back((id, index));
             }
+        }
+    }
+
+    fn report_burst(&mut self, time: u64, cx: &mut WorkloadContext<'_>) {
+        let schedule = self.spec.schedule;
+        if let Some(burst) = schedule.burst
+            && burst.is_active(time) != self.is_bursting
+        {
+            self.is_bursting = !self.is_bursting;
+            let (change, rate) = if self.is_bursting { ("starts", burst.rate) } else { ("ends", schedule.rate) };
+            cx.shared.lab.news.push(format!("{} {change} a burst, and sends {rate} records per second", self.label()));
+        }
+    }
+
+    fn connect(&mut self, cx: &mut WorkloadContext<'_>) {
+        for partition in 0..self.topic.partitions {
+            let operation =
+                Operation::ListOffsets { topic: self.topic.name.clone(), partition, at: OffsetSpec::Latest };
+            self.pending.begin(Call::Connect, operation, cx);
         }
     }
 
@@ -106,7 +142,8 @@ impl RateProducer {
             let mut value = BytesMut::with_capacity(self.spec.size);
             value.put_u64(id);
             value.put_bytes(b'.', self.spec.size - 8);
-            let record = Record { key: Some(ledger::key(id).into()), value: Some(value.freeze()), ..Record::default() };
+            let key = ledger::key(id, cx.shared.lab.entries[&id].key);
+            let record = Record { key: Some(key.into()), value: Some(value.freeze()), ..Record::default() };
             let Config { idempotent, acks, retries, .. } = self.spec.config;
             let may_repeat = !idempotent && retries > 0;
             let how = SendOptions { idempotent, acks, topic: &self.topic.name, partition, by_key: false, may_repeat };
@@ -125,7 +162,9 @@ impl RateProducer {
             (Call::Begin, _) => Operation::BeginTransaction,
             (Call::Commit, _) => Operation::CommitTransaction,
             (Call::Abort, _) => Operation::AbortTransaction,
-            (Call::Init | Call::Produce(..), _) => unreachable!("{call:?} is not a step of a transaction"),
+            (Call::Init | Call::Connect | Call::Produce(..), _) => {
+                unreachable!("{call:?} is not a step of a transaction")
+            }
         };
         self.state = State::Waiting;
         self.pending.begin(call, operation, cx);
@@ -207,6 +246,9 @@ impl Program for RateProducer {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if std::mem::take(&mut self.must_connect) {
+            self.connect(cx);
+        }
         let next_record = self.queue_due_records(cx);
         if matches!(self.state, State::Plain | State::Open(_)) {
             self.send_queued(cx);
@@ -225,8 +267,14 @@ impl Program for RateProducer {
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         if let Err(failure) = &result {
             self.last_failure = Some(failure.clone());
+            if cx.shared.lab.window.is_some() {
+                let name = &self.spec.name;
+                let note = || format!("The producer {name} gets an error: {failure}.");
+                cx.shared.lab.notes.entry(name.clone()).or_insert_with(note);
+            }
         }
         match self.pending.end(call) {
+            Call::Connect => {}
             Call::Produce(id, op) => self.on_produced(id, op, result, cx),
             call => {
                 self.on_step(call, result.err().map(|failure| failure.transaction_failure()), cx);
@@ -242,11 +290,13 @@ impl Program for RateProducer {
     }
 
     fn ready(&self) -> bool {
-        matches!(self.state, State::Plain | State::Idle)
+        let is_connecting = self.must_connect || matches!(self.pending.first(), Some(Call::Connect));
+        !is_connecting && matches!(self.state, State::Plain | State::Idle)
     }
 
     fn waiting_for(&self) -> String {
         let call = match self.pending.first() {
+            Some(Call::Connect) => "the leaders of its partitions",
             Some(Call::Produce(..)) => "an acknowledgement",
             Some(Call::Commit | Call::Abort) => "the end of its transaction",
             Some(Call::Init | Call::Begin) | None => "its next transaction",

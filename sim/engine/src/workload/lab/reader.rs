@@ -10,7 +10,7 @@ use tidelog_core::time::{Duration, Timestamp};
 
 use super::RETRY_BACKOFF;
 use crate::scenario::lab::LabSpec;
-use crate::workload::ledger::Partition;
+use crate::workload::ledger::{Partition, SendResult};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext};
 
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +66,10 @@ impl FinalRead {
         records.retain_mut(|record| {
             let Some(id) = ledger.identify(partition.0, record) else { return false };
             ledger.entries.entry(id).and_modify(|entry| entry.copies += u64::from(record.offset.0 >= *counted));
+            // With `acks = 0`, this is the first news of the record's offset.
+            if matches!(ledger.entries[&id].result, Some((_, SendResult::Acknowledged(None)))) {
+                ledger.expect_offset(*partition, record.offset.0);
+            }
             // The history has no timestamp for a send, because the client or the broker chooses it.
             record.timestamp = Timestamp(0);
             true

@@ -1,12 +1,13 @@
-//! A member of a share group that polls without a pause and accepts every record, until the run ends.
+//! A member of a share group that processes the records of a poll, accepts them all, and polls again.
 
 use tidelog_core::client::{
-    AcknowledgeType, AcquiredRecord, CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareConfig,
+    AcknowledgeType, Acknowledgement, CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareConfig,
     ShareConsumerOperation,
 };
 use tidelog_core::time::Duration;
 
 use super::RETRY_BACKOFF;
+use super::instance::Instance;
 use crate::scenario::lab::clients::Consumer;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
@@ -26,27 +27,32 @@ enum Call {
 
 #[derive(Debug)]
 pub(super) struct SteadyShareConsumer {
-    /// The consumer's position in the ledger's subscribers.
-    subscriber: usize,
+    instance: Instance,
+    /// The acknowledgements for the records that it is processing.
+    unsent: Vec<Acknowledgement>,
     spec: Consumer,
     config: ShareConfig,
     pending: PendingCalls<Call>,
     /// The next call other than an acknowledgement. `None` while one is pending.
     next: Option<Call>,
     has_partitions: bool,
+    /// Whether the leaders of all its partitions have once responded to a fetch.
+    has_fetched: bool,
     draining: bool,
     last_failure: Option<Failure>,
 }
 
 impl SteadyShareConsumer {
-    pub(super) fn new(subscriber: usize, spec: Consumer, config: ShareConfig) -> Self {
+    pub(super) fn new(member: usize, spec: Consumer, config: ShareConfig) -> Self {
         Self {
-            subscriber,
+            instance: Instance::new(member, &spec),
+            unsent: Vec::new(),
             spec,
             config,
             pending: PendingCalls::default(),
             next: Some(Call::Configure),
             has_partitions: false,
+            has_fetched: false,
             draining: false,
             last_failure: None,
         }
@@ -58,12 +64,13 @@ impl SteadyShareConsumer {
         GroupOperation::AlterConfigs(self.config.group.clone(), configs.into())
     }
 
-    fn accept(&mut self, records: &[AcquiredRecord], cx: &mut WorkloadContext<'_>) {
-        cx.recorder.reads(records.len());
-        records.iter().for_each(|it| cx.shared.lab.receive(self.subscriber, &it.record, cx.now));
-        let acknowledgements = records.iter().map(|it| it.acknowledge(AcknowledgeType::Accept)).collect();
-        let operation = ShareConsumerOperation::Acknowledge { acknowledgements, linger: POLL_WAIT };
-        self.pending.begin(Call::Acknowledge, operation.into(), cx);
+    fn work(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.instance.work(cx, |_| {});
+        if !self.instance.is_busy() && !self.unsent.is_empty() {
+            let acknowledgements = std::mem::take(&mut self.unsent);
+            let operation = ShareConsumerOperation::Acknowledge { acknowledgements, linger: POLL_WAIT };
+            self.pending.begin(Call::Acknowledge, operation.into(), cx);
+        }
     }
 }
 
@@ -78,12 +85,27 @@ impl Program for SteadyShareConsumer {
 
     fn restarted(&mut self, incarnation: u64) -> Config {
         self.pending = PendingCalls::default();
+        self.unsent.clear();
+        self.instance.restarted();
         self.next = Some(if self.has_partitions { Call::Subscribe } else { Call::Configure });
         config_for_incarnation(&self.spec.config, incarnation)
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let Some(call) = self.next.take() else { return };
+        if !self.instance.is_present(cx) {
+            return;
+        }
+        self.work(cx);
+        if self.instance.is_busy() {
+            return;
+        }
+        let Some(mut call) = self.next.take() else { return };
+        if self.instance.must_stop(cx) {
+            if matches!(call, Call::Configure | Call::Subscribe) {
+                return self.instance.exit(cx);
+            }
+            call = Call::Leave;
+        }
         let operation = match call {
             Call::Configure => Operation::Groups(Box::new(self.configure())),
             Call::Subscribe => ShareConsumerOperation::Subscribe(self.config.clone()).into(),
@@ -106,6 +128,7 @@ impl Program for SteadyShareConsumer {
         cx.wake = Some(if result.is_ok() { cx.now } else { cx.now + RETRY_BACKOFF });
         self.next = Some(match (call, result) {
             (_, Err(failure)) => {
+                self.instance.report_failure(&self.spec.name, &failure, cx);
                 self.last_failure = Some(failure);
                 // The client retries what it can, so the error of a poll may have ended the membership.
                 if call == Call::Poll { Call::Leave } else { call }
@@ -113,21 +136,30 @@ impl Program for SteadyShareConsumer {
             (Call::Configure | Call::Leave, Ok(_)) => Call::Subscribe,
             (_, Ok(Outcome::Acquired { records, .. })) if !records.is_empty() => {
                 self.has_partitions = true;
-                self.accept(&records, cx);
+                self.has_fetched = true;
+                self.unsent = records.iter().map(|it| it.acknowledge(AcknowledgeType::Accept)).collect();
+                self.instance.take(records.into_iter().map(|it| it.record), cx);
+                self.work(cx);
                 Call::Poll
             }
-            (_, Ok(Outcome::Acquired { partitions, .. })) => {
+            (_, Ok(Outcome::Acquired { partitions, is_drained, .. })) => {
+                self.has_fetched |= is_drained || !self.instance.awaits_first_fetch;
                 self.has_partitions |= !partitions.is_empty();
                 if self.draining { Call::ListOffsets } else { Call::Poll }
             }
             (_, Ok(Outcome::ShareOffsets { offsets })) => {
                 let own = offsets.iter().filter(|it| self.config.topics.contains(&it.topic));
                 let starts = own.filter_map(|it| Some((it.partition, it.start?.0)));
-                cx.shared.lab.subscribers[self.subscriber].positions.extend(starts);
+                let subscriber = self.instance.member(cx).subscriber;
+                cx.shared.lab.subscribers[subscriber].positions.extend(starts);
                 Call::Poll
             }
             (_, Ok(_)) => Call::Poll,
         });
+    }
+
+    fn exits_for(&self) -> Option<u64> {
+        self.instance.exits_for
     }
 
     fn drain(&mut self) {
@@ -136,11 +168,11 @@ impl Program for SteadyShareConsumer {
 
     fn idle(&self) -> bool {
         // Only the ledger knows whether the whole group has caught up.
-        true
+        !self.instance.is_busy()
     }
 
     fn ready(&self) -> bool {
-        self.has_partitions
+        (self.has_partitions && self.has_fetched) || self.instance.joins_later()
     }
 
     fn waiting_for(&self) -> String {

@@ -132,7 +132,7 @@ impl Cluster {
         // The OS closes the connections of a killed process. After a power loss the peers get no notification.
         if !power {
             for other in (0..self.rt.scenario.nodes()).filter(|other| *other != broker_index) {
-                let delay = self.network.net.peer_latency.draw(&mut self.network.lost_rng);
+                let delay = self.network.net.peer_latency(broker_index, other).draw(&mut self.network.lost_rng);
                 let arrival = self.network.net.arrival(broker_index, other, self.rt.now + delay);
                 self.rt.queue.push(arrival, SimEvent::Lost { from: broker_index, to: other });
             }

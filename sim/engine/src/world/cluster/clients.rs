@@ -109,6 +109,7 @@ impl Cluster {
                 None => rt.trace_line(None, || format!("*** {text}")),
             }
         }
+        clients.report_lab_news(rt);
         let mut renewals = Vec::new();
         for effect in wires {
             match effect {
@@ -153,6 +154,8 @@ impl Cluster {
         clients.all[client as usize].client.step(now, input, &mut client_effects);
         clients.all[client as usize].client.take_reached(&mut clients.shared.reached);
         rt.running = None;
+        clients.shared.lab.observe_client(client, &clients.all[client as usize].client, rt.now);
+        clients.report_lab_news(rt);
         let (mut ended, mut renewals) = (Vec::new(), Vec::new());
         for effect in client_effects.drain(..) {
             match effect {
@@ -203,7 +206,7 @@ impl Cluster {
         else {
             panic!("a client tried to connect to `{host}`, which is not a broker of this run");
         };
-        let latency = network.net.client_latency.draw(&mut network.client_rngs[client as usize]);
+        let latency = network.net.client_latency(client, broker_index).draw(&mut network.client_rngs[client as usize]);
         let cut =
             network.net.is_cut(CLIENTS + client, broker_index) || network.net.is_cut(broker_index, CLIENTS + client);
         let at = rt.now + latency;

@@ -13,6 +13,7 @@ use crate::network::{CLIENTS, EndpointSet, only};
 use crate::recording::event::Process;
 use crate::scenario::plan::IsolationDirection;
 use crate::workload;
+use crate::workload::ledger::groups::Member;
 use crate::workload::program::Program;
 use crate::world::SimEvent;
 use crate::world::clients::Clients;
@@ -29,8 +30,6 @@ pub(super) struct LabClients {
     names: BTreeMap<u32, String>,
     /// The indexes of the file's producers, in the file's order.
     producers: Vec<u32>,
-    /// The position of each of the file's consumers in the ledger's subscribers.
-    subscribers: BTreeMap<u32, usize>,
     /// The index of the client of the final read, once that has started.
     reader: Option<usize>,
     /// The paused clients, each with the end of its pause and the events that it has missed.
@@ -69,16 +68,46 @@ impl LabRun {
         let spec = self.spec.clone();
         for named in workload::lab::programs(&spec, cluster.rt.scenario.seed, &mut cluster.clients.shared.lab) {
             let client = self.add_client(cluster, &named.name, named.program).expect("a file has few enough clients");
-            let clients = &mut self.clients;
-            match named.subscriber {
-                Some(subscriber) => drop(clients.subscribers.insert(client, subscriber)),
-                None => clients.producers.push(client),
+            for broker_index in 0..spec.brokers() {
+                if let Some(latency) = spec.racks.latency(named.location, broker_index + 1) {
+                    cluster.network.net.set_link_latency(broker_index, CLIENTS + client, latency);
+                }
+            }
+            match named.member {
+                Some(member) => drop(cluster.clients.shared.lab.member_positions.insert(client, member)),
+                None => self.clients.producers.push(client),
             }
         }
+        self.prefetch_producer_ids(&mut cluster.clients);
     }
 
-    pub(super) fn wake_producers(&self, rt: &mut Runtime, clients: &mut Clients) {
-        for client in self.clients.producers.clone() {
+    /// Makes the idempotent producers request their ids before time starts, and describes one that has none yet.
+    pub(super) fn prefetch_producer_ids(&self, clients: &mut Clients) -> Option<Details> {
+        let mut waiting = None;
+        for (producer, client) in self.spec.producers.iter().zip(&self.clients.producers) {
+            let needs_id = producer.config.idempotent && producer.transactions.is_none();
+            if needs_id
+                && self.spec.warms_up_producers()
+                && !clients.all[*client as usize].client.prefetch_producer_id()
+            {
+                waiting = Some(&producer.name);
+            }
+        }
+        Some(Details::new("every producer gets an id", format!("producer {} is waiting for its id", waiting?)))
+    }
+
+    /// Describes a producer whose requests are still on their way. With `acks = 0` it does not wait for them.
+    pub(super) fn unsent_records(&self, network: &Network) -> Option<Details> {
+        let mut producers = self.spec.producers.iter().zip(&self.clients.producers);
+        let is_sending = |client: u32| {
+            network.wires.values().any(|it| it.client == client && it.broker_open && !it.up.chunks.is_empty())
+        };
+        let (producer, _) = producers.find(|(producer, client)| producer.config.acks == 0 && is_sending(**client))?;
+        Some(Details::new("every request arrives", format!("a request of producer {} is on its way", producer.name)))
+    }
+
+    pub(super) fn wake_declared_clients(&self, rt: &mut Runtime, clients: &mut Clients) {
+        for client in self.clients.producers.iter().chain(clients.shared.lab.member_positions.keys()).copied() {
             if let Some(at) = clients.all[client as usize].program_alarm.set(rt.now) {
                 rt.queue.push(at, SimEvent::ProgramWake { client, at });
             }
@@ -105,8 +134,9 @@ impl LabRun {
     }
 
     pub(super) fn lagging_consumer(&self, clients: &Clients) -> Option<Details> {
-        let mut consumers = self.clients.subscribers.iter();
-        let (client, _) = consumers.find(|(_, subscriber)| !clients.shared.lab.has_caught_up(**subscriber))?;
+        let ledger = &clients.shared.lab;
+        let lags = |member: &Member| !member.is_absent && !ledger.has_caught_up(member.subscriber);
+        let (client, _) = ledger.member_positions.iter().find(|(_, member)| lags(&ledger.members[**member]))?;
         Some(clients.waiting_client(*client as usize))
     }
 
@@ -133,6 +163,9 @@ impl LabRun {
         if let Some(producer) = self.clients.producers.iter().position(|producer| *producer == client) {
             clients.shared.lab.abandon(producer, rt.now);
         }
+        clients.shared.lab.member_of(client).into_iter().for_each(|member| member.stop = None);
+        clients.shared.lab.suspend_client(client, rt.now);
+        clients.report_lab_news(rt);
         clients.kill(rt, network, client, down);
         self.resume_client(rt, client);
     }
@@ -145,6 +178,22 @@ impl LabRun {
         let (until, _) = self.clients.paused.entry(client).or_default();
         *until = end.max(*until);
         rt.queue.push(end, SimEvent::Lab(LabEvent::ResumeClient { client }));
+    }
+
+    /// Adds `delay` to each message from or to a client.
+    pub(super) fn slow_down_client(
+        &self,
+        rt: &mut Runtime,
+        network: &mut Network,
+        client: u32,
+        delay: u64,
+        lasts: u64,
+    ) {
+        let action = format!("has {} ms more latency for {} ms", delay / 1_000, lasts / 1_000);
+        self.add_client_fault(rt, client, &action, Some(lasts));
+        let id = network.new_fault_id();
+        network.net.clog(id, CLIENTS + client, delay);
+        network.end_fault_after(rt, id, lasts);
     }
 
     pub(super) fn isolate_client(

@@ -14,7 +14,7 @@ use crate::random::streams;
 use crate::report::digest::Digest;
 use crate::scenario::Target;
 use crate::scenario::lab::LabSpec;
-use crate::scenario::lab::faults::{Action, LabFault, Trigger};
+use crate::scenario::lab::faults::{Action, LabFault, LabTarget, Trigger};
 use crate::scenario::plan::Fault;
 use crate::world::SimEvent;
 use crate::world::cluster::Cluster;
@@ -43,6 +43,8 @@ pub(super) struct FaultSchedule {
     pub(super) fired: Vec<FiredFault>,
     /// The slow disks: a broker index, the duration of its syncs, and the end of the fault.
     slow_disks: Vec<(u32, Latency, u64)>,
+    /// The losses of messages: a rate per million, and the end of the fault.
+    losses: Vec<(u64, u64)>,
     /// The disk errors that wait for a write or sync: a broker index, and the position of the fault.
     disk_errors: BTreeSet<(u32, usize)>,
 }
@@ -58,7 +60,13 @@ impl FaultSchedule {
             let [times, targets] = [3, 4].map(|part| Rng::stream(seed, &[streams::LAB, part, label.value(), twins]));
             Progress { times, targets, requests: 0, has_fired: false, missed: None }
         });
-        Self { progress: progress.collect(), fired: Vec::new(), slow_disks: Vec::new(), disk_errors: BTreeSet::new() }
+        Self {
+            progress: progress.collect(),
+            fired: Vec::new(),
+            slow_disks: Vec::new(),
+            losses: Vec::new(),
+            disk_errors: BTreeSet::new(),
+        }
     }
 }
 
@@ -120,11 +128,7 @@ impl LabRun {
                     self.kill_client(&mut cluster.rt, &mut cluster.network, &mut cluster.clients, client, lasts);
                 }
             }
-            (Action::Pause, Some(Victim::Client(client))) => self.pause_client(&mut cluster.rt, client, lasts),
-            (Action::Isolate { direction, .. }, Some(Victim::Client(client))) => {
-                self.isolate_client(&mut cluster.rt, &mut cluster.network, client, direction, lasts);
-            }
-            (action, Some(Victim::Client(_))) => unreachable!("the file gives {action:?} a client as its target"),
+            (_, Some(Victim::Client(client))) => self.strike_client(cluster, &fault, client, lasts),
             (Action::Reset, Some(Victim::Broker(index))) if !self.has_named_connection(&cluster.network, index) => {
                 return self.note_missed(&cluster.rt, position, "no client was connected to its target at");
             }
@@ -135,7 +139,7 @@ impl LabRun {
                 return self.note_missed(&cluster.rt, position, "its target did not write or sync after");
             }
             (action, Some(Victim::Broker(index))) => self.strike_broker(cluster, nemesis, action, index, lasts),
-            (action, None) => strike_cluster(cluster, nemesis, action, lasts),
+            (action, None) => self.strike_cluster(cluster, nemesis, action, lasts),
         }
         if is_unnoticed {
             return self.note_missed(
@@ -144,7 +148,52 @@ impl LabRun {
                 "its target had no connection during the fault that began at",
             );
         }
-        self.note_fired(&cluster.rt, position, total_length(&fault, cluster.rt.scenario.brokers));
+        self.note_fired(&cluster.rt, position, self.total_length(&fault));
+    }
+
+    /// Returns the time from the start of a fault to its end.
+    fn total_length(&self, fault: &LabFault) -> u64 {
+        let Action::RollingRestart { gap } = fault.action else { return fault.lasts };
+        let restarts = match &fault.target {
+            Some(LabTarget::Client(name)) => self.clients.named(name).count() as u64,
+            _ => self.spec.brokers().into(),
+        };
+        restarts * (fault.lasts + gap) - gap
+    }
+
+    fn strike_client(&mut self, cluster: &mut Cluster, fault: &LabFault, client: u32, lasts: u64) {
+        let Cluster { rt, network, clients, .. } = cluster;
+        match fault.action {
+            Action::Pause => {
+                self.pause_client(rt, client, lasts);
+                clients.shared.lab.suspend_client(client, rt.now);
+                clients.report_lab_news(rt);
+            }
+            Action::Stop => self.stop_consumer(rt, clients, client, lasts),
+            Action::RollingRestart { gap } => self.roll_consumer(rt, client, fault.lasts, gap),
+            Action::SlowConsumer { processing_time } => {
+                self.slow_down_consumer(rt, clients, client, processing_time, lasts);
+            }
+            Action::SlowNetwork { delay } => self.slow_down_client(rt, network, client, delay, lasts),
+            Action::Isolate { direction, .. } => self.isolate_client(rt, network, client, direction, lasts),
+            other => unreachable!("the file gives {other:?} a client as its target"),
+        }
+    }
+
+    fn strike_cluster(&mut self, cluster: &mut Cluster, nemesis: &Nemesis, action: Action, lasts: u64) {
+        let fault = match action {
+            Action::Split { side } => Fault::Split { side, lasts },
+            Action::Blackout => Fault::Blackout { down: lasts, spread: 0 },
+            Action::RollingRestart { gap } => Fault::Rolling { down: lasts, gap },
+            Action::MessageLoss { per_million } => {
+                let end = cluster.rt.now + lasts;
+                self.faults.losses.push((per_million, end));
+                cluster.rt.queue.push(end, SimEvent::Lab(LabEvent::EndMessageLoss));
+                Fault::Storm { weather: NetworkFaults { loss: per_million, ..NetworkFaults::default() }, lasts }
+            }
+            other => unreachable!("the file gives {other:?} no target"),
+        };
+        nemesis.inject(cluster, fault);
     }
 
     /// Whether a client that faults can name has a connection to a broker.
@@ -184,17 +233,20 @@ impl LabRun {
         lasts: u64,
     ) {
         let target = Target::Node(broker_index + 1);
+        // A short fault must not end a longer one of the same kind.
+        let at_least_until = |end: u64| lasts.max(end.saturating_sub(cluster.rt.now));
+        let host = &cluster.machines[broker_index];
         let fault = match action {
             Action::Kill => Fault::Kill { target, down: lasts },
             Action::PowerLoss => Fault::Power { target, down: lasts },
             Action::Stop => Fault::Stop { target, down: lasts },
-            Action::Pause => Fault::Pause { target, lasts },
+            Action::Pause => Fault::Pause { target, lasts: at_least_until(host.paused_until) },
             Action::Isolate { direction, clients } => {
                 Fault::Isolate { target, way: direction, clients, stalls: false, lasts }
             }
             Action::SlowNetwork { delay } => Fault::Clog { target, extra: delay, lasts },
             Action::Reset => Fault::Reset { target, delivered: false },
-            Action::FullDisk => Fault::Full { target, lasts },
+            Action::FullDisk => Fault::Full { target, lasts: at_least_until(host.full_until) },
             Action::ClockJump { millis } => Fault::Clock { target, millis },
             Action::DiskError => {
                 nemesis.inject(cluster, Fault::DiskError { target, down: lasts });
@@ -228,6 +280,16 @@ impl LabRun {
         rt.queue.push(end, SimEvent::Lab(LabEvent::EndSlowDisk));
     }
 
+    /// Returns to the latest loss of messages that still lasts, because the network has room for only one.
+    pub(super) fn resume_message_loss(&mut self, rt: &mut Runtime, network: &mut Network) {
+        self.faults.losses.retain(|(_, end)| *end > rt.now && self.stage == Stage::Running);
+        if let Some(&(loss, end)) = self.faults.losses.last() {
+            let id = network.new_fault_id();
+            network.net.storm(id, NetworkFaults { loss, ..NetworkFaults::default() });
+            rt.queue.push(end, SimEvent::EndFault { id });
+        }
+    }
+
     /// Gives each disk the latency of its latest fault that still lasts, or else the cluster's.
     pub(super) fn update_disk_latencies(&mut self, rt: &Runtime, machines: &mut Machines) {
         self.faults.slow_disks.retain(|(.., end)| *end > rt.now && self.stage == Stage::Running);
@@ -235,28 +297,5 @@ impl LabRun {
             let slow = self.faults.slow_disks.iter().rfind(|(index, ..)| *index == host.index);
             host.sync_latency = slow.map_or(self.spec.cluster.disk_sync, |(_, sync, _)| *sync);
         }
-    }
-}
-
-fn strike_cluster(cluster: &mut Cluster, nemesis: &Nemesis, action: Action, lasts: u64) {
-    nemesis.inject(
-        cluster,
-        match action {
-            Action::Split { side } => Fault::Split { side, lasts },
-            Action::Blackout => Fault::Blackout { down: lasts, spread: 0 },
-            Action::RollingRestart { gap } => Fault::Rolling { down: lasts, gap },
-            Action::MessageLoss { per_million } => {
-                Fault::Storm { weather: NetworkFaults { loss: per_million, ..NetworkFaults::default() }, lasts }
-            }
-            other => unreachable!("the file gives {other:?} no target"),
-        },
-    );
-}
-
-/// Returns the time from the start of a fault to its end.
-fn total_length(fault: &LabFault, brokers: u32) -> u64 {
-    match fault.action {
-        Action::RollingRestart { gap } => u64::from(brokers) * (fault.lasts + gap) - gap,
-        _ => fault.lasts,
     }
 }

@@ -16,6 +16,8 @@ pub struct Measurements {
     pub timeline: Vec<Interval>,
     /// The faults that fired, in order.
     pub faults: Vec<FiredFault>,
+    /// Sentences that explain the measures, such as why records failed.
+    pub notes: Vec<String>,
 }
 
 /// The outcomes of the records that were due in one interval, and the events in it.
@@ -30,14 +32,18 @@ pub struct Interval {
     pub latency_p50: Option<u64>,
     /// The longest time until their acknowledgement.
     pub latency_max: Option<u64>,
-    /// The longest time until a consumer first received one of them.
+    /// The longest time until a consumer had processed one of them.
     pub delivery_max: Option<u64>,
     /// The number of acknowledgements that arrived in the interval, for records of any interval.
     pub throughput: u64,
-    /// The number of changes of leader.
+    /// The number of won elections.
     pub elections: u64,
     /// The number of faults that were active at some time in the interval.
     pub faults: u64,
+    /// The highest lag of any consumer or group, in records. `None` without a consumer.
+    pub lag: Option<u64>,
+    /// The number of rebalances that completed.
+    pub rebalances: u64,
 }
 
 impl Interval {
@@ -102,6 +108,12 @@ impl Measurements {
         };
         it.faults = fired.iter().map(relative).collect();
         it.timeline = timeline(ledger, counters, &it.faults, start, end);
+        it.notes = ledger.notes.values().cloned().collect();
+        let cut_short = fired.iter().find(|fault| ledger.window.is_some_and(|(_, end)| fault.at + fault.lasts > end));
+        it.notes
+            .extend(cut_short.map(|fault| format!("The end of `duration` cuts the fault `{}` short.", fault.label)));
+        it.measure_lag(ledger, start, end);
+        it.measure_groups(ledger, start, end);
         it.measure_sends(ledger, now);
         it.measure_deliveries(ledger, was_read);
         if was_read {
@@ -150,6 +162,45 @@ impl Measurements {
                 readers.filter(|it| !it.received.contains_key(id)).count() as u64
             });
             self.values.insert(Measure::Missed, missed.sum());
+        }
+    }
+
+    fn measure_lag(&mut self, ledger: &Ledger, start: u64, end: u64) {
+        let mut at_end = None;
+        for subscriber in &ledger.subscribers {
+            let mut changes = subscriber.lag.changes.iter().peekable();
+            let mut lag = 0;
+            for (number, interval) in (1..).zip(&mut self.timeline) {
+                let until = end.min(start + number * Interval::LENGTH);
+                interval.lag = interval.lag.max(Some(lag));
+                while let Some((_, changed)) = changes.next_if(|(at, _)| *at < until) {
+                    lag = *changed;
+                    interval.lag = interval.lag.max(Some(lag));
+                }
+            }
+            at_end = at_end.max(Some(lag));
+        }
+        self.values.extend(self.timeline.iter().filter_map(|it| it.lag).max().map(|lag| (Measure::LagMax, lag)));
+        self.values.extend(at_end.map(|lag| (Measure::LagEnd, lag)));
+    }
+
+    fn measure_groups(&mut self, ledger: &Ledger, start: u64, end: u64) {
+        for at in ledger.rebalances.iter().filter(|at| (start..end).contains(at)) {
+            self.timeline[((at - start) / Interval::LENGTH) as usize].rebalances += 1;
+        }
+        if ledger.members.iter().any(|member| member.group.is_some()) {
+            self.values.insert(Measure::Rebalances, self.timeline.iter().map(|it| it.rebalances).sum());
+        }
+        for partitions in ledger.subscribers.iter().map(|it| &it.ownerships).filter(|it| !it.is_empty()) {
+            let ended = partitions.iter().flat_map(|it| &it.pauses).map(|(from, to)| to - from);
+            let open = partitions.iter().filter_map(|it| Some(end.saturating_sub(it.paused_at?)));
+            let pauses: Vec<u64> = ended.chain(open).collect();
+            let longest = pauses.iter().copied().max().unwrap_or(0);
+            let mean = pauses.iter().sum::<u64>() / partitions.len() as u64;
+            for (measure, value) in [(Measure::PauseMax, longest), (Measure::PauseMean, mean)] {
+                let worst = self.values.entry(measure).or_default();
+                *worst = value.max(*worst);
+            }
         }
     }
 

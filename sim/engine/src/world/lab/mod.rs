@@ -7,6 +7,7 @@
 pub(crate) mod application;
 mod bad_records;
 mod clients;
+mod consumers;
 mod faults;
 mod interception;
 pub(crate) mod measurements;
@@ -47,7 +48,8 @@ use targets::Cause;
 /// The interval between checks of the run's progress before and after the start, in microseconds.
 const SETUP_INTERVAL: u64 = 10_000;
 const POLL_INTERVAL: u64 = 100_000;
-/// The time allowed for each stage of the setup, in microseconds, plus [`SETUP_TICKS`] Raft ticks.
+/// The time allowed for each stage of the setup, in microseconds, plus [`SETUP_TICKS`] Raft ticks and a few
+/// heartbeats of a group.
 const SETUP_TIMEOUT: u64 = 60 * SECOND;
 const SETUP_TICKS: u64 = 200;
 /// The time that the final read has on top of `settle`, in microseconds. It covers the default transaction timeout.
@@ -72,7 +74,9 @@ pub(crate) enum LabEvent {
     Poll,
     Fire { fault: usize, cause: Option<Cause> },
     EndSlowDisk,
+    EndMessageLoss,
     ResumeClient { client: u32 },
+    StopConsumer { client: u32, down: u64 },
     End,
 }
 
@@ -81,7 +85,7 @@ pub(crate) enum LabEvent {
 enum Stage {
     FormingCluster,
     CreatingTopics,
-    /// Consumers get their partitions, and transactional producers their ids.
+    /// Consumers get their partitions, and producers their connections and ids.
     JoiningClients,
     Running,
     /// All faults have ended, and brokers and clients catch up.
@@ -103,6 +107,8 @@ pub(crate) struct LabRun {
     pub(super) counters: Counters,
     /// The condition that the setup was still waiting for at its deadline.
     setup_failure: Option<Details>,
+    /// The slow consumer that had not caught up at the end of `settle`.
+    overload: Option<Details>,
     application: Option<Application>,
     outside: Option<Outside>,
     bad_records: BadRecords,
@@ -124,6 +130,10 @@ impl LabRun {
             LabEvent::Fire { fault, cause } => self.fire_fault(cluster, nemesis, fault, cause),
             LabEvent::EndSlowDisk => self.update_disk_latencies(&cluster.rt, &mut cluster.machines),
             LabEvent::ResumeClient { client } => self.resume_client_if_due(&mut cluster.rt, client),
+            LabEvent::EndMessageLoss => self.resume_message_loss(&mut cluster.rt, &mut cluster.network),
+            LabEvent::StopConsumer { client, down } => {
+                self.stop_consumer(&mut cluster.rt, &mut cluster.clients, client, down);
+            }
             LabEvent::End => self.end_experiment(cluster),
         }
     }
@@ -132,7 +142,9 @@ impl LabRun {
         let spec = &self.spec;
         let allowed = match stage {
             Stage::FormingCluster | Stage::CreatingTopics | Stage::JoiningClients => {
-                SETUP_TIMEOUT + SETUP_TICKS * spec.cluster.settings.tick.0
+                SETUP_TIMEOUT
+                    + SETUP_TICKS * spec.cluster.settings.tick.0
+                    + 4 * self.group_intervals().iter().sum::<u64>()
             }
             Stage::Settling => spec.settle,
             Stage::Reading => spec.settle + READ_TIMEOUT,
@@ -154,18 +166,26 @@ impl LabRun {
 
     /// Moves on to the next stage if the current one is complete or overdue.
     pub(super) fn poll(&mut self, cluster: &mut Cluster) {
-        let Cluster { rt, machines, clients, oracles, .. } = cluster;
+        let Cluster { rt, machines, network, clients, oracles } = cluster;
+        clients.shared.lab.report_lags();
+        clients.report_lab_news(rt);
         let LabRun { stage, deadline, .. } = *self;
         let waiting = match stage {
             Stage::FormingCluster => machines.stuck_brokers().or_else(|| self.unregistered_brokers(machines)),
-            Stage::CreatingTopics | Stage::JoiningClients => {
-                unready_client(clients).or_else(|| machines.stuck_brokers())
-            }
+            Stage::CreatingTopics | Stage::JoiningClients => unready_client(clients)
+                .or_else(|| self.prefetch_producer_ids(clients))
+                .or_else(|| self.unsettled_group(clients))
+                .or_else(|| machines.stuck_brokers()),
             Stage::Running | Stage::Finished => None,
             Stage::Settling => (machines.stuck_brokers().or_else(|| pending_change(rt, machines, clients)))
                 .or_else(|| busy_client(clients))
+                .or_else(|| self.unsent_records(network))
                 .or_else(|| self.lagging_consumer(clients)),
-            Stage::Reading => self.busy_reader(clients).or_else(|| self.busy_observer(clients)),
+            Stage::Reading => self.busy_reader(clients).or_else(|| self.busy_observer(clients)).or_else(|| {
+                // Only the final read tells how far the consumers of unacknowledged records must get.
+                let has_more = self.overload.is_none() && self.spec.producers.iter().any(|it| it.config.acks == 0);
+                if has_more { self.lagging_consumer(clients) } else { None }
+            }),
         };
         match waiting {
             // This renews the deadline.
@@ -175,6 +195,10 @@ impl LabRun {
             Some(problem) if stage < Stage::Running => {
                 self.setup_failure = Some(problem);
                 rt.phase = Phase::Done;
+            }
+            Some(_) if self.overload.is_none() && self.overloaded_consumer(clients, rt.now).is_some() => {
+                self.overload = self.overloaded_consumer(clients, rt.now);
+                self.complete_stage(cluster, stage);
             }
             Some(_) if self.spec.allow_data_loss || self.has_application_interfered() => {
                 if !self.waits_for_outside(stage) {
@@ -229,8 +253,10 @@ impl LabRun {
         let Cluster { rt, clients, .. } = cluster;
         rt.scenario.chaos = end;
         clients.shared.lab.window = Some((rt.now, end));
+        clients.shared.lab.report_assignments();
+        clients.report_lab_news(rt);
         self.counters.is_counting = true;
-        self.wake_producers(rt, clients);
+        self.wake_declared_clients(rt, clients);
         self.schedule_faults(rt);
         rt.queue.push(end, SimEvent::Lab(LabEvent::End));
     }
@@ -276,6 +302,12 @@ impl World {
             host.config.settings = cluster.settings.clone();
             host.options = cluster.options.clone();
             host.sync_latency = cluster.disk_sync;
+            host.config.rack = spec.racks.name_of(host.index + 1).map(str::to_owned);
+            for peer in 0..host.index {
+                if let Some(latency) = spec.racks.latency(spec.racks.location_of(host.index + 1), peer + 1) {
+                    world.cluster.network.net.set_link_latency(host.index, peer, latency);
+                }
+            }
             // The other brokers start when they join.
             host.lost = host.index >= cluster.brokers;
             let at = world.cluster.rt.rng.below(world.cluster.rt.scenario.spread);
@@ -290,6 +322,7 @@ impl World {
             interceptions: Interceptions::default(),
             counters: Counters::default(),
             setup_failure: None,
+            overload: None,
             application: None,
             outside: None,
             bad_records: BadRecords::default(),

@@ -60,7 +60,12 @@ impl LabRun {
 
     /// Chooses a running instance, and prefers the one whose request has triggered the fault.
     fn find_client(&self, clients: &Clients, name: &str, cause: Option<Cause>, rng: &mut Rng) -> Option<u32> {
-        let is_running = |client: &u32| !clients.all[*client as usize].down && !self.is_out_of_reach(name, *client);
+        let ledger = &clients.shared.lab;
+        let is_absent =
+            |client: &u32| ledger.member_positions.get(client).is_some_and(|it| ledger.members[*it].is_absent);
+        let is_running = |client: &u32| {
+            !clients.all[*client as usize].down && !self.is_out_of_reach(name, *client) && !is_absent(client)
+        };
         let instances: Vec<u32> = self.clients.named(name).filter(is_running).collect();
         let sender = cause.map(|cause| cause.client).filter(|sender| instances.contains(sender));
         sender.or_else(|| rng.pick(&instances).copied())

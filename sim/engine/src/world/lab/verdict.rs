@@ -6,6 +6,7 @@ use tidelog_properties::{DetailedViolation, Details, Fact};
 use super::measurements::Measurements;
 use super::{LabRun, Stage};
 use crate::report::verdict::{Outcome, Verdict};
+use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::{Action, LabFault, Trigger};
 use crate::scenario::lab::values::show_duration;
 use crate::world::World;
@@ -84,8 +85,13 @@ impl World {
             return self.outcome_of_expectations(application.failures.clone());
         }
         if let Some(problem) = self.lab().setup_failure.clone() {
+            let LabSpec { cluster, racks, .. } = &self.lab().spec;
+            let round_trip = 2 * cluster.network_latency.max().max(racks.latency_max()) + cluster.disk_sync.max();
+            let timeout = cluster.settings.tick.0 * u64::from(cluster.settings.election_ticks_min);
+            let hint = " A round trip between brokers and a sync can take longer than `cluster.election_timeout`.";
+            let hint = if round_trip >= timeout { hint } else { "" };
             let message = format!(
-                "The experiment did not start: after {} s, {}.",
+                "The experiment did not start: after {} s, {}.{hint}",
                 self.cluster.rt.now / 1_000_000,
                 problem.observed
             );
@@ -94,6 +100,14 @@ impl World {
         let unfired = self.lab().unfired_faults(&self.cluster.clients, &self.nemesis);
         if !unfired.is_empty() {
             return self.build_outcome(Verdict::Vacuous, unfired);
+        }
+        if let Some(problem) = self.lab().overload.clone() {
+            let message = format!(
+                "A slow consumer did not finish: {}. Raise `settle`, or lower `processing_time` or the rate.",
+                problem.observed
+            );
+            return self
+                .build_outcome(Verdict::Vacuous, vec![DetailedViolation::new("not-finished", message, problem)]);
         }
         let failed = self.failed_expectations();
         self.outcome_of_expectations(failed)

@@ -40,7 +40,7 @@ impl Network {
             return;
         };
         let rng = &mut self.client_rngs[wire.client as usize];
-        wire.down.send(at, bytes, self.net.client_latency, rng);
+        wire.down.send(at, bytes, self.net.client_latency(wire.client, wire.broker), rng);
         self.schedule(rt, id, Direction::Down);
     }
 
@@ -59,7 +59,8 @@ impl Network {
         if let Some(id) = machines.wire_of(broker_index, incarnation, conn)
             && let Some(wire) = self.wires.get(&id)
         {
-            let late = self.net.client_latency.draw(&mut self.client_rngs[wire.client as usize]);
+            let late =
+                self.net.client_latency(wire.client, wire.broker).draw(&mut self.client_rngs[wire.client as usize]);
             rt.queue.push(wire.down.drained().max(at) + late, SimEvent::Flushed { wire: id });
         }
     }
@@ -133,7 +134,7 @@ impl Network {
             wire.down.sever();
         }
         let rng = &mut self.client_rngs[wire.client as usize];
-        let soon = rt.now + self.net.client_latency.draw(rng);
+        let soon = rt.now + self.net.client_latency(wire.client, wire.broker).draw(rng);
         let up = soon.max(wire.up.drained() + 1);
         let down = soon.max(wire.down.drained() + 1);
         rt.queue.push(if delivered { up } else { soon }, SimEvent::BrokerHangsUp { wire: id });

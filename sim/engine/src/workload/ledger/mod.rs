@@ -2,11 +2,16 @@
 //!
 //! Times are in virtual microseconds.
 
+pub(crate) mod groups;
+pub(crate) mod lag;
+
 use std::collections::BTreeMap;
 
 use tidelog_core::client::Consumed;
 
 use crate::workload::incarnations::number;
+use groups::{Group, Member, Ownership};
+use lag::Lag;
 
 /// The position of a topic in the lab file, and a partition index.
 pub(crate) type Partition = (usize, i32);
@@ -28,6 +33,8 @@ pub(crate) struct Entry {
     /// The position of its producer in the lab file.
     pub(crate) producer: usize,
     pub(crate) partition: Partition,
+    /// The rank of its key among its producer's `keys`. `None` if it has a key of its own.
+    pub(crate) key: Option<u64>,
     /// When the producer's rate called for it.
     pub(crate) due: u64,
     /// When the producer took it up. That is later than `due` only after a pause.
@@ -40,8 +47,14 @@ pub(crate) struct Entry {
 /// A consumer, or all consumers of one topic in one group.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriber {
+    /// Such as `group billing`.
+    pub(crate) name: String,
     pub(crate) topic: usize,
-    /// When each record was first received.
+    pub(crate) is_share_group: bool,
+    /// One for each partition, if it is a consumer group.
+    pub(crate) ownerships: Vec<Ownership>,
+    pub(crate) lag: Lag,
+    /// When each record was first processed.
     pub(crate) received: BTreeMap<u64, u64>,
     pub(crate) redelivered: u64,
     /// The highest position in each partition.
@@ -56,24 +69,51 @@ pub(crate) struct Ledger {
     /// The records, by the number at the start of their values.
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) subscribers: Vec<Subscriber>,
+    pub(crate) members: Vec<Member>,
+    /// The position in `members` of each consumer, by its client index.
+    pub(crate) member_positions: BTreeMap<u32, usize>,
+    groups: BTreeMap<String, Group>,
+    /// When any group completed a rebalance.
+    pub(crate) rebalances: Vec<u64>,
+    /// The events that are not in the timeline yet.
+    pub(crate) news: Vec<String>,
+    /// The first problem of each client that explains its measures, by the client's name.
+    pub(crate) notes: BTreeMap<String, String>,
     /// The log start offset of each partition that the final read has completed.
     pub(crate) log_starts: BTreeMap<Partition, i64>,
     /// The highest acknowledged offset in each partition.
     acknowledged: BTreeMap<Partition, i64>,
 }
 
-/// Returns the key of the record with this number.
-pub(super) fn key(id: u64) -> String {
-    format!("record-{id}")
+/// Returns the key of the record with this number and this [`Entry::key`].
+pub(super) fn key(id: u64, rank: Option<u64>) -> String {
+    rank.map_or_else(|| format!("record-{id}"), |rank| format!("key-{rank}"))
 }
 
 impl Ledger {
     pub(super) fn complete(&mut self, id: u64, now: u64, result: SendResult) {
         let entry = self.entries.get_mut(&id).expect("a producer completes only the records that it has sent");
         entry.result = Some((now, result));
-        if let SendResult::Acknowledged(Some(offset)) = result {
-            let highest = self.acknowledged.entry(entry.partition).or_default();
-            *highest = offset.max(*highest);
+        let SendResult::Acknowledged(offset) = result else { return };
+        let partition = entry.partition;
+        for subscriber in &mut self.subscribers {
+            if subscriber.topic == partition.0 && !subscriber.received.contains_key(&id) {
+                subscriber.lag.add(id, entry, now);
+            }
+        }
+        offset.into_iter().for_each(|offset| self.expect_offset(partition, offset));
+    }
+
+    /// Makes the subscribers of a partition read past this offset before the run ends.
+    pub(super) fn expect_offset(&mut self, partition: Partition, offset: i64) {
+        let highest = self.acknowledged.entry(partition).or_default();
+        *highest = offset.max(*highest);
+    }
+
+    /// Adds the larger changes of each lag to the news.
+    pub(crate) fn report_lags(&mut self) {
+        for Subscriber { name, lag, .. } in &mut self.subscribers {
+            self.news.extend(lag.report().map(|change| format!("the lag of {name} {change}")));
         }
     }
 
@@ -87,7 +127,8 @@ impl Ledger {
     /// Returns the number of a record that was read from `topic`, unless another application wrote it.
     pub(super) fn identify(&self, topic: usize, record: &Consumed) -> Option<u64> {
         let id = number(record.value.as_deref())?;
-        let is_ours = self.entries.get(&id)?.partition.0 == topic && record.key.as_deref() == Some(key(id).as_bytes());
+        let entry = self.entries.get(&id)?;
+        let is_ours = entry.partition.0 == topic && record.key.as_deref() == Some(key(id, entry.key).as_bytes());
         is_ours.then_some(id)
     }
 
@@ -96,6 +137,7 @@ impl Ledger {
         let subscriber = &mut self.subscribers[subscriber];
         subscriber.redelivered += u64::from(subscriber.received.contains_key(&id));
         subscriber.received.entry(id).or_insert(now);
+        subscriber.lag.remove(id, &self.entries[&id], !subscriber.is_share_group, now);
     }
 
     /// Whether a subscriber has read past every acknowledged record.

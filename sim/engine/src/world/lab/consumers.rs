@@ -1,0 +1,93 @@
+//! Watches the consumers of a lab file, and carries out the faults that need their cooperation.
+
+use tidelog_core::id::ConnId;
+use tidelog_core::kafka::ResponseBody;
+use tidelog_properties::Details;
+
+use super::{LabEvent, LabRun, Stage};
+use crate::random::distribution::Latency;
+use crate::scenario::lab::values::{show_duration, show_rounded};
+use crate::world::SimEvent;
+use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
+use crate::world::runtime::Runtime;
+
+impl Cluster {
+    /// Shows the ledger a response that a broker sends.
+    pub(crate) fn observe_lab_response(&mut self, broker_index: u32, conn: ConnId, response: &ResponseBody) {
+        let wire = self.machines[broker_index].process.as_ref().and_then(|process| process.connections.get(&conn));
+        if let Some(wire) = wire.and_then(|id| self.network.wires.get(id)) {
+            self.clients.shared.lab.observe_response(wire.client, response, self.rt.now);
+            self.clients.report_lab_news(&mut self.rt);
+        }
+    }
+}
+
+impl LabRun {
+    /// Returns the longest intervals between two assignments and between two heartbeats that the brokers set.
+    pub(super) fn group_intervals(&self) -> [u64; 2] {
+        let groups = &self.spec.cluster.options.groups;
+        let types = [&groups.consumer.members, &groups.share.members];
+        let assignment = types.map(|members| members.assignment_interval_ms.default);
+        let heartbeat = types.map(|members| members.heartbeat_interval_ms.default);
+        [assignment, heartbeat].map(|[consumer, share]| consumer.max(share) as u64 * 1_000)
+    }
+
+    /// Describes a group whose first rebalance is not over, so that the experiment would measure it.
+    pub(super) fn unsettled_group(&self, clients: &Clients) -> Option<Details> {
+        let [interval, _] = self.group_intervals();
+        let has_strangers = self.application.is_some() || self.outside.is_some();
+        // The clock of the coordinator may be a little slow.
+        let name = clients.shared.lab.unsettled_subscriber(interval + interval / 8, has_strangers)?;
+        Some(Details::new("every consumer fetches its partitions", format!("{name} is still waiting for partitions")))
+    }
+
+    /// Describes a consumer that is still working off its lag, because its records take time.
+    pub(super) fn overloaded_consumer(&self, clients: &Clients, now: u64) -> Option<Details> {
+        let ledger = &clients.shared.lab;
+        let member = ledger.members.iter().find(|member| member.busy_until + self.spec.settle / 2 >= now)?;
+        let subscriber = &ledger.subscribers[member.subscriber];
+        let observed = format!(
+            "{} still has a lag of {} after the {} of `settle`",
+            subscriber.name,
+            subscriber.lag.current(),
+            show_duration(self.spec.settle)
+        );
+        Some(Details::new("every consumer catches up", observed))
+    }
+
+    /// Makes a running consumer finish its records, commit and leave its group. It restarts `down` after that.
+    pub(super) fn stop_consumer(&self, rt: &mut Runtime, clients: &mut Clients, client: u32, down: u64) {
+        let is_running = self.stage == Stage::Running && !clients.all[client as usize].down;
+        if let Some(member) = clients.shared.lab.member_of(client)
+            && is_running
+            && !member.is_absent
+        {
+            member.stop = Some(down);
+            rt.tally.fault("stop");
+            let action = format!("stops gracefully, and restarts after {} ms", down / 1_000);
+            self.add_client_fault(rt, client, &action, Some(down));
+        }
+    }
+
+    /// Stops each instance of a consumer in turn.
+    pub(super) fn roll_consumer(&self, rt: &mut Runtime, instance: u32, down: u64, gap: u64) {
+        for (turn, client) in (0..).zip(self.clients.named(self.clients.name(instance).unwrap_or_default())) {
+            rt.queue.push(rt.now + turn * (down + gap), SimEvent::Lab(LabEvent::StopConsumer { client, down }));
+        }
+    }
+
+    pub(super) fn slow_down_consumer(
+        &self,
+        rt: &mut Runtime,
+        clients: &mut Clients,
+        client: u32,
+        time: Latency,
+        lasts: u64,
+    ) {
+        let Some(member) = clients.shared.lab.member_of(client) else { return };
+        member.slowdowns.push((time, rt.now + lasts));
+        let action = format!("takes up to {} for a record, for {} ms", show_rounded(time.max()), lasts / 1_000);
+        self.add_client_fault(rt, client, &action, Some(lasts));
+    }
+}
