@@ -8,8 +8,8 @@ use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
 use tidelog_registry::{Call, Request};
 use tidelog_schemas::wire::SchemaId;
 
-use crate::workload::outside_connections::Caller;
 use crate::scenario::lab::bad_records::{BadRecord, Registration};
+use crate::workload::outside_connections::Caller;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext};
 
 /// The header of a bad record. Its value is the number of its fault, from 1.
