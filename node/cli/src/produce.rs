@@ -19,9 +19,9 @@ use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
 use tidelog_service::warn;
 
+use super::added_flags::Added;
 use super::client::{ClientArgs, ProfileArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
-use super::grammar::Added;
 use super::names::TopicFlag;
 use super::schema::records::{EncodeArgs, Encoder};
 use super::values;
@@ -300,6 +300,7 @@ impl<'a> LineProducer<'a> {
 
     /// Produces all lines, and waits for their results.
     async fn write_lines(&mut self, mut parser: Parser<'_>) -> Result<(), CommandError> {
+        self.feed.begin();
         // The reason that the input ends early. It is reported once the earlier lines have been written.
         let mut invalid = None;
         let mut more = true;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::client::{Effect, Input};
+use tidelog_registry::{Call, Response};
 
 /// An action that the host of `serve` must take.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,6 +18,23 @@ pub enum Output {
     Rejected { message: String },
 }
 
+/// The sender of a request to the registry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Caller {
+    /// An HTTP connection, with its id. It carries only one request.
+    Connection(u64),
+    /// The fault at this position in the file.
+    Fault(usize),
+}
+
+/// The requests that the registry has not taken yet, and its responses to faults.
+#[derive(Debug, Default)]
+pub(crate) struct RegistryQueue {
+    /// Each has the time before which it is not handled.
+    pub(crate) requests: Vec<(u64, Caller, Call)>,
+    pub(crate) responses: BTreeMap<usize, Response>,
+}
+
 #[derive(Debug)]
 struct Connection {
     client: u32,
@@ -28,6 +46,9 @@ struct Connection {
 pub(crate) struct OutsideConnections {
     connections: BTreeMap<u64, Connection>,
     pub(crate) outputs: Vec<Output>,
+    pub(crate) registry: RegistryQueue,
+    /// The positions of the faults whose bad record is due.
+    pub(crate) bad_records: Vec<usize>,
 }
 
 impl OutsideConnections {
@@ -71,6 +92,10 @@ impl OutsideConnections {
         let closed = self.connections.iter().filter(|(_, it)| it.client == client);
         self.outputs.extend(closed.map(|(conn, _)| Output::Close { conn: *conn }));
         self.connections.retain(|_, it| it.client != client);
+    }
+
+    pub(crate) fn is_connected(&self, client: u32) -> bool {
+        self.connections.values().any(|it| it.client == client)
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {

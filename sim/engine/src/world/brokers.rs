@@ -378,10 +378,15 @@ impl World {
         id: RequestId,
         response: Response,
     ) {
+        if self.lab.is_some() {
+            self.cluster.observe_lab_response(broker_index, conn, &response.body);
+        }
         let Cluster { rt, machines, network, .. } = &mut self.cluster;
         let response = network.take_sasl_reply(machines, broker_index, conn, id).unwrap_or(response);
-        let replacement =
-            self.lab.as_mut().and_then(|lab| lab.intercept_response(rt, machines, network, broker_index, conn, id));
+        let replacement = self
+            .lab
+            .as_mut()
+            .and_then(|lab| lab.intercept_response(rt, machines, network, (broker_index, conn, id), &response));
         let sent = replacement.as_deref().unwrap_or(&response);
         let bytes = joined(sent.encode());
         rt.digest.word(conn.0);

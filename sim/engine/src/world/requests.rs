@@ -23,7 +23,8 @@ impl World {
             return;
         };
         let (broker_index, incarnation, client) = (wire.broker, wire.incarnation, wire.client);
-        let at = rt.now + network.net.client_latency.draw(&mut network.client_rngs[client as usize]);
+        let at =
+            rt.now + network.net.client_latency(client, broker_index).draw(&mut network.client_rngs[client as usize]);
         let Some(process) = machines[broker_index].alive(incarnation) else {
             rt.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;
@@ -135,7 +136,10 @@ impl World {
                         self.cluster.rt.tally.fault("skipped_sequences");
                     }
                     if let Some(lab) = &mut self.lab {
-                        decoded = lab.intercept_request(&mut self.cluster, &self.nemesis, id, request, decoded);
+                        match lab.intercept_request(&mut self.cluster, &self.nemesis, id, request, decoded) {
+                            Some(intercepted) => decoded = intercepted,
+                            None => return,
+                        }
                     }
                     let Some(decoded) =
                         self.transaction_faults.intercept_request(&mut self.cluster, id, request, decoded)

@@ -5,6 +5,7 @@
 
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 
+use super::bad_records::{self, BadRecord};
 use super::cluster::{Topic, parse_partition};
 use super::document::{Item, Value};
 use super::error::{Invalid, LabError, suggestion};
@@ -54,6 +55,8 @@ pub(crate) struct LabFault {
     pub(crate) action: Action,
     /// The operator's change, for [`Action::Change`].
     pub(crate) change: Option<Change>,
+    /// The record, for [`Action::BadRecord`].
+    pub(crate) record: Option<BadRecord>,
     pub(crate) target: Option<LabTarget>,
     /// The value of `for`. 0 for a fault that is over at once.
     pub(crate) lasts: u64,
@@ -66,8 +69,8 @@ pub(crate) enum Trigger {
     At(u64, u64),
     /// Repeatedly, with seeded gaps of this mean.
     Every(u64),
-    /// Once, `after` the `nth` request of this API has reached a broker.
-    On { request: ApiKey, nth: u64, client: Option<String>, after: u64 },
+    /// Once, `after` the `nth` request of this API has reached a broker. If `before` is true, that request is lost.
+    On { request: ApiKey, nth: u64, client: Option<String>, after: u64, before: Option<bool> },
 }
 
 /// The effect of a fault.
@@ -98,6 +101,9 @@ pub(crate) enum Action {
     SlowDisk {
         sync: Latency,
     },
+    SlowConsumer {
+        processing_time: Latency,
+    },
     FullDisk,
     DiskError,
     Wipe,
@@ -111,6 +117,20 @@ pub(crate) enum Action {
         request: ApiKey,
         error: Option<ErrorCode>,
     },
+    /// Appends a corrupt record, or one of another schema.
+    BadRecord,
+    RegistryOutage(OutageResponse),
+}
+
+/// What happens to a request during an outage of the schema registry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OutageResponse {
+    /// Its connection is closed.
+    Close,
+    /// It waits for the end of the outage.
+    Hang,
+    /// It gets this HTTP status.
+    Status(u16),
 }
 
 /// The broker or client that a fault affects. It is resolved when the fault fires.
@@ -153,15 +173,15 @@ type ReadAction = fn(&mut Section<'_>, Context<'_>, &Trigger) -> Result<Action, 
 const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("kill", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Kill)),
     ("power_loss", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::PowerLoss)),
-    ("stop", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::Stop)),
+    ("stop", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Stop)),
     ("pause", Targets::BrokerOrClient, Some("1s"), |_, _, _| Ok(Action::Pause)),
     ("isolate", Targets::BrokerOrClient, Some("1s"), |section, _, _| read_isolate(section)),
     ("split", Targets::Nothing, Some("1s"), |section, context, _| read_split(section, context.brokers)),
     ("blackout", Targets::Nothing, Some("1s"), |_, _, _| Ok(Action::Blackout)),
-    ("rolling_restart", Targets::Nothing, Some("1s"), |section, _, _| {
+    ("rolling_restart", Targets::Optional, Some("1s"), |section, _, _| {
         Ok(Action::RollingRestart { gap: section.or("gap", "2s", |text| values::duration(text, 0, HOUR))? })
     }),
-    ("slow_network", Targets::Broker, Some("1s"), |section, _, _| {
+    ("slow_network", Targets::BrokerOrClient, Some("1s"), |section, _, _| {
         Ok(Action::SlowNetwork { delay: section.required("delay", |text| values::duration(text, 0, 60 * SECOND))? })
     }),
     ("message_loss", Targets::Nothing, Some("1s"), |section, _, _| {
@@ -170,6 +190,9 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("reset", Targets::Broker, None, |_, _, _| Ok(Action::Reset)),
     ("slow_disk", Targets::Broker, Some("1s"), |section, _, _| {
         Ok(Action::SlowDisk { sync: section.required("disk_sync", values::latency)? })
+    }),
+    ("slow_consumer", Targets::BrokerOrClient, Some("1s"), |section, _, _| {
+        Ok(Action::SlowConsumer { processing_time: section.required("processing_time", values::processing_time)? })
     }),
     ("full_disk", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::FullDisk)),
     ("disk_error", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::DiskError)),
@@ -189,6 +212,11 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("error", Targets::Optional, Some("0s"), |section, _, trigger| {
         let request = read_request(section, trigger, &REJECTABLE)?;
         Ok(Action::Intercept { request, error: Some(section.required("error", error_code)?) })
+    }),
+    ("corrupt_record", Targets::Nothing, None, |_, _, _| Ok(Action::BadRecord)),
+    ("other_schema", Targets::Nothing, None, |_, _, _| Ok(Action::BadRecord)),
+    ("registry_outage", Targets::Optional, Some("1s"), |section, _, _| {
+        Ok(Action::RegistryOutage(section.or("response", "close", outage_response)?))
     }),
 ];
 
@@ -237,6 +265,7 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> R
         line: section.line_of(""),
         action: read_action(section, context, &trigger)?,
         change: scaling::read(kind, section, context.topics, context.brokers, joined)?,
+        record: bad_records::read(kind, section, context.topics)?,
         trigger,
         target,
         lasts: lasts.unwrap_or(0),
@@ -262,6 +291,7 @@ fn read_on(on: &mut Section<'_>) -> Result<Trigger, LabError> {
         nth: on.or("nth", 1, |text| values::integer(text, 1, INT_MAX))?,
         client: on.optional("client", |text| Ok(text.to_owned()))?,
         after: on.or("after", "0s", |text| values::duration(text, 0, HOUR))?,
+        before: on.optional("before", values::flag)?,
     })
 }
 
@@ -337,6 +367,13 @@ fn error_code(text: &str) -> Result<ErrorCode, Invalid> {
         }
         error => Ok(error),
     }
+}
+
+fn outage_response(text: &str) -> Result<OutageResponse, Invalid> {
+    let named = values::choice(text, &[("close", OutageResponse::Close), ("hang", OutageResponse::Hang)]);
+    named
+        .or_else(|_| values::integer(text, 400, 599).map(OutageResponse::Status))
+        .map_err(|_| Invalid("expected \"close\", \"hang\", or an HTTP status from 400 to 599".to_owned()))
 }
 
 fn per_million(percent: &str) -> Result<u64, Invalid> {
