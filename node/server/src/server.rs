@@ -208,9 +208,7 @@ fn start_machine<M: Machine>(
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
     let has_store = broker.store.is_some();
-    let store_files = if has_store { tidelog_store::CALLS_MAX } else { 0 };
-    let allowed = raise_file_limit(FdBudget::wanted(network.rest_shares) + store_files);
-    let fd_budget = FdBudget::beside_store(allowed as u64, network.rest_shares, store_files)?;
+    let fd_budget = claim_files(network.rest_shares, has_store)?;
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     broker.listeners = endpoints(&listeners);
     network.peers.configure(options, &contacts, &mut broker.membership);
@@ -231,9 +229,7 @@ fn start_machine<M: Machine>(
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let mut config = options.config(directory.directory(), &listeners[0].advertised);
     config.settings.segment_bytes_max = config.settings.segment_bytes_max.min(segment_bytes_max(&directory));
-    broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, &directory);
-    broker.bulk_busy_batch_bytes_min.get_or_insert(broker::Options::BULK_BUSY_BATCH_BYTES_MIN);
-    broker.defers_commit_notices = true;
+    apply_node_defaults(&mut broker, &directory);
     describe_node(options, &mut broker, &listeners, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
@@ -243,11 +239,7 @@ fn start_machine<M: Machine>(
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
-    store::set_in_use(directory.path(), has_store);
-    if has_store {
-        let threads = start_store(network.store, &directory, &inbox).map_err(thread_error)?;
-        driver.set_store(move |op, command| threads.submit(op, command));
-    }
+    start_store(has_store, network.store, &directory, &inbox, &mut driver).map_err(thread_error)?;
     let audit = access.audit.as_ref().map(|file| Arc::clone(&file.queue));
     driver.set_security(Arc::clone(&access.users), audit.clone());
     if let Some(mut recorder) = recorder {
@@ -289,10 +281,35 @@ fn start_machine<M: Machine>(
     })
 }
 
-fn start_store(config: Option<StoreConfig>, directory: &DataDir, inbox: &Inbox) -> io::Result<StoreThreads> {
+/// Raises the limit on open files, and divides it.
+fn claim_files(rest_shares: usize, has_store: bool) -> Result<FdBudget, StartError> {
+    let store_files = if has_store { tidelog_store::CALLS_MAX } else { 0 };
+    let allowed = raise_file_limit(FdBudget::wanted(rest_shares) + store_files);
+    FdBudget::beside_store(allowed as u64, rest_shares, store_files)
+}
+
+fn apply_node_defaults(broker: &mut broker::Options, directory: &DataDir) {
+    broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, directory);
+    broker.bulk_busy_batch_bytes_min.get_or_insert(broker::Options::BULK_BUSY_BATCH_BYTES_MIN);
+    broker.defers_commit_notices = true;
+}
+
+fn start_store<M: Machine>(
+    has_store: bool,
+    config: Option<StoreConfig>,
+    directory: &DataDir,
+    inbox: &Inbox,
+    driver: &mut Driver<M>,
+) -> io::Result<()> {
+    store::set_in_use(directory.path(), has_store);
+    if !has_store {
+        return Ok(());
+    }
     let config = config.unwrap_or_else(|| StoreConfig::folder(directory.path().join("remote")));
     info!("tiered storage uses {config}");
-    StoreThreads::start(Store::open_or_create(&config), inbox, store::DEADLINE)
+    let threads = StoreThreads::start(Store::open_or_create(&config), inbox, store::DEADLINE)?;
+    driver.set_store(move |op, command| threads.submit(op, command));
+    Ok(())
 }
 
 impl Server {

@@ -11,53 +11,11 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use tidelog_config::properties;
 
-use crate::config::{AWS_FILE, AWS_KEY, AWS_SECRET, AWS_TOKEN};
+use crate::config::{AWS_FILE, AWS_KEY, AWS_SECRET, AWS_TOKEN, AwsLogin};
+use crate::keys::{InvalidKeys, Keys};
 use crate::{Error, variable};
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
-
-/// An access key.
-#[derive(Clone)]
-pub(crate) struct Keys(Arc<AwsCredential>);
-
-/// A part of an access key that is missing or malformed.
-pub(crate) struct InvalidKeys {
-    pub(crate) name: &'static str,
-    pub(crate) problem: &'static str,
-}
-
-impl Keys {
-    /// Reads the id, the secret and the session token under these names. Returns `None` if none of them is set.
-    pub(crate) fn read(
-        names: [&'static str; 3],
-        get: impl Fn(&str) -> Option<String>,
-    ) -> Result<Option<Self>, InvalidKeys> {
-        let values = names.map(|name| get(name).filter(|value| !value.is_empty()));
-        for (name, value) in names.into_iter().zip(&values) {
-            if value.as_ref().is_some_and(|value| !value.chars().all(|it| it.is_ascii_graphic())) {
-                return Err(InvalidKeys { name, problem: "is invalid: it must be ASCII without spaces" });
-            }
-        }
-        let problem = "is missing: an access key needs both its id and its secret";
-        match values {
-            [None, None, None] => Ok(None),
-            [Some(key_id), Some(secret_key), token] => {
-                Ok(Some(Self(Arc::new(AwsCredential { key_id, secret_key, token }))))
-            }
-            [None, ..] => Err(InvalidKeys { name: names[0], problem }),
-            [_, None, _] => Err(InvalidKeys { name: names[1], problem }),
-        }
-    }
-}
-
-/// The credentials that the settings select.
-#[derive(Clone)]
-pub(crate) enum Login {
-    Keys(Keys),
-    /// A properties file with the settings of an access key, or a file of profiles.
-    File(PathBuf),
-    Default,
-}
 
 /// Where an access key comes from.
 pub(crate) enum Source {
@@ -66,7 +24,7 @@ pub(crate) enum Source {
     Profile,
 }
 
-impl Login {
+impl AwsLogin {
     /// Returns the source of the keys, and what to check if they are refused. Without a source, the machine has a role.
     pub(crate) fn source(&self, settings: &str) -> Result<(Option<Source>, String), Error> {
         match self {

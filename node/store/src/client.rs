@@ -14,10 +14,10 @@ use tidelog_http::{Proxies, Tls};
 use url::Url;
 
 use crate::azure_delete::AzureDelete;
-use crate::config::{self, Bucket, GcsLogin, Service};
+use crate::config::{self, AwsLogin, Bucket, GcsLogin, Service};
 use crate::failure::{Guard, Hints, METADATA_VARIABLES};
 use crate::transport::Transport;
-use crate::{BoxError, CALLS_MAX, Error, OBJECT_BYTES_MAX, aws, variable};
+use crate::{BoxError, CALLS_MAX, Error, OBJECT_BYTES_MAX, aws, library_variables, variable};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,12 +63,7 @@ fn in_path(endpoint: &Url, bucket: &Bucket) -> Result<Url, url::ParseError> {
     Url::parse(&format!("{}/{}", without_slash(endpoint), bucket.name))
 }
 
-fn s3(
-    bucket: &Bucket,
-    region: Option<String>,
-    path_style: Option<bool>,
-    login: &aws::Login,
-) -> Result<Client, BoxError> {
+fn s3(bucket: &Bucket, region: Option<String>, path_style: Option<bool>, login: &AwsLogin) -> Result<Client, BoxError> {
     let settings = &bucket.settings;
     let region = region.or_else(|| variable("AWS_REGION")).or_else(|| variable("AWS_DEFAULT_REGION"));
     let region = region.unwrap_or_else(|| "us-east-1".to_owned());
@@ -91,7 +86,8 @@ fn s3(
         endpoint: format!("{settings}{} and {settings}{}", config::S3_ENDPOINT, config::S3_REGION),
         credentials,
     };
-    let mut builder = AmazonS3Builder::from_env()
+    let mut builder = library_variables("AWS_")
+        .fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value))
         .with_bucket_name(&bucket.name)
         .with_region(region)
         .with_config(AmazonS3ConfigKey::S3Endpoint, without_slash(&endpoint))
@@ -127,7 +123,7 @@ fn gcs(bucket: &Bucket, login: &GcsLogin) -> Result<Client, BoxError> {
         endpoint: format!("{settings}{}", config::GCS_ENDPOINT),
         credentials: credentials.clone(),
     };
-    // The library percent-encodes the bucket's name in some requests.
+    // The library percent-encodes the bucket's name in some requests, so the guard gets only the endpoint.
     let builder = builder.with_http_connector(guard(endpoint.clone(), hints)).with_retry(one_attempt());
     let store = builder.with_bucket_name(&bucket.name).with_base_url(without_slash(&endpoint)).build();
     // The library's message may quote the key.
@@ -154,7 +150,9 @@ fn azure(bucket: &Bucket, account: &str, key: Option<&str>, sas: Option<&str>) -
         (Some(key), _) => (builder.with_access_key(key), "the account's name and key, and this machine's clock".into()),
         (_, Some(sas)) => (builder.with_config(AzureConfigKey::SasKey, sas), "the shared access signature".into()),
         _ => (
-            MicrosoftAzureBuilder::from_env(),
+            library_variables("AZURE_")
+                .chain(variable(METADATA_VARIABLES[2]).map(|url| (AzureConfigKey::MsiEndpoint, url)))
+                .fold(builder, |builder, (key, value)| builder.with_config(key, value)),
             format!("the machine's identity, or set {settings}{}", config::AZURE_KEY),
         ),
     };

@@ -11,7 +11,7 @@ use object_store::azure::AzureAccessKey;
 use tidelog_config::{ConfigError, definition::nearest, value};
 use url::Url;
 
-use crate::aws::{self, Keys};
+use crate::keys::Keys;
 
 const PREFIX_SETTING: &str = "remote.log.storage.manager.impl.prefix";
 const CLASS_SETTING: &str = "remote.log.storage.manager.class.name";
@@ -100,9 +100,18 @@ pub(crate) struct Bucket {
 
 #[derive(Clone)]
 pub(crate) enum Service {
-    S3 { region: Option<String>, path_style: Option<bool>, class: Option<String>, login: aws::Login },
+    S3 { region: Option<String>, path_style: Option<bool>, class: Option<String>, login: AwsLogin },
     Gcs(GcsLogin),
     Azure { account: String, key: Option<String>, sas: Option<String> },
+}
+
+/// The credentials that the settings select.
+#[derive(Clone)]
+pub(crate) enum AwsLogin {
+    Keys(Keys),
+    /// A properties file with the settings of an access key, or a file of profiles.
+    File(PathBuf),
+    Default,
 }
 
 #[derive(Clone)]
@@ -310,9 +319,9 @@ impl<'a> Settings<'a> {
         self.one_of(&[AWS_KEY, AWS_FILE])?;
         let keys = Keys::read([AWS_KEY, AWS_SECRET, AWS_TOKEN], |name| self.get(name).map(str::to_owned));
         let login = match (keys.map_err(|it| self.error(it.name, it.problem))?, self.get(AWS_FILE)) {
-            (Some(keys), _) => aws::Login::Keys(keys),
-            (None, Some(file)) => aws::Login::File(file.into()),
-            (None, None) => aws::Login::Default,
+            (Some(keys), _) => AwsLogin::Keys(keys),
+            (None, Some(file)) => AwsLogin::File(file.into()),
+            (None, None) => AwsLogin::Default,
         };
         let hint = format!("use a class that can be read at once: {}", S3_CLASSES.join(", "));
         let class = self.checked(S3_CLASS, |class| S3_CLASSES.contains(&class), &hint)?.map(str::to_owned);

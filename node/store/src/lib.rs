@@ -16,6 +16,7 @@ mod cloud;
 mod config;
 mod failure;
 mod folder;
+mod keys;
 
 use std::ops::Range;
 
@@ -157,6 +158,13 @@ impl std::fmt::Debug for Store {
 /// Whether every store accepts the name, and it stays below the key prefix.
 fn is_valid_name(name: &str) -> bool {
     !name.contains(char::is_control) && name.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+/// Returns the variables of a cloud as settings of the library, which itself would take an empty one for a value.
+fn library_variables<K: std::str::FromStr>(start: &str) -> impl Iterator<Item = (K, String)> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let names = names.filter(move |name| name.starts_with(start));
+    names.filter_map(|name| Some((name.to_ascii_lowercase().parse().ok()?, variable(&name)?)))
 }
 
 /// Returns an environment variable without surrounding white space, unless it is empty.

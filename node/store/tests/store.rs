@@ -124,6 +124,7 @@ fn invalid_settings_are_named_and_secrets_are_not() {
         (format!("{s3}aws.secret.access.key=s3cret"), "storage.aws.access.key.id is missing"),
         (format!("{s3}aws.access.key.id=a|~storage.aws.secret.access.key=s3cret x"), "access.key is invalid"),
         (format!("{s3}s3.endpoint.url=http://a:s3cret@b"), "s3.endpoint.url is invalid"),
+        (format!("{s3}aws.access.key.id='a'|~storage.aws.secret.access.key='s3cret'"), "remove the quotes"),
         (format!("{s3}s3.endpoint.url=minio:9000"), "s3.endpoint.url is invalid"),
         (format!("{s3}s3.endpoint.ulr=http://a"), "did you mean rsm.config.storage.s3.endpoint.url?"),
         (format!("{s3}s3.storage.class=GLACIER"), "read at once"),

@@ -37,7 +37,7 @@ def wait_for_login(cloud, text):
     ("aws", {"AWS_ACCESS_KEY_ID": "from-service\n", "AWS_SECRET_ACCESS_KEY": "s3cret"}),
     ("aws", {"AWS_WEB_IDENTITY_TOKEN_FILE": "FILE", "AWS_ROLE_ARN": "arn", "AWS_ENDPOINT_URL_STS": "http://HOST/sts"}),
     ("aws", {"AWS_CONTAINER_CREDENTIALS_FULL_URI": "http://HOST/pod", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": "FILE"}),
-    ("aws", {"AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://HOST/"}),
+    ("aws", {"AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://HOST/", "AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}),
     ("gcp", {"GCE_METADATA_HOST": "HOST"}),
     ("azure", {"IDENTITY_ENDPOINT": "http://HOST/identity"}),
     ("azure", {

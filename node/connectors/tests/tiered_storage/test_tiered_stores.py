@@ -19,7 +19,7 @@ def round_trip(store, settings, *flags, **environment):
         broker.assert_reads_all()
         assert broker.metric("remote_downloaded_bytes_total") > len(b"".join(RECORDS))
         broker.cli("topic", "delete", "events")
-        wait_until(lambda: len(store.names("tiers/")) == 1, "only the marker to remain")
+        wait_until(lambda: len(store.names("tiers/")) == 1, "only the marker to remain", retry_on=(FileNotFoundError,))
         assert broker.metric("remote_errors_total") == 0
         broker.assert_hides_secrets()
         broker.assert_healthy()

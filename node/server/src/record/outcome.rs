@@ -139,11 +139,7 @@ fn effect(digest: &mut Digest, effect: &Effect) {
         }
         Effect::Store { op, command } => {
             digest.words(&[12, op.0]);
-            match command {
-                // The name holds the hash of the bytes.
-                StoreCommand::Put { name, .. } => digest.bytes(name.as_bytes()),
-                command => digest.bytes(format!("{command:?}").as_bytes()),
-            }
+            store(digest, command);
         }
         Effect::WakeAt(deadline) => digest.words(&[7, deadline.0]),
         Effect::Halt(halt) => {
@@ -157,6 +153,14 @@ fn effect(digest: &mut Digest, effect: &Effect) {
             digest.words(&[8, kind]);
             digest.bytes(reason.as_bytes());
         }
+    }
+}
+
+fn store(digest: &mut Digest, command: &StoreCommand) {
+    match command {
+        // The name holds the hash of the bytes.
+        StoreCommand::Put { name, .. } => digest.bytes(name.as_bytes()),
+        command => digest.bytes(format!("{command:?}").as_bytes()),
     }
 }
 
