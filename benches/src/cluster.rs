@@ -256,6 +256,7 @@ impl InMemoryCluster {
             }
             Effect::Flush { conn } => Input::Flushed { conn },
             Effect::Compute { job, job_input } => Input::Computed { job, output: job_input.run() },
+            Effect::Store { .. } => unreachable!("these brokers have no object store"),
             Effect::Close { reason, .. } => panic!("a broker closed the connection: {reason}"),
             Effect::Halt(reason) => panic!("a broker halted: {reason:?}"),
         };

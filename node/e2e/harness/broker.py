@@ -44,6 +44,9 @@ class Broker(Server):
     `addresses` has the address of each listener, and `address` is that of the first.
     """
 
+    #: A benchmark that only checks itself, and reports no results, clears this.
+    is_measured = True
+
     def __init__(
         self,
         *flags: str,
@@ -80,7 +83,7 @@ class Broker(Server):
 
     def command(self) -> Sequence[object]:
         """A node with one plaintext listener and no settings gets only flags that every release has."""
-        if Path(sys.argv[0]).resolve().is_relative_to(ROOT / "benches"):
+        if self.is_measured and Path(sys.argv[0]).resolve().is_relative_to(ROOT / "benches"):
             require_optimized(self.program)
         is_plain = list(self.addresses) == ["PLAINTEXT"]
         flags = [f"--listen={self.address}" if is_plain else f"--config=listeners={self.listener_list()}"]

@@ -1,0 +1,161 @@
+"""Starts brokers with a store, and fills tiered topics."""
+
+import contextlib
+import dataclasses
+import http.client
+import json
+import re
+import struct
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from admin import NO_TAGS, compact, read_compact
+from client import Topic
+from cluster import Cluster, System
+from confluent_kafka import admin
+from harness import Server, Settings, as_text
+from protocol import LIST_OFFSETS, MIB, TIMEOUT, BenchmarkError, Connection, check, retry, string
+
+EARLIEST_LOCAL, LATEST_TIERED = -4, -5
+#: As many as a tidelog broker runs.
+PARALLEL_GETS = 16
+#: The configs with which a topic keeps no segment on the disk.
+ALL_REMOTE = {"remote.storage.enable": True, "retention.ms": -1, "local.retention.ms": 1}
+
+
+class Store(Server):
+    """The process of s3.py."""
+
+    delay = 0.0
+
+    def command(self) -> Sequence[object]:
+        return [sys.executable, Path(__file__).absolute().with_name("s3.py"), self.port]
+
+    def request(self, method: str, path: str, headers: dict[str, str] | None = None) -> bytes:
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=TIMEOUT)) as connection:
+            connection.request(method, path, headers=headers or {})
+            return connection.getresponse().read()
+
+    def set_delay(self, seconds: float) -> None:
+        self.delay = seconds
+        self.downloads()
+
+    def downloads(self) -> tuple[int, int]:
+        """Returns the number and the bytes of the GET requests for segments so far."""
+        counters = json.loads(self.request("POST", f"/{self.delay}"))
+        return counters.get("requests", 0), counters.get("bytes", 0)
+
+    def settled_downloads(self) -> tuple[int, int]:
+        """Like `downloads`, once any read-ahead has ended."""
+        while True:
+            before = self.downloads()
+            time.sleep(0.2 + 2 * self.delay)
+            if self.downloads() == before:
+                return before
+
+    def read_directly(self) -> float:
+        """Downloads the chunks of the listing's first page in the requests of a broker. Returns the MB/s."""
+        chunks = re.findall(r"<Key>([^<]*\.chunk)</Key><Size>(\d+)", self.request("GET", "/bench").decode())
+        blocks = [(name, at) for name, size in chunks for at in range(0, int(size), MIB)]
+
+        def read(block: tuple[str, int]) -> int:
+            name, at = block
+            return len(self.request("GET", f"/bench/{name}", {"Range": f"bytes={at}-{at + MIB - 1}"}))
+
+        started = time.monotonic()
+        with ThreadPoolExecutor(PARALLEL_GETS) as pool:
+            return sum(pool.map(read, blocks)) / 1e6 / (time.monotonic() - started)
+
+
+def store_settings(system: System, store: Store) -> Settings:
+    common = {"remote.log.storage.system.enable": True, "log.retention.check.interval.ms": 1000}
+    if system.kind == "tidelog":
+        s3 = {
+            "s3.bucket.name": "bench", "s3.region": "us-east-1", "s3.endpoint.url": f"http://{store.address}",
+            "s3.path.style.access.enabled": True, "aws.access.key.id": "bench", "aws.secret.access.key": "bench",
+        }
+        return common | {f"rsm.config.storage.{key}": value for key, value in s3.items()}
+    return common | {
+        "remote.log.storage.manager.class.name": "org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
+        "rsm.config.dir": str(store.directory),
+        "remote.log.metadata.manager.listener.name": "PLAINTEXT",
+        "rlmm.config.remote.log.metadata.topic.replication.factor": 1,
+        "rlmm.config.remote.log.metadata.topic.min.isr": 1,
+        "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
+        "remote.log.manager.task.interval.ms": 1000,
+    }
+
+
+@contextlib.contextmanager
+def running(system: System, parent: Path, size: int = 1) -> Iterator[Cluster]:
+    with contextlib.closing(Cluster(system, parent, size)) as cluster:
+        try:
+            cluster.start()
+            yield cluster
+        except Exception:
+            print(*(broker.log_tail() for broker in cluster.brokers), sep="\n", file=sys.stderr)
+            raise
+
+
+@contextlib.contextmanager
+def tiered(system: System, parent: Path, size: int = 1) -> Iterator[tuple[Cluster, Store]]:
+    """Kafka uses only the store's directory, so it has no delay and no counters."""
+    with tempfile.TemporaryDirectory(dir=parent) as directory, Store(Path(directory)) as store:
+        settings = tuple(f"{key}={value}" for key, value in as_text(store_settings(system, store)).items())
+        with running(dataclasses.replace(system, settings=settings), parent, size) as cluster:
+            yield cluster, store
+
+
+def configure(topic: Topic, configs: Settings) -> None:
+    api: Any = admin  # The package does not export these classes to type checkers.
+    operation = api.AlterConfigOpType.SET
+    entries = [api.ConfigEntry(key, value, incremental_operation=operation) for key, value in as_text(configs).items()]
+    resource = api.ConfigResource("TOPIC", topic.name, incremental_configs=entries)
+    client = admin.AdminClient({"bootstrap.servers": topic.cluster.brokers[0].address, "log_level": 0})
+    client.incremental_alter_configs([resource])[resource].result(TIMEOUT)
+
+
+def tier_offsets(topic: Topic, timestamp: int) -> int:
+    """Returns the sum of an offset of each partition, with version 11 of ListOffsets."""
+    total = 0
+    for port, partitions in topic.leaders().items():
+        with Connection.to(port) as connection:
+            connection.write_frame(
+                struct.pack(">hhi", LIST_OFFSETS, 11, 0) + string("bench") + NO_TAGS + struct.pack(">ib", -1, 0),
+                compact(1) + compact(len(topic.name)) + topic.name.encode() + compact(len(partitions)),
+                b"".join(struct.pack(">iiq", it, -1, timestamp) + NO_TAGS for it in partitions),
+                NO_TAGS + struct.pack(">i", TIMEOUT * 1000) + NO_TAGS,
+            )
+            response = connection.read_frame()
+            response.take(9)  # The header and the throttle time.
+            read_compact(response)
+            response.take(read_compact(response))  # The topic.
+            for _ in range(read_compact(response)):
+                code, offset = response.fields(">4xh8xq5x")
+                check(code)
+                total += max(offset, 0)
+    return total
+
+
+def await_offsets(topic: Topic, timestamp: int, wanted: float) -> None:
+    """Waits until `tier_offsets` has reached `wanted`, as long as it keeps growing."""
+    reached, deadline = -1, 0.0
+    while (now := retry(lambda: tier_offsets(topic, timestamp))) < wanted:
+        if now > reached:
+            reached, deadline = now, time.monotonic() + TIMEOUT
+        elif time.monotonic() > deadline:
+            raise BenchmarkError(f"tiering has stopped at {now} of {wanted:.0f} records")
+        time.sleep(0.25)
+
+
+def restart(topic: Topic) -> None:
+    """Empties the cache of a topic that has only remote records."""
+    topic.cluster.kill()
+    topic.cluster.start()
+    topic.verify()
+    await_offsets(topic, EARLIEST_LOCAL, topic.records)
