@@ -42,6 +42,8 @@ struct Node {
     peer: SocketAddr,
     /// The flags that name the other nodes. Empty in a single-node cluster.
     peer_flags: Vec<String>,
+    /// Its own broker settings, as `KEY=VALUE`.
+    settings: Vec<String>,
     directory: PathBuf,
     data: PathBuf,
     child: Option<Child>,
@@ -61,6 +63,7 @@ impl Node {
             admin,
             peer,
             peer_flags: Vec::new(),
+            settings: Vec::new(),
             directory,
             data,
             child: None,
@@ -219,6 +222,11 @@ impl Cluster {
         self.settings.push(setting.to_owned());
     }
 
+    /// Adds a broker setting for all later starts of one node.
+    pub(crate) fn add_node_setting(&mut self, id: NodeId, setting: String) {
+        self.nodes.entry(id).and_modify(|node| node.settings.push(setting));
+    }
+
     /// Restarts all nodes with one more broker setting, which they keep in later restarts.
     pub(crate) fn restart_with(&mut self, setting: &str) -> io::Result<()> {
         self.add_setting(setting);
@@ -244,7 +252,7 @@ impl Cluster {
         command.arg("--config").arg(format!("group.min.session.timeout.ms={}", SESSION.as_millis()));
         // Keep compaction running almost continuously.
         command.arg("--config").arg("log.retention.check.interval.ms=300");
-        command.args(self.settings.iter().flat_map(|setting| ["--config", setting]));
+        command.args(self.settings.iter().chain(&node.settings).flat_map(|setting| ["--config", setting]));
         if !node.peer_flags.is_empty() {
             command.arg("--peer-listen").arg(node.peer.to_string()).args(&node.peer_flags);
         }

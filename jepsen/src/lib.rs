@@ -19,6 +19,7 @@
 //! | [`table`] | The compacted topic workload |
 //! | `transactions` | The transaction workload and its checks |
 //! | `bulk` | The workload that makes brokers use bulk files, and its counters |
+//! | `tiered` | The object store of tiered topics, and its outages |
 //! | [`payload`] | Record contents and their digests |
 //! | [`record`] | The thread-safe history recorder |
 //! | [`verdict`] | The report and the exit code |
@@ -63,6 +64,7 @@ pub mod rng;
 pub mod run;
 mod stopped;
 pub mod table;
+mod tiered;
 mod transactions;
 pub mod verdict;
 

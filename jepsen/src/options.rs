@@ -57,6 +57,9 @@ pub struct Options {
     /// Start nodes on older and on retired data directories, between the other faults; needs --nodes 3 or more
     #[arg(long, conflicts_with_all = ["membership", "lying_disks"])]
     pub mistakes: bool,
+    /// Use tiered topics, add outages of their store, and get the records of the final read from the store
+    #[arg(long)]
+    pub tiered: bool,
     /// Create the topic with this many partitions
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,

@@ -37,6 +37,7 @@ use crate::rng::Rng;
 pub use crate::stopped::Stopped;
 use crate::stopped::failed;
 use crate::table::Table;
+use crate::tiered::{self, Store};
 use crate::transactions::{self, Transactions};
 use crate::verdict::Report;
 
@@ -62,6 +63,8 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     // Declared before the cluster so that it is dropped after it: a disk in use cannot be unmounted.
     let mut disks = Disks::none();
     let mut cluster = prepare_cluster(options, &binary, directory)?;
+    let store = options.tiered.then(|| Store::prepare(&mut cluster, options.nodes + spares(options), directory, seed));
+    let store = store.transpose().map_err(failed("cannot prepare the store"))?;
     if kinds.contains(&Kind::Power) {
         disks = mount(options, &cluster, seed)?;
     }
@@ -87,7 +90,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         );
     }
 
-    let mut faults = Faults::new(options, &context, &kinds, &binary, &cluster)?;
+    let mut faults = Faults::new(options, &context, &kinds, &binary, &cluster, store)?;
     let load = Load::start(&context, &workloads)?;
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
@@ -105,6 +108,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     if unresolved > 0 {
         stuck.push(format!("{unresolved} records still had no outcome when the final flush timed out"));
     }
+    stuck.extend(faults.store.as_mut().and_then(|store| store.await_uploads(&context, &binary)));
     check_interrupt(interrupted)?;
     log("clients stopped; reading everything back".to_owned());
     let unread = read::read_all(&context, FINAL)?;
@@ -124,6 +128,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     report.add_deaths(deaths);
     workloads.report(&mut report);
     faults.operator.iter().for_each(|operator| operator.report(&mut report));
+    faults.store.iter().for_each(|store| store.report(&mut report));
     Ok(report)
 }
 
@@ -151,6 +156,8 @@ struct Workloads {
     table: Option<Table>,
     transactions: Option<Transactions>,
     bulk: Option<Bulk>,
+    /// The configs of the main topic and those of the transactions.
+    configs: serde_json::Value,
 }
 
 impl Workloads {
@@ -160,13 +167,14 @@ impl Workloads {
             table: options.table.then(Table::default),
             transactions: options.transactions.then(Transactions::default),
             bulk: None,
+            configs: if options.tiered { tiered::topic_configs() } else { json!({}) },
         }
     }
 
     fn create_topics(&self, context: &Context, replicas: u32) -> Result<(), String> {
         self.bulk.iter().try_for_each(|_| Bulk::create(context, replicas))?;
         self.table.iter().try_for_each(|table| table.create(context, replicas))?;
-        self.transactions.iter().try_for_each(|_| Transactions::create(context, replicas))
+        self.transactions.iter().try_for_each(|_| Transactions::create(context, replicas, &self.configs))
     }
 
     /// Runs the final steps after the faults, and returns a message for each one that timed out.
@@ -211,6 +219,7 @@ struct Faults {
     kinds: BTreeSet<Kind>,
     leaders: LeaderFinder,
     operator: Option<Operator>,
+    store: Option<Store>,
 }
 
 impl Faults {
@@ -220,6 +229,7 @@ impl Faults {
         kinds: &BTreeSet<Kind>,
         binary: &Path,
         cluster: &Cluster,
+        store: Option<Store>,
     ) -> Result<Self, Stopped> {
         let nodes = options.nodes + spares(options);
         let extent = Extent { nodes, partitions: options.partitions, groups: options.groups };
@@ -229,6 +239,7 @@ impl Faults {
             kinds: kinds.clone(),
             leaders: LeaderFinder::start(context)?,
             operator: options.membership.then(|| Operator::new(context, binary, cluster)).transpose()?,
+            store,
         })
     }
 
@@ -266,6 +277,10 @@ impl Faults {
         while started.elapsed() < time {
             check_abort()?;
             self.operator.iter_mut().try_for_each(|operator| operator.step(cluster, log))?;
+            self.store
+                .iter_mut()
+                .try_for_each(|it| it.step(cluster, log))
+                .map_err(failed("cannot cut off the store"))?;
             match self.nemesis.next() {
                 Some(at) if at <= started.elapsed() => {
                     let done = self.nemesis.step(cluster, disks, &mut |leads| self.leaders.leader(leads));
@@ -274,6 +289,7 @@ impl Faults {
                 Some(_) | None => std::thread::sleep(TICK),
             }
         }
+        self.store.iter_mut().try_for_each(|it| it.heal(cluster, log)).map_err(failed("cannot reconnect the store"))?;
         self.nemesis.heal(cluster).map_err(failed("cannot restart a node"))?;
         log("all faults have ended".to_owned());
         Ok(())
@@ -413,7 +429,10 @@ fn create_topics(
     interrupted: &AtomicBool,
 ) -> Result<Result<(), String>, Stopped> {
     let deadline = Instant::now() + context.patience;
-    let configs = if workloads.bulk.is_some() { json!({"segment.bytes": bulk::SEGMENT_BYTES}) } else { json!({}) };
+    let mut configs = workloads.configs.clone();
+    if workloads.bulk.is_some() {
+        configs["segment.bytes"] = json!(bulk::SEGMENT_BYTES);
+    }
     let mut admin = read::query_client(context, "admin")?;
     let (topic, partitions) = (context.topic.clone(), i32::try_from(context.partitions).unwrap_or(1));
     context.recorder.instant(Process(ADMIN), Op::CreateTopic { topic: topic.clone(), partitions, retention: false });
@@ -442,7 +461,7 @@ struct Load {
 
 impl Load {
     fn start(context: &Arc<Context>, workloads: &Workloads) -> Result<Self, Stopped> {
-        let Workloads { members, table, transactions, bulk } = workloads;
+        let Workloads { members, table, transactions, bulk, .. } = workloads;
         let mut load = Self { producers: Vec::new(), others: Vec::new(), context: Arc::clone(context) };
         let failed = |error| Stopped::Environment(format!("cannot start a thread: {error}"));
         for (id, kind) in PRODUCERS {

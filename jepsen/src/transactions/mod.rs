@@ -90,11 +90,11 @@ impl Transactions {
     }
 
     /// Creates the topics.
-    pub(crate) fn create(context: &Context, replicas: u32) -> Result<(), String> {
+    pub(crate) fn create(context: &Context, replicas: u32, configs: &serde_json::Value) -> Result<(), String> {
         [INPUT, OUTPUT].into_iter().try_for_each(|topic| {
             read::create_topic(
                 context,
-                &json!({"create": topic, "partitions": context.partitions, "replicas": replicas}),
+                &json!({"create": topic, "partitions": context.partitions, "replicas": replicas, "configs": configs}),
             )
         })
     }
