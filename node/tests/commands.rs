@@ -9,6 +9,7 @@ mod interruption;
 mod plugin_install;
 mod profiles;
 mod state_topics;
+mod tiered;
 mod transactions;
 
 use std::io::{BufRead, BufReader};

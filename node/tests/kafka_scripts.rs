@@ -269,3 +269,25 @@ fn daemon_starts_from_the_sample_settings_and_is_stopped() {
     run(1, "kafka-server-stop.sh");
     assert_eq!(other.try_wait(), None);
 }
+
+#[test]
+fn offsets_are_listed_for_the_selected_partitions() {
+    let broker = Broker::start();
+    broker.run("kafka-topics.sh --create --topic a --partitions 1");
+    broker.run("kafka-topics.sh --create --topic b --partitions 11");
+    broker.produce("--topic a", "x\ny\n");
+    for (flags, expected) in [
+        ("--topic a", "a:0:2\n"),
+        ("--topic a --time earliest-local", "a:0:0\n"),
+        ("--topic a --time max-timestamp --partitions 0,1", "a:0:"),
+        ("--partitions 2,10 --time -2", "b:10:0\nb:2:0\n"),
+        ("--topic-partitions a,b:-1,:9-10,b:3", "a:0:2\nb:0:0\nb:3:0\nb:9:0\n"),
+        ("--time 1", "a:0:0\n"),
+    ] {
+        let out = broker.run(&format!("kafka-get-offsets.sh {flags}"));
+        assert!(out.starts_with(expected) && out.lines().count() == expected.lines().count(), "{flags}: {out}");
+    }
+    for flags in ["--topic c", "--time -7", "--time soon", "--topic-partitions a:x", "--topic a --topic-partitions a"] {
+        exits(1, &mut broker.command(&format!("kafka-get-offsets.sh {flags}")));
+    }
+}

@@ -342,7 +342,7 @@ fn code_of(at: OffsetSpec) -> i64 {
         OffsetSpec::Earliest => EARLIEST,
         OffsetSpec::MaxTimestamp => MAX_TIMESTAMP,
         OffsetSpec::Timestamp(Timestamp(at)) => at.max(0),
-        // Not reached in practice: an explicit offset needs no lookup.
+        // An explicit offset needs no lookup. `kafka-get-offsets.sh` passes the timestamps of the tiers in this way.
         OffsetSpec::Offset(Offset(offset)) => offset,
     }
 }

@@ -229,6 +229,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     members::write_controllers(&mut out, &state)?;
     writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
     damage.write(&mut out)?;
+    members::write_stores(&mut out, &state)?;
     members::write_risks(&mut out, &state)?;
     moves::write_status(&mut out, &state.moves)?;
     let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));

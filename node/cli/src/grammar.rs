@@ -18,9 +18,10 @@ type Augment = fn(Command) -> Command;
 type Run = fn(&ArgMatches) -> Result<(), CommandError>;
 
 /// The parent, the name, the arguments and the implementation of each added command.
-const COMMANDS: [(&str, &str, Augment, Run); 3] = [
+const COMMANDS: [(&str, &str, Augment, Run); 4] = [
     ("topic", "add-partitions", topic::AddPartitionsArgs::augment_args, |it| topic::add_partitions(&read(it)?)),
     ("topic", "trim-prefix", topic::TrimArgs::augment_args, |it| topic::trim_prefix(&read(it)?)),
+    ("topic", "restore", topic::RestoreArgs::augment_args, |it| topic::restore(&read(it)?)),
     ("group", "seek", group::SeekArgs::augment_args, |it| group::seek(&read(it)?)),
 ];
 

@@ -4,7 +4,9 @@ mod add_partitions;
 mod delete_records;
 mod describe;
 mod guard;
+mod restore;
 mod sizes;
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -31,7 +33,9 @@ pub(super) use add_partitions::{AddPartitionsArgs, add_partitions};
 use delete_records::Before;
 pub(super) use delete_records::{TrimArgs, trim_prefix};
 pub use describe::TopicFilters;
+pub(super) use describe::is_tiered;
 pub(super) use guard::Force;
+pub(super) use restore::{RestoreArgs, restore};
 use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog topic`.
@@ -80,7 +84,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show the partitions, leaders, replicas and non-default configs of topics
+    /// Show the partitions, leaders, replicas, tiers and non-default configs of topics
     Describe {
         /// Name of the topic [default: all topics]
         #[arg(value_name = "TOPIC", default_value = "", hide_default_value = true)]
@@ -88,7 +92,7 @@ pub enum TopicCommand {
         /// The other topics.
         #[command(flatten)]
         more: MoreTopics,
-        /// Show each partition's offset range and its size on each broker instead
+        /// Show each partition's offset range and its size on each broker's disk instead
         #[arg(long, conflicts_with_all = ["all", "TopicFilters"])]
         sizes: bool,
         /// Show the configs with default values too; --json always includes them

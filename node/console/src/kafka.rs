@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tidelog_client::call::{self, Call, Output};
-use tidelog_client::{Config, Failure, GroupType, IsolationLevel, OffsetSpec, Outcome, Partition, ShareOffset, Topic};
+use tidelog_client::{
+    Config, Failure, GroupType, IsolationLevel, OffsetSpec, Outcome, Partition, PartitionTiers, ShareOffset, Topic,
+};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
@@ -226,6 +228,15 @@ impl Client<'_> {
         sizes
     }
 
+    /// Returns what the leaders report of the tiered partitions of `topics`.
+    pub(super) async fn tiers(&mut self, topics: &[Topic]) -> ByPartition<PartitionTiers> {
+        let calls = by_leader(topics, |_, _| ()).into_keys().map(call::describe_tiers);
+        let names: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let replicas = self.read_all(calls).await.into_iter().flatten().flatten();
+        let led = replicas.filter(|it| it.is_leader && names.contains(it.topic.as_str()));
+        led.map(|it| ((it.topic.clone(), it.partition), it)).collect()
+    }
+
     /// Returns the log start offsets and the end offsets of the partitions that can be read, with one request per
     /// leader. It does not wake quiescent Raft groups.
     pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> (ByPartition<i64>, ByPartition<i64>) {
@@ -312,6 +323,11 @@ fn by_leader<T>(topics: &[Topic], item: impl Fn(&str, &Partition) -> T) -> BTree
         }
     }
     led
+}
+
+/// Returns one size of each tiered partition.
+pub(super) fn tier_sizes(tiers: &ByPartition<PartitionTiers>, size: fn(&PartitionTiers) -> u64) -> ByPartition<i64> {
+    tiers.iter().map(|(key, tiers)| (key.clone(), i64::try_from(size(tiers)).unwrap_or(i64::MAX))).collect()
 }
 
 /// Adds up the values of a topic's partitions. Returns `None` if any is missing.

@@ -16,6 +16,7 @@ CLASSES = {
     "kafka-console-consumer.sh": "consumer.ConsoleConsumer",
     "kafka-console-producer.sh": "ConsoleProducer",
     "kafka-consumer-groups.sh": "consumer.group.ConsumerGroupCommand",
+    "kafka-get-offsets.sh": "GetOffsetShell",
     "kafka-topics.sh": "TopicCommand",
 }
 Result = tuple[int, list[str]]
@@ -79,6 +80,9 @@ READ = "kafka-console-consumer.sh --topic tides"
 @pytest.mark.parametrize("command", [
     "kafka-broker-api-versions.sh",
     "kafka-cluster.sh cluster-id",
+    "kafka-get-offsets.sh --topic-partitions tides,a-.*:1-",
+    "kafka-get-offsets.sh --topic tides --time earliest-local",
+    "kafka-get-offsets.sh --topic tides --time latest-tiered",
     "kafka-topics.sh --list",
     "kafka-topics.sh --list --exclude-internal",
     "kafka-topics.sh --list --topic none.*",

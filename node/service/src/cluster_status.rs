@@ -43,6 +43,18 @@ pub fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
     (count(|_| true), count(|it| it.in_sync.len() < it.replicas.len()), count(|it| it.leader.is_none()))
 }
 
+/// Describes the object store of a node that has one, with its last failed request.
+pub fn store_state(node: &NodeDescription) -> Option<String> {
+    let error = node.store_error.as_ref();
+    let error = error.map(|(age, error)| format!("; last error {} s ago: {error}", age.as_millis() / 1_000));
+    Some(format!("store of broker {}: {}{}", node.id, node.store_health.as_ref()?, error.unwrap_or_default()))
+}
+
+/// Returns whether a node's object store keeps it from uploading.
+pub fn has_store_problem(node: &NodeDescription) -> bool {
+    node.store_health.as_deref().is_some_and(|health| !matches!(health, "usable" | "unchecked"))
+}
+
 /// Returns whether a move may be filling a replica of these topics, so that the moves are worth a request.
 pub fn may_have_new_replicas(topics: &[Topic]) -> bool {
     partition_counts(topics).1 > 0

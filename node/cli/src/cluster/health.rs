@@ -12,7 +12,9 @@ use super::members::replica_warnings;
 use crate::client::{ClientArgs, print_json};
 use crate::error::CommandError;
 use crate::output;
-use tidelog_service::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts};
+use tidelog_service::cluster_status::{
+    ClusterState, awaits_admission, has_store_problem, no_leader_hint, partition_counts, store_state,
+};
 
 const CHECK_PAUSE: Duration = Duration::from_millis(250);
 /// How long a problem must last. A planned change, such as a decommission, passes through short elections, and the
@@ -74,13 +76,16 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
     let (partitions, under_replicated, offline) = partition_counts(&state.topics);
     let brokers = state.brokers.len();
     let up = state.brokers.iter().filter(|broker| broker.state == "up").count();
-    let warnings = replica_warnings(state);
+    let replica_warnings = replica_warnings(state);
+    // Producers and readers of recent records do not need the store.
+    let store_warnings = state.nodes.iter().filter(|node| has_store_problem(node)).filter_map(store_state);
+    let store_warnings: Vec<String> = store_warnings.collect();
     let mut out = output::stdout();
     if json {
         let value = json!({
             "healthy": problems.is_empty(),
             "problems": problems,
-            "warnings": warnings,
+            "warnings": ([replica_warnings, store_warnings].concat()),
             "brokers": {"total": brokers, "up": up},
             "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
         });
@@ -93,9 +98,10 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
             partitions - offline
         )?;
         problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
-        for warning in &warnings {
+        for warning in &replica_warnings {
             writeln!(out, "  warning: {warning}; run `tidelog partition move TOPIC --replication-factor 3`")?;
         }
+        store_warnings.iter().try_for_each(|warning| writeln!(out, "  warning: {warning}"))?;
     }
     out.flush()?;
     if problems.is_empty() { Ok(()) } else { Err(CommandError::Reported) }

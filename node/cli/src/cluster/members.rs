@@ -13,7 +13,7 @@ use crate::error::CommandError;
 use crate::output;
 use crate::risks::{confirm, warn_of_single_replica};
 use tidelog_service::client::Driver;
-use tidelog_service::cluster_status::{ClusterState, awaits_admission};
+use tidelog_service::cluster_status::{ClusterState, awaits_admission, store_state};
 
 /// The most topics that a warning names.
 const TOPICS_SHOWN: usize = 10;
@@ -125,6 +125,8 @@ pub(super) fn to_json(state: &ClusterState) -> Value {
             "draining_replicas": node.draining_replicas,
             "waiting_for": state.drain_obstacle(node),
             "problem": node.problem,
+            "store": node.store_health,
+            "store_error": node.store_error.as_ref().map(|(age, error)| json!({"age_ms": age.as_millis(), "message": error})),
         })
     });
     nodes.collect()
@@ -135,6 +137,11 @@ pub(super) fn remarks(state: &ClusterState, node: i32) -> String {
     let Some(node) = state.nodes.iter().find(|it| it.id == node) else { return String::new() };
     let remarks = [(node.is_disk_full, ", disk full"), (node.is_draining, ", draining")];
     remarks.into_iter().filter(|(applies, _)| *applies).map(|(_, remark)| remark).collect()
+}
+
+/// Writes a line for each broker that has an object store.
+pub(super) fn write_stores(out: &mut impl Write, state: &ClusterState) -> io::Result<()> {
+    state.nodes.iter().filter_map(store_state).try_for_each(|line| writeln!(out, "{line}"))
 }
 
 /// Writes a line for each separate controller.

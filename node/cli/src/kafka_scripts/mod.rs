@@ -12,6 +12,7 @@ mod console_consumer;
 mod console_producer;
 mod consumer_groups;
 mod daemon;
+mod get_offsets;
 mod pid_file;
 mod print;
 mod properties;
@@ -32,7 +33,7 @@ use script::Script;
 
 type Run = fn(&Script<'_>) -> Result<(), CommandError>;
 
-const SCRIPTS: [(&str, Run); 13] = [
+const SCRIPTS: [(&str, Run); 14] = [
     ("connect-distributed.sh", connect::distributed),
     ("connect-standalone.sh", connect::standalone),
     ("kafka-broker-api-versions.sh", broker_api_versions::run),
@@ -40,6 +41,7 @@ const SCRIPTS: [(&str, Run); 13] = [
     ("kafka-console-consumer.sh", console_consumer::run),
     ("kafka-console-producer.sh", console_producer::run),
     ("kafka-consumer-groups.sh", consumer_groups::run),
+    ("kafka-get-offsets.sh", get_offsets::run),
     ("kafka-server-start.sh", server_start::run),
     ("kafka-server-stop.sh", server_stop::run),
     ("kafka-storage.sh", storage::run),

@@ -4,11 +4,12 @@
 //! A recovered partition may have lost records of an open transaction, or the marker of an ended one, so all its open
 //! transactions are aborted. A recovered coordinator may have forgotten transactions in any partition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use clap::Args;
 use serde_json::json;
+use tidelog_core::client::call::Cluster;
 use tidelog_core::client::{
     ActiveProducer, Candidate, Election, Failure, Operation, PartitionResult, TransactionFilter, call,
 };
@@ -18,11 +19,12 @@ use tidelog_service::availability::TRANSACTIONS_TOPIC;
 
 use super::readers::{self, Reader};
 use super::{Selection, all_partitions, first_failure, print_if_empty};
-use crate::client::lookup::{Listing, TopicPartition, list_on_coordinators};
+use crate::client::lookup::{Listing, TopicPartition, UNREACHABLE_MAX, list_on_coordinators};
 use crate::client::{ClientArgs, failure_message, print_json, print_result, request};
 use crate::error::CommandError;
 use crate::output;
 use crate::risks::confirm;
+use crate::topic::is_tiered;
 use tidelog_service::client::Driver;
 
 const NOT_NEEDED: &str = "every partition has a leader, or enough replicas to elect one; if brokers have just failed, try again in ten seconds";
@@ -75,10 +77,12 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     let done = results.iter().filter(|result| result.error == ErrorCode::None);
     let done: Vec<TopicPartition> = done.map(|result| (result.topic.clone(), result.partition)).collect();
     let readers = readers::find(driver, &done).await;
+    let restores = restore_commands(driver, &results).await;
     let mut out = output::stdout();
     for result in &results {
-        let readers = readers.get(&(result.topic.clone(), result.partition)).map_or(&[][..], Vec::as_slice);
-        write_result(&mut out, result, readers, is_dry_run, json)?;
+        let key = (result.topic.clone(), result.partition);
+        let readers = readers.get(&key).map_or(&[][..], Vec::as_slice);
+        write_result(&mut out, result, readers, restores.get(&key), is_dry_run, json)?;
     }
     out.flush()?;
     if is_dry_run && !done.is_empty() {
@@ -109,15 +113,38 @@ fn confirm_loss(plan: &[PartitionResult], json: bool) -> Result<(), CommandError
     confirm(&format!("this gives up any records that only the missing brokers have: {}", losses.join(", ")), json)
 }
 
+fn survivor(result: &PartitionResult) -> Option<&Candidate> {
+    result.candidates.iter().find(|it| Some(it.broker) == result.new_leader)
+}
+
 fn new_end(result: &PartitionResult) -> i64 {
-    let survivor = result.candidates.iter().find(|it| Some(it.broker) == result.new_leader);
-    survivor.and_then(|it| it.end).map_or(0, |end| end.0)
+    survivor(result).and_then(|it| it.end).map_or(0, |end| end.0)
+}
+
+/// Returns the command that restores the lost history of each recovered partition that is tiered.
+async fn restore_commands(driver: &mut Driver, results: &[PartitionResult]) -> BTreeMap<TopicPartition, String> {
+    let mut tiered: BTreeSet<&String> = results.iter().map(|result| &result.topic).collect();
+    let calls = tiered.iter().map(|topic| call::describe_topic_configs(topic));
+    let mut configs = driver.request_all(calls, UNREACHABLE_MAX).await.into_iter();
+    tiered.retain(|_| matches!(configs.next(), Some(Some(Ok(configs))) if is_tiered(&configs)));
+    if tiered.is_empty() {
+        return BTreeMap::new();
+    }
+    let Ok(Cluster { cluster_id: Some(cluster), .. }) = driver.request(call::describe(Some(Vec::new()))).await else {
+        return BTreeMap::new();
+    };
+    let command = |PartitionResult { topic, partition, .. }: &PartitionResult| {
+        let flags = format!("--store server.properties --from {cluster}/{topic} --partition {partition}");
+        ((topic.clone(), *partition), format!("tidelog topic restore {flags} NEW_TOPIC"))
+    };
+    results.iter().filter(|it| it.error == ErrorCode::None && tiered.contains(&it.topic)).map(command).collect()
 }
 
 fn write_result(
     out: &mut impl Write,
     result: &PartitionResult,
     readers: &[Reader],
+    restore: Option<&String>,
     is_dry_run: bool,
     json: bool,
 ) -> io::Result<()> {
@@ -127,7 +154,8 @@ fn write_result(
     if json {
         let replicas = candidates.iter().map(|it| {
             let end = it.end.map(|end| end.0);
-            json!({"broker": it.broker, "running": it.is_running, "end_offset": end, "damaged": it.is_damaged})
+            let gap = it.gap.as_ref().map(|gap| json!({"start": gap.start.0, "end": gap.end.0}));
+            json!({"broker": it.broker, "running": it.is_running, "end_offset": end, "damaged": it.is_damaged, "gap": gap})
         });
         let value = json!({
             "topic": topic,
@@ -136,6 +164,7 @@ fn write_result(
             "broker": new_leader,
             "replicas": replicas.collect::<Vec<_>>(),
             "groups": readers.iter().map(|it| it.json(new_end)).collect::<Vec<_>>(),
+            "restore_command": restore,
             "error": failure.map(|_| error.name()),
             "message": failure,
         });
@@ -155,6 +184,17 @@ fn write_result(
             None => "is down".to_owned(),
         };
         writeln!(out, "  broker {broker} {state}")?;
+    }
+    if let Some(gap) = survivor(result).and_then(|it| it.gap.as_ref()) {
+        writeln!(
+            out,
+            "  offsets {} to {} may be in neither tier, and consumers then skip them",
+            gap.start,
+            gap.end.0 - 1
+        )?;
+    }
+    if let Some(command) = restore {
+        writeln!(out, "  the object store may have records that are lost here: {command}")?;
     }
     readers.iter().try_for_each(|reader| writeln!(out, "  {}", reader.line(new_end)))
 }

@@ -10,6 +10,7 @@ use tidelog_core::client::{ConfigEntry, Failure, Partition, Topic};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 
+use super::tiers::Tiers;
 use crate::client::lookup::{OfflineReplicas, select_topics};
 use crate::client::{operation_error, print_json};
 use crate::error::CommandError;
@@ -64,6 +65,7 @@ struct Description<'a> {
     topic: &'a Topic,
     partitions: Vec<&'a Partition>,
     offline: &'a OfflineReplicas,
+    tiers: &'a Tiers,
     configs: Vec<ConfigEntry>,
     overrides: BTreeSet<String>,
 }
@@ -86,6 +88,8 @@ pub(super) async fn run(
     }
     let calls = topics.iter().map(|topic| call::describe_topic_configs(&topic.name));
     let results = driver.request_all(calls, std::time::Duration::MAX).await;
+    let tiered = topics.iter().zip(&results).filter(|(_, result)| matches!(result, Some(Ok(it)) if is_tiered(it)));
+    let tiers = Tiers::fetch(driver, &tiered.map(|(topic, _)| topic).collect::<Vec<_>>()).await;
     // Like kafka-topics, show the values that a broker's settings have changed, such as its retention.
     let shows = |entry: &ConfigEntry| with_defaults || (!entry.is_default && !filters.filters_partitions());
     let mut out = output::stdout();
@@ -114,13 +118,18 @@ pub(super) async fn run(
         if partitions.is_empty() || (filters.topics_with_overrides && overrides.is_empty()) {
             continue;
         }
-        let description = Description { topic, partitions, offline: &offline, configs, overrides };
+        let description = Description { topic, partitions, offline: &offline, tiers: &tiers, configs, overrides };
         match json {
             true => description.print_json(&mut out)?,
             false => description.print_text(&mut out, shows)?,
         }
     }
     Ok(out.flush()?)
+}
+
+pub(crate) fn is_tiered(configs: &TopicConfigs) -> bool {
+    let is_true = |entry: &ConfigEntry| entry.value.as_deref().is_some_and(tidelog_config::rule::is_true);
+    configs.entries.iter().any(|entry| entry.name == "remote.storage.enable" && is_true(entry))
 }
 
 impl Description<'_> {
@@ -137,6 +146,7 @@ impl Description<'_> {
                 "replicas": partition.replicas,
                 "in_sync": partition.in_sync,
                 "offline": self.offline(partition),
+                "tiers": self.tiers.to_json(&self.topic.name, partition.partition),
             })
         });
         let config = |it: &ConfigEntry| json!({"name": it.name, "value": it.value, "is_default": it.is_default});
@@ -172,6 +182,7 @@ impl Description<'_> {
             rows.push(line, [&index, &leader, &or_dash(epoch), &replicas, &in_sync, &or_dash(offline)]);
         }
         rows.print(out)?;
+        self.tiers.write(out, &topic.name, &self.partitions.iter().map(|it| it.partition).collect::<Vec<_>>())?;
         let mut rows = Rows::new(["CONFIG", "VALUE", "SOURCE"]);
         for entry in self.configs.iter().filter(|entry| shows(entry) || self.overrides.contains(&entry.name)) {
             let value = entry.value.as_deref().unwrap_or("(null)");

@@ -9,7 +9,9 @@ use tidelog_html::escape;
 use tidelog_protocol::security::AclOperation;
 use tidelog_service::http::StatusCode;
 
-use crate::cluster_status::{BrokerState, ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
+use crate::cluster_status::{
+    BrokerState, ClusterState, awaits_admission, has_store_problem, no_leader_hint, partition_counts, role, store_state,
+};
 use crate::context::Cx;
 use crate::damage::{DamagedPartition, damaged_partitions};
 use crate::problem::Problem;
@@ -115,6 +117,9 @@ fn notices(cluster: &ClusterState) -> Markup {
         }
         @for node in members.iter().filter(|member| awaits_admission(member)).map(|member| member.node) {
             (warning(&format!("Broker {node} has an empty disk. To admit it, run `tidelog cluster admit {node}`.")))
+        }
+        @for state in cluster.nodes.iter().filter(|node| has_store_problem(node)).filter_map(store_state) {
+            (warning(&format!("The {}.", state.trim_end_matches('.'))))
         }
         @if level < newest {
             (warning(&format!("Run `tidelog cluster upgrade` once every broker supports feature level {newest}.")))

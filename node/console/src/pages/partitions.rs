@@ -8,7 +8,7 @@ use tidelog_client::{Operation, Partition, Topic};
 use crate::activity::topic_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::{ByPartition, total};
+use crate::kafka::{ByPartition, tier_sizes, total};
 use crate::params::url;
 use crate::problem::Problem;
 use crate::view::chart::{chart, latest};
@@ -24,11 +24,16 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     client.hide_new_replicas(std::slice::from_mut(&mut topic)).await;
     let (starts, ends) = client.watermarks(from_ref(&topic)).await;
     let sizes = client.sizes(from_ref(&topic)).await;
+    let tiers = client.tiers(from_ref(&topic)).await;
+    let is_tiered = !tiers.is_empty();
+    let local_starts = tiers.iter().map(|(key, it)| (key.clone(), it.local_start.0)).collect();
+    let remote = tier_sizes(&tiers, |it| it.remote_bytes);
+    let pending = tier_sizes(&tiers, |it| it.pending_bytes);
     let subject = Subject::Topic(name.to_owned());
     cx.session.history.view(&subject, topic_sample(&topic, &ends));
     let rates = cx.session.history.rates(&subject);
     let value = |values: &ByPartition<i64>, it: &Partition| values.get(&(name.to_owned(), it.partition)).copied();
-    let table = Listing::<&Partition>::new(&cx.query, topic.partitions.iter().collect())
+    let mut table = Listing::<&Partition>::new(&cx.query, topic.partitions.iter().collect())
         .column("Partition", |it| it.partition)
         .column("State", |it| health_rank(from_ref(*it)))
         .column("Leader", |it| it.leader)
@@ -36,9 +41,12 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         .column("In sync", |it| list(&it.in_sync))
         .column("#Start offset", |it| value(&starts, it))
         .column("#End offset", |it| value(&ends, it))
-        .column("#Size", |it| value(&sizes, it))
-        .page()?;
-    let rows = table.render("", |&partition| {
+        .column(if is_tiered { "#Local size" } else { "#Size" }, |it| value(&sizes, it));
+    if is_tiered {
+        table =
+            table.column("#Local start", |it| value(&local_starts, it)).column("#Remote size", |it| value(&remote, it));
+    }
+    let rows = table.page()?.render("", |&partition| {
         let index = partition.partition.to_string();
         html! {
             tr {
@@ -50,6 +58,10 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
                 td.number { (or_dash(value(&starts, partition))) }
                 td.number { (or_dash(value(&ends, partition))) }
                 td.number { (or_dash(value(&sizes, partition).map(bytes))) }
+                @if is_tiered {
+                    td.number { (or_dash(value(&local_starts, partition))) }
+                    td.number { (or_dash(value(&remote, partition).map(bytes))) }
+                }
             }
         }
     });
@@ -58,7 +70,11 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         dl.stats {
             (stat("Partitions", count(topic.partitions.len())))
             (stat("Replication factor", topic.partitions[0].replicas.len()))
-            (stat("Size", or_dash(total(&sizes, &topic).map(bytes))))
+            (stat(if is_tiered { "Local size" } else { "Size" }, or_dash(total(&sizes, &topic).map(bytes))))
+            @if is_tiered {
+                (stat("Remote size", or_dash(total(&remote, &topic).map(bytes))))
+                (stat("To upload", or_dash(total(&pending, &topic).map(bytes))))
+            }
             (stat("Messages/s", latest(&rates)))
         }
         (chart("Messages per second", &rates))

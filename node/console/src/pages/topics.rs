@@ -9,7 +9,7 @@ use tidelog_service::state_topics::{Owner, ServiceTopics};
 use crate::activity::topic_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::{ByPartition, Client, total};
+use crate::kafka::{ByPartition, Client, tier_sizes, total};
 use crate::problem::Problem;
 use crate::view::chart::{awaiting_rates, latest, sparkline};
 use crate::view::form::{input, select, textarea};
@@ -34,6 +34,7 @@ struct Measured {
     starts: ByPartition<i64>,
     ends: ByPartition<i64>,
     sizes: ByPartition<i64>,
+    remote_sizes: ByPartition<i64>,
     /// By topic name. Empty unless the list is sorted by rate.
     rates: BTreeMap<String, f64>,
 }
@@ -48,7 +49,8 @@ impl Measured {
                 rates.extend(rate.map(|rate| (topic.name.clone(), rate)));
             }
         }
-        Self { starts, ends, sizes: client.sizes(topics).await, rates }
+        let remote_sizes = tier_sizes(&client.tiers(topics).await, |it| it.remote_bytes);
+        Self { starts, ends, sizes: client.sizes(topics).await, remote_sizes, rates }
     }
 
     fn offsets(&self, topic: &Topic) -> Option<i64> {
@@ -110,7 +112,12 @@ fn row(cx: &Cx, topic: &Topic, mark: Option<&str>, measured: &Measured) -> Marku
             td.number { (topic.partitions[0].replicas.len()) }
             td.number { (or_dash(measured.offsets(topic).map(count))) }
             (sparkline("Messages per second", &rates, &rate))
-            td.number { (or_dash(total(&measured.sizes, topic).map(bytes))) }
+            td.number {
+                (or_dash(total(&measured.sizes, topic).map(bytes)))
+                @if let Some(remote) = total(&measured.remote_sizes, topic) {
+                    span.muted { " local, " (bytes(remote)) " remote" }
+                }
+            }
         }
     }
 }

@@ -1,0 +1,85 @@
+//! Prints what `tidelog topic restore` has found in one history of a partition.
+
+use serde_json::json;
+use tidelog_core::store::restore::{History, Loss};
+
+use super::source::{StoredHistory, StoredTopic};
+use crate::client::print_result;
+use crate::error::{CommandError, Failures};
+
+/// One history of a partition, or the lack of any.
+pub(super) struct Report<'a> {
+    pub(super) topic: &'a StoredTopic,
+    pub(super) partition: i32,
+    /// The number by which `--history` chooses it, if the partition has several.
+    pub(super) number: Option<usize>,
+    pub(super) stored: Option<&'a StoredHistory>,
+    pub(super) json: bool,
+}
+
+/// The result of reading a history.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) verified: Option<i64>,
+    /// The records that the new topic has, and how many of them an earlier command wrote.
+    pub(super) restored: Option<(i64, i64)>,
+    pub(super) losses: Vec<Loss>,
+}
+
+impl Report<'_> {
+    fn history(&self) -> Option<&History> {
+        self.stored.map(|stored| &stored.history)
+    }
+
+    /// Returns the losses that are known without reading a chunk.
+    pub(super) fn gaps(&self) -> Tally {
+        Tally { losses: self.history().into_iter().flat_map(History::gaps).collect(), ..Tally::default() }
+    }
+
+    /// Prints the result, and reports each loss as a failure.
+    pub(super) fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError> {
+        let Self { topic, partition, .. } = self;
+        let lost = tally.losses.iter().map(|Loss { offsets, cause }| {
+            json!({"start": offsets.start.0, "end": offsets.end.0, "cause": cause.to_string()})
+        });
+        let value = json!({
+            "from": topic.to_string(),
+            "partition": partition,
+            "history": self.stored.map(|_| self.number.unwrap_or(1)),
+            "generation": self.stored.map(|it| it.generation.0),
+            "recoveries": self.history().map(|it| it.last.folder.recoveries),
+            "start": self.history().map(|it| it.offsets.start.0),
+            "end": self.history().map(|it| it.offsets.end.0),
+            "bytes": self.history().map_or(0, History::bytes),
+            "records": tally.verified.or(tally.restored.map(|(all, _)| all)),
+            "restored_earlier": tally.restored.map(|(_, earlier)| earlier),
+            "lost": lost.collect::<Vec<_>>(),
+        });
+        print_result(self.json, &value, &self.line(tally))?;
+        for Loss { offsets, cause } in &tally.losses {
+            let last = offsets.end.0 - 1;
+            let message =
+                format!("cannot read offsets {} to {last} of partition {partition} of {topic}: {cause}", offsets.start);
+            failures.report(Err(message.into()))?;
+        }
+        Ok(())
+    }
+
+    fn line(&self, tally: &Tally) -> String {
+        let name = format!("{}-{}", self.topic.name, self.partition);
+        let Some(StoredHistory { generation, history, .. }) = self.stored else {
+            return format!("{name}  no records in the store");
+        };
+        let recoveries = history.last.folder.recoveries;
+        let choice = self.number.map(|it| format!("  history {it}  generation {generation}  recoveries {recoveries}"));
+        let choice = choice.unwrap_or_default();
+        let result = match (tally.verified, tally.restored) {
+            (Some(records), _) => format!("  verified {records} records"),
+            (_, Some((records, 0))) => format!("  restored {records} records"),
+            (_, Some((records, earlier))) => format!("  restored {records} records, {earlier} of them earlier"),
+            (None, None) => String::new(),
+        };
+        let last = history.offsets.end.0 - 1;
+        format!("{name}{choice}  offsets {} to {last}  {} bytes{result}", history.offsets.start, history.bytes())
+    }
+}

@@ -1,0 +1,224 @@
+//! Finds the topics and partitions in an object store. All calls block.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidelog_core::id::{Index, Offset};
+use tidelog_core::store::StoreError;
+use tidelog_core::store::names::{self, Kind, Object};
+use tidelog_core::store::restore::{Cause, Histories, History, Loss};
+use tidelog_service::{config_providers, text_file};
+use tidelog_store::{Error, Store, StoreConfig};
+
+use crate::error::CommandError;
+
+/// The pauses before the retries of a failed request.
+const RETRY_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(2)];
+
+/// An object store, without the means to change it.
+#[derive(Clone)]
+pub(super) struct Bucket {
+    store: Arc<Store>,
+    name: String,
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// The folder of a topic's objects.
+#[derive(Clone)]
+pub(super) struct StoredTopic {
+    pub(super) cluster: String,
+    pub(super) name: String,
+    pub(super) id: String,
+}
+
+impl fmt::Display for StoredTopic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.cluster, self.name, self.id)
+    }
+}
+
+/// The histories of each partition that has objects. Those of the newest generation come first.
+pub(super) type Partitions = BTreeMap<i32, Vec<StoredHistory>>;
+
+/// A history, and the means to read it.
+#[derive(Clone)]
+pub(super) struct StoredHistory {
+    pub(super) generation: Index,
+    pub(super) history: History,
+    /// The `start` objects of its partition at the time of the listing.
+    starts: Vec<Object>,
+    bucket: Bucket,
+    prefix: String,
+}
+
+/// What is kept of the listing of one generation of a partition.
+#[derive(Default)]
+struct Listing {
+    /// The summaries and `start` objects.
+    objects: Vec<Object>,
+    /// The highest end of a segment with a chunk.
+    chunks_end: Offset,
+}
+
+impl Bucket {
+    /// `path` is a broker's settings file, or a folder of objects.
+    pub(super) fn open(path: &Path) -> Result<Self, CommandError> {
+        let config = if path.is_dir() { StoreConfig::folder(path.to_owned()) } else { read_config(path)? };
+        Ok(Self { store: Arc::new(Store::open(&config)), name: config.to_string() })
+    }
+
+    fn retry<T>(&self, request: impl Fn(&Store) -> Result<T, Error>) -> Result<T, Error> {
+        for pause in RETRY_PAUSES {
+            match request(&self.store) {
+                Err(Error::Failed(_)) => std::thread::sleep(pause),
+                result => return result,
+            }
+        }
+        request(&self.store)
+    }
+
+    fn error(&self, cause: impl fmt::Display) -> CommandError {
+        format!("could not read {self}: {cause}").into()
+    }
+
+    /// Returns the topics whose names begin with the parts of `from`. Foreign folders are left out.
+    pub(super) fn topics(&self, from: &str) -> Result<Vec<StoredTopic>, CommandError> {
+        let is_id = |name: &str| name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let levels: [&dyn Fn(&str) -> bool; 3] = [&is_id, &|_| true, &is_id];
+        let mut wanted = from.split('/').filter(|part| !part.is_empty());
+        let mut prefixes = vec![String::new()];
+        for is_valid in levels {
+            let wanted = wanted.next();
+            for prefix in std::mem::take(&mut prefixes) {
+                let mut folders = self.retry(|store| store.folders(&prefix)).map_err(|error| self.error(error))?;
+                folders.retain(|name| is_valid(name) && wanted.is_none_or(|wanted| wanted == name));
+                prefixes.extend(folders.iter().map(|name| format!("{prefix}{name}/")));
+            }
+        }
+        if wanted.next().is_some() {
+            return Ok(Vec::new());
+        }
+        let parse = |prefix: &String| {
+            let mut parts = prefix.split('/').map(str::to_owned);
+            let mut next = || parts.next();
+            Some(StoredTopic { cluster: next()?, name: next()?, id: next()? })
+        };
+        Ok(prefixes.iter().filter_map(parse).collect())
+    }
+
+    /// Calls `visit` with what follows `prefix` in each name.
+    fn list(&self, prefix: &str, mut visit: impl FnMut(&str)) -> Result<(), CommandError> {
+        let mut token = None;
+        loop {
+            let page = self.retry(|store| store.list(prefix, token.as_deref())).map_err(|error| self.error(error))?;
+            page.objects.iter().filter_map(|(name, _)| name.strip_prefix(prefix)).for_each(&mut visit);
+            token = page.next;
+            if token.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn get(&self, prefix: &str, object: Object) -> Result<Bytes, StoreError> {
+        self.retry(|store| store.get(&object.under(prefix), None)).map_err(|error| match error {
+            Error::Missing => StoreError::Missing,
+            error => StoreError::Failed(error.to_string()),
+        })
+    }
+
+    /// Returns a topic's partition count, and the `selected` partitions, or else all.
+    pub(super) fn partitions(&self, topic: &StoredTopic, selected: &[i32]) -> Result<(i32, Partitions), CommandError> {
+        let topic_prefix = format!("{topic}/");
+        // After an offline recovery of the controller, the partitions of a topic can differ in their generation.
+        let mut listings: BTreeMap<(i32, Reverse<Index>), Listing> = BTreeMap::new();
+        self.list(&topic_prefix, |name| {
+            let Some((generation, index, object)) = names::parse_in_topic(name) else { return };
+            let listing = listings.entry((index, Reverse(generation))).or_default();
+            match object.kind {
+                Kind::Chunk(_) => listing.chunks_end = listing.chunks_end.max(object.folder.offset),
+                Kind::Summary(_) | Kind::Start => listing.objects.push(object),
+            }
+        })?;
+        let (last, _) = listings.keys().next_back().ok_or_else(|| format!("{self} has no objects of {topic}"))?;
+        let mut count = last.saturating_add(1);
+        listings.retain(|(index, _), _| selected.is_empty() || selected.contains(index));
+        let mut partitions = Partitions::new();
+        for ((index, Reverse(generation)), Listing { mut objects, chunks_end }) in listings {
+            // A store cannot show whether the last summary is lost or was never written, so this is no failure.
+            if objects.iter().all(|object| object.folder.offset < chunks_end) {
+                tidelog_service::warn!(
+                    "{}-{index} has chunks up to offset {} without a summary, which are left out: their upload had not \
+                     finished, or the summary is lost",
+                    topic.name,
+                    chunks_end.0.saturating_sub(1)
+                );
+            }
+            let prefix = names::partition_prefix(&topic_prefix, generation, index);
+            let found = Histories::find(objects.iter().copied(), &|object| self.get(&prefix, object));
+            let found = found.map_err(|error| self.error(error))?;
+            count = count.max(found.partitions);
+            objects.retain(|object| object.kind == Kind::Start);
+            let stored = |history| StoredHistory {
+                generation,
+                history,
+                starts: objects.clone(),
+                bucket: self.clone(),
+                prefix: prefix.clone(),
+            };
+            partitions.entry(index).or_default().extend(found.histories.into_iter().map(stored));
+        }
+        Ok((count, partitions))
+    }
+}
+
+fn read_config(file: &Path) -> Result<StoreConfig, CommandError> {
+    let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
+    let trimmed = entries.iter().map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
+    let mut settings: BTreeMap<String, String> = trimmed.collect();
+    // The references of other settings may name secrets that were lost with the brokers.
+    let prefix = StoreConfig::settings_prefix(&settings).to_owned();
+    settings.retain(|key, value| key.starts_with(&prefix) || !value.contains("${"));
+    config_providers::resolve(&mut settings)?;
+    let file = file.display();
+    StoreConfig::parse(&settings).map_err(|error| format!("{file}: {error}"))?.ok_or_else(|| {
+        format!(
+            "{file} names no store: set rsm.config.storage.s3.bucket.name or another store in it, or pass the folder \
+             `remote` of a single node's data directory to --store"
+        )
+        .into()
+    })
+}
+
+impl StoredHistory {
+    pub(super) fn get(&self, object: Object) -> Result<Bytes, StoreError> {
+        self.bucket.get(&self.prefix, object)
+    }
+
+    /// Fails if a loss only shows that the store cannot be reached.
+    pub(super) fn unless_outage(&self, loss: Loss) -> Result<Loss, CommandError> {
+        match loss.cause {
+            Cause::Store(_, StoreError::Failed(_)) => Err(self.bucket.error(format!("{}{}", self.prefix, loss.cause))),
+            _ => Ok(loss),
+        }
+    }
+
+    /// Returns the log start offset, if it has moved since the partition was listed.
+    pub(super) fn moved_start(&self) -> Result<Option<Offset>, CommandError> {
+        let mut start = None;
+        self.bucket.list(&self.prefix, |name| {
+            let is_new = |it: &Object| it.kind == Kind::Start && !self.starts.contains(it);
+            start = start.max(Object::parse(name).filter(is_new).map(|it| it.folder.offset));
+        })?;
+        Ok(start)
+    }
+}
