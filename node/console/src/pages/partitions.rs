@@ -26,7 +26,6 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let sizes = client.sizes(from_ref(&topic)).await;
     let tiers = client.tiers(from_ref(&topic)).await;
     let is_tiered = !tiers.is_empty();
-    let local_starts = tiers.iter().map(|(key, it)| (key.clone(), it.local_start.0)).collect();
     let remote = tier_sizes(&tiers, |it| it.remote_bytes);
     let pending = tier_sizes(&tiers, |it| it.pending_bytes);
     let subject = Subject::Topic(name.to_owned());
@@ -43,8 +42,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
         .column("#End offset", |it| value(&ends, it))
         .column(if is_tiered { "#Local size" } else { "#Size" }, |it| value(&sizes, it));
     if is_tiered {
-        table =
-            table.column("#Local start", |it| value(&local_starts, it)).column("#Remote size", |it| value(&remote, it));
+        table = table.column("#Remote size", |it| value(&remote, it));
     }
     let rows = table.page()?.render("", |&partition| {
         let index = partition.partition.to_string();
@@ -59,7 +57,6 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
                 td.number { (or_dash(value(&ends, partition))) }
                 td.number { (or_dash(value(&sizes, partition).map(bytes))) }
                 @if is_tiered {
-                    td.number { (or_dash(value(&local_starts, partition))) }
                     td.number { (or_dash(value(&remote, partition).map(bytes))) }
                 }
             }
