@@ -36,6 +36,15 @@ SMOKE_SIZES = {"gb": 0.02, "rounds": 1, "partitions": 5, "partition_mib": 2, "se
 Figures = Iterator[tuple[str, float]]
 
 
+class DistinctBatch(Batch):
+    """Differs between partitions, because tidelog downloads segments with the same content only once."""
+
+    def encode(self, partition: int, producer_id: int, number: int) -> list[bytes]:
+        # The last byte is the number of the last record's headers.
+        self.records = self.records[:-5] + partition.to_bytes(4, "big") + self.records[-1:]
+        return super().encode(partition, producer_id, number)
+
+
 def fill(topic: Topic, batch: Batch, size: float, segment_bytes: int) -> None:
     """Writes records, and waits until only the store has them."""
     configure(topic, {**ALL_REMOTE, "segment.bytes": segment_bytes})
@@ -122,7 +131,7 @@ def read_many(system: System, directory: Path, options: argparse.Namespace) -> F
     with tiered(system, directory) as (cluster, store):
         topic = Topic(cluster, options.partitions)
         size = options.partitions * options.partition_mib * MIB
-        fill(topic, Batch(KIB, options.batch_kib * KIB), size, options.segment_mib * MIB)
+        fill(topic, DistinctBatch(KIB, options.batch_kib * KIB), size, options.segment_mib * MIB)
         yield from cold_reads(f"Reading {options.partitions:,} partitions", topic, store, options)
 
 
@@ -225,7 +234,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--batch-kib", type=positive(int), default=256, help="read batches of this size")
     add("--partitions", type=positive(int), default=500, help="read this many partitions at once")
     add("--partition-mib", type=positive(int), default=4, help="write this much to each of them")
-    add("--segments", type=positive(int), nargs="+", default=[100, 1000], help="start and seek with so many segments")
+    add("--segments", type=positive(int), nargs="+", default=[100, 5000], help="start and seek with so many segments")
     add("--move-gb", type=positive(float), default=3.0, help="move a partition of this size")
     add("--move-local-gb", type=positive(float), default=0.15, help="keep this much of it on the disk")
     add("--smoke", action="store_true", help="only check the benchmark, with tiny sizes and any build; print no table")

@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from harness import TIDELOG, attempt, run, scratch_directory, stop_all, wait_until
+from harness import TIDELOG, attempt, run, scratch_directory, stop_all, wait_until, write_properties
 from servers import azurite
 from servers.gcs import error, service_account
 from servers.minio import Minio
@@ -18,6 +18,9 @@ def round_trip(store, settings, *flags, **environment):
         assert any(name.endswith(".chunk") for name in store.names("tiers/"))
         broker.assert_reads_all()
         assert broker.metric("remote_downloaded_bytes_total") > len(b"".join(RECORDS))
+        if not isinstance(store, Cloud):  # It cannot list folders.
+            file = write_properties(broker.directory / "store.properties", broker.settings)
+            assert f"verified {len(RECORDS)} records" in broker.cli("topic", "restore", "--store", file, "--verify")
         broker.cli("topic", "delete", "events")
         wait_until(lambda: len(store.names("tiers/")) == 1, "only the marker to remain", retry_on=(FileNotFoundError,))
         assert broker.metric("remote_errors_total") == 0
