@@ -95,6 +95,11 @@ impl ShareGroups {
         self.faults_end.get_or_insert(self.now.stamp.at);
     }
 
+    /// Restarts the time for deliveries, because reads may have had to wait until now.
+    pub fn postpone_progress(&mut self) {
+        self.faults_end = self.faults_end.map(|_| self.now.stamp.at);
+    }
+
     /// Records that a partition has elected a leader.
     pub fn elected(&mut self, partition: RaftGroupId) {
         self.logs.entry(partition).or_default().elections.push(self.now);

@@ -49,5 +49,6 @@ mod serve;
 mod shapes;
 mod slices;
 mod sql;
+mod tiering;
 mod unread_output;
 mod verdicts;

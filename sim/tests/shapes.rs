@@ -27,6 +27,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
         ("rest-proxy", scenario.variations.proxy.is_some()),
         ("sql", scenario.variations.sql.is_some()),
         ("membership", scenario.variations.scaling.is_some_and(|spec| spec.members > 0)),
+        ("tiered", scenario.variations.tiering.is_some()),
         ("upgrade", scenario.older),
     ]
 }

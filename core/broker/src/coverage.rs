@@ -207,6 +207,18 @@ defensive_branches! {
     pub(crate) RECLAIM_KEEPS_OLDER = "reclaim-keeps-older";
     /// Freeing the space of a bulk file failed.
     pub(crate) RECLAIM_FAILED = "reclaim-failed";
+    /// A segment is uploaded again because the store lacks one of its objects.
+    pub(crate) UPLOAD_REPEATED = "upload-repeated";
+    /// An upload found that its segment does not match its checksum.
+    pub(crate) UPLOAD_FOUND_DAMAGE = "upload-found-damage";
+    /// A request to the object store completed after its task had lost its leadership or its segment.
+    pub(crate) STORE_TASK_OUTDATED = "store-task-outdated";
+    /// A leader proposed the end of a generation of remote segments.
+    pub(crate) GENERATION_ENDED = "generation-ended";
+    /// A broker found that its object store lacks the cluster's marker.
+    pub(crate) MARKER_MISSING = "marker-missing";
+    /// A segment moved to the object store while a read or a search used its local copy.
+    pub(crate) READ_OVERTAKEN_BY_TIERING = "read-overtaken-by-tiering";
     /// A lagging follower left the ISR early because its disk is full.
     pub(crate) FULL_FOLLOWER_REMOVED = "full-follower-removed";
     /// The first response on a new connection was delayed because of its client's debt.

@@ -23,6 +23,12 @@ pub(crate) enum Disturbance {
     Damaged(NodeId),
     /// Some link between brokers is cut, slow or lossy.
     Network,
+    /// One of the broker's requests to the object store has failed, or its response is damaged.
+    StoreFailure(NodeId),
+    /// The broker has requested an object that was deleted, because its log start offset or its metadata lags.
+    ObjectGone(NodeId),
+    /// Some broker has an object store of its own.
+    OwnStore,
     /// A broker that serves the user lacks one of its rights, or its password.
     Revoked(&'static str),
     /// The same for a user that has begun to write. Records in flight may then overtake a denied one.
@@ -55,6 +61,7 @@ macro_rules! rules {
 rules! {
     AnsweredLate "answered-late",
     FullStart "full-start",
+    LocalReadDelayed "local-read-delayed",
     LostCommit "lost-commit",
     MirrorExtra "mirror-extra",
     MirrorLost "mirror-lost",
@@ -69,7 +76,9 @@ rules! {
     StaleAssignment "stale-assignment",
     StaleFollower "stale-follower",
     StaleIsr "stale-isr",
+    StoreErrorUnexplained "store-error-unexplained",
     Stuck "stuck",
+    TieringUnsettled "tiering-unsettled",
     WorkerFailed "worker-failed",
     WrongField "wrong-field",
     WrongStatus "wrong-status",

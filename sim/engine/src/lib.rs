@@ -40,7 +40,7 @@ pub use scenario::{
     GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
     Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
-pub use scenario::{ConsumerProtocolSpec, ShareGroupSpec};
+pub use scenario::{ConsumerProtocolSpec, ShareGroupSpec, TieringSpec};
 pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault, ScalingSpec};
 pub use scenario::{ProxySpec, RegistrySpec, SchemaFormat, SqlSpec};
 pub use world::{Options, StepWatch, World};

@@ -144,15 +144,19 @@ pub(crate) struct ShapeArgs {
     /// seed].
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "workload")]
     focus: Vec<String>,
+    /// Add tiered storage to every run [default: chosen by the seed].
+    #[arg(long)]
+    tiered: bool,
 }
 
 impl ShapeArgs {
     pub(crate) fn shape(&self) -> Result<Shape, String> {
-        match &self.focus[..] {
+        let shape = match &self.focus[..] {
             [] => Shape::new(self.brokers, &self.workload),
             [name] if name == "none" => Shape::focused(self.brokers, &[]),
             names => Shape::focused(self.brokers, names),
-        }
+        }?;
+        Ok(if self.tiered { shape.tiered() } else { shape })
     }
 
     /// The options as they appear in a replay command, each with a leading space.
@@ -160,7 +164,8 @@ impl ShapeArgs {
         let brokers = self.brokers.map(|brokers| format!(" --brokers {brokers}"));
         let workloads = (!self.workload.is_empty()).then(|| format!(" --workload {}", self.workload.join(",")));
         let focus = (!self.focus.is_empty()).then(|| format!(" --focus {}", self.focus.join(",")));
-        brokers.into_iter().chain(workloads).chain(focus).collect()
+        let tiered = self.tiered.then(|| " --tiered".to_owned());
+        brokers.into_iter().chain(workloads).chain(focus).chain(tiered).collect()
     }
 }
 

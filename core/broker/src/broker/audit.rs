@@ -17,6 +17,7 @@ use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId
 use crate::journal::{Entry, Journal};
 use crate::kafka::messages::{MetadataRequest, MetadataResponse};
 use crate::limits::LEASE_ELECTIONS;
+use crate::log::Extent;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::share::{Operation, OperationKind};
 use crate::replica::{ProgressFile, Replica};
@@ -255,13 +256,17 @@ impl<'a> Inspection<'a> {
                 replica.machine.replicated, replica.machine.digest, replica.machine.group_time.0
             )
             .expect("writing to a digest cannot fail");
+            if log.remote.generation().is_some() {
+                write!(state, "{:?}", log.remote).expect("writing to a digest cannot fail");
+            }
+            let is_kept = |segment: &Extent| segment.sealed && segment.end > log.remote.local_start();
             groups.push(GroupAudit {
                 group,
                 applied: replica.machine.applied,
                 state: state.0,
                 epochs: log.epochs().to_vec(),
                 compacted_to: log.compacting_to(),
-                segments: log.extents().filter(|it| it.sealed).map(|it| (it.end, it.bytes)).collect(),
+                segments: log.extents().filter(is_kept).map(|it| (it.end, it.bytes)).collect(),
                 damage: log.scrub(&content).err(),
             });
         }

@@ -84,6 +84,7 @@ mod settle;
 mod status;
 mod storage;
 mod tiering;
+mod tiers;
 mod view;
 mod work;
 
@@ -105,6 +106,8 @@ pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
 pub use metrics::{ConsumerLag, Metrics, MetricsScan, TopicMetrics};
 pub use status::{GroupStatus, Status};
+#[doc(hidden)]
+pub use tiers::Tiers;
 pub use work::{ReplicaVersions, Work};
 
 #[doc(hidden)]

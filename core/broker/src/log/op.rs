@@ -45,6 +45,7 @@ impl Log {
             Op::ReadState => "recovery",
             Op::Remove | Op::Mark => "cleanup",
             Op::Read { id, .. } => self.reads.purpose(*id),
+            Op::Copy { copy, .. } if copy.0 & crate::tiering::UPLOAD_READS != 0 => "an upload",
             Op::Copy { .. } => "a follower's snapshot",
             Op::ReadMap { .. } => "freeing bulk files",
             Op::Scrub { .. } => "a scrub",

@@ -165,6 +165,9 @@ impl Log {
         }
         // A search would skip the offsets that have moved to the object store.
         let is_overtaken = matches!(&goal, Goal::Find(search) if self.is_remote(search.start.max(self.log_start)));
+        if is_overtaken || matches!(&goal, Goal::Committed(read) if self.is_remote(read.fetch.from)) {
+            self.reached.insert(coverage::READ_OVERTAKEN_BY_TIERING);
+        }
         let outcome = match result {
             _ if is_overtaken && !self.mutants.planted(Mutant::ReadNotRestartedAfterDrop) => {
                 Outcome::Failed(ReadError::OutOfRange)

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use super::Cx;
 use super::client::{Client, Owner};
 use crate::controller::tiering::TieringCommand;
+use crate::coverage;
+use crate::event::Event;
 use crate::rng::mix;
 use crate::store::{StoreCommand, StoreError, StoreHealth, StoreResult, names};
 use crate::time::Instant;
@@ -60,7 +62,7 @@ impl Marker {
     }
 
     /// Handles the result of a request, and returns the reason if it has failed.
-    pub(super) fn done(&mut self, result: StoreResult, cx: &Cx<'_>) -> Option<String> {
+    pub(super) fn done(&mut self, result: StoreResult, cx: &mut Cx<'_>) -> Option<String> {
         let request = self.in_flight.take();
         let Err(error) = result else {
             self.failures = 0;
@@ -75,6 +77,7 @@ impl Marker {
         self.next_request = cx.now + cx.settings().backoff(self.failures);
         if error == StoreError::Missing {
             self.health = StoreHealth::MarkerMissing;
+            cx.out.event(Event::Sometimes(coverage::MARKER_MISSING));
             return Some(MISSING.to_owned());
         }
         // An outage does not disprove that the store is the wrong one.

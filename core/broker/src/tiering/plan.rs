@@ -9,9 +9,11 @@ use crate::controller::configs::TopicConfig;
 use crate::controller::image::Image;
 use crate::controller::moves::RECOVERY_INDEXES_SKIPPED;
 use crate::controller::tiering::TierConfig;
+use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, Term};
 use crate::log::{Extent, TierChange, TierOperation};
+use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::expired;
 use crate::replica::Replica;
@@ -116,6 +118,8 @@ impl<'a> Led<'a> {
         if let Some(marker) = self.image.tiering().marker()
             && !segments.is_empty()
         {
+            let is_planted = cx.config.mutants.planted(Mutant::LocalStartAboveTieredEnd);
+            let (from, segments) = if is_planted { (to, [].into()) } else { (from, segments) };
             let verification = Verification::new(from, segments, names::marker(self.image.cluster(), marker));
             self.start(tasks, TaskId::Verification(self.group), Work::Verification(verification));
         }
@@ -159,6 +163,7 @@ pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: boo
     }
     if led.has_ended {
         let end = TierOperation { generation: led.generation, change: TierChange::End };
+        cx.out.event(Event::Sometimes(coverage::GENERATION_ENDED));
         return propose(group, end, cx);
     }
     for id in [upload, verification, TaskId::Sweep(group)] {

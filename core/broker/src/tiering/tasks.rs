@@ -15,6 +15,7 @@ use super::verify::Verification;
 use super::{Cx, UPLOAD_READS, plan};
 use crate::compute::Job;
 use crate::controller::tiering::TieringCommand;
+use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, Offset, RaftGroupId, Term, TopicId};
 use crate::log::{ReadError, SnapshotReadId, TierChange, TierOperation};
@@ -221,6 +222,7 @@ impl Tasks {
         let Slot { task: id, serial, part, .. } = self.slots.remove(&number)?;
         let task = self.tasks.get_mut(&id).filter(|task| task.serial == serial)?;
         if !task.is_current(id, cx) {
+            cx.out.event(Event::Sometimes(coverage::STORE_TASK_OUTDATED));
             self.end(id);
             return None;
         }
@@ -285,6 +287,7 @@ impl Tasks {
                 task.paused_until = cx.now + cx.config.settings.request_timeout;
             }
             (Step::UploadAgain { from, object }, _) => {
+                cx.out.event(Event::Sometimes(coverage::UPLOAD_REPEATED));
                 let name = cx.replicas.name_of(group);
                 cx.out.event(Event::Note(format!(
                     "the object {object} is missing or damaged, so {name} is uploaded again from offset {from}"
@@ -317,6 +320,7 @@ impl Tasks {
                         }
                     }
                     _ => {
+                        cx.out.event(Event::Sometimes(coverage::UPLOAD_FOUND_DAMAGE));
                         let what = "checksum or length mismatch".to_owned();
                         log.record_damage(segment.file, &ReadError::Damaged { file: segment.file, what });
                         self.end(id);

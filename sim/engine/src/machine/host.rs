@@ -97,6 +97,10 @@ pub(crate) struct Host {
     pub(crate) failed: Option<u64>,
     /// The disk is full until this time.
     pub(crate) full_until: u64,
+    /// Requests to the object store fail until this time.
+    pub(crate) store_cut_until: u64,
+    /// The additional durations of requests to the object store, each with the time until which it applies.
+    pub(crate) store_delays: Vec<(u64, u64)>,
     /// When the process was last started.
     pub(crate) booted_at: u64,
     /// The last incarnation that finished recovery.
@@ -214,6 +218,7 @@ pub(crate) fn options(scenario: &Scenario) -> Options {
     options.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
     options.bulk_busy_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.busy_batch_bytes_min);
     options.defers_commit_notices = scenario.variations.deferred_commit_notices;
+    options.store = scenario.variations.tiering.map(|spec| spec.settings());
     if let Some(units) = scenario.variations.slice_units {
         options.slice_units = units.get().into();
     }
@@ -298,6 +303,8 @@ impl Host {
             fail_outside_journal: false,
             failed: None,
             full_until: 0,
+            store_cut_until: 0,
+            store_delays: Vec::new(),
             booted_at: 0,
             recovered_incarnation: 0,
             prepared: false,

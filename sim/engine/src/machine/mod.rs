@@ -4,4 +4,5 @@ pub(crate) mod clock;
 pub mod disk;
 pub(crate) mod host;
 pub(crate) mod offline;
+pub(crate) mod store;
 pub(crate) mod volume;

@@ -15,7 +15,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     query_failure \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
-    controllers_lost";
+    controllers_lost store_delay store_error store_hold store_damaged_response \
+    store_outage own_store lifecycle_deletion";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -120,6 +121,7 @@ impl Without {
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
         self.remove_scaling_faults(&mut scenario.variations);
+        self.remove_store_faults(&mut scenario.variations);
         self.remove_aimed_faults(&mut scenario.variations);
         self.remove_server_faults(&mut scenario.variations);
         let storms = plan
@@ -168,6 +170,21 @@ impl Without {
         ];
         let is_disabled = |names: &[&str]| names.iter().any(|name| self.0.contains(name));
         faults.into_iter().filter(|(names, _)| is_disabled(names)).for_each(|(_, interval)| *interval = 0);
+    }
+
+    fn remove_store_faults(&self, variations: &mut Variations) {
+        let Some(spec) = &mut variations.tiering else { return };
+        spec.final_outage &= !self.0.contains("store_outage");
+        let faults = [
+            ("store_delay", &mut spec.delays),
+            ("store_error", &mut spec.errors),
+            ("store_hold", &mut spec.holds),
+            ("store_damaged_response", &mut spec.damaged_responses),
+            ("store_outage", &mut spec.outages),
+            ("own_store", &mut spec.own_stores),
+            ("lifecycle_deletion", &mut spec.lifecycle_deletions),
+        ];
+        faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
     }
 
     fn remove_aimed_faults(&self, variations: &mut Variations) {

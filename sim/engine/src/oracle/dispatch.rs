@@ -1,8 +1,8 @@
 //! Calls the hooks of all registered oracles, and merges their findings.
 
 use tidelog_core::broker::Broker;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_properties::DetailedViolation;
+use tidelog_core::id::{ConnId, NodeId, Offset};
+use tidelog_properties::{DetailedViolation, Details};
 
 use super::Registered;
 use super::ablation::Without;
@@ -123,6 +123,21 @@ impl Oracles {
     /// Whether a broker's report of the cluster's state was wrong at the last progress check.
     pub(crate) fn has_wrong_reports(&self) -> bool {
         self.registered.isr.has_mistakes() && self.without.is_enabled("wrong-cluster-state")
+    }
+
+    /// Describes the work that tiered storage has not finished.
+    pub(crate) fn unsettled_tiering(&self, run: &Run<'_>) -> Option<Details> {
+        self.registered.tiering.unsettled(run)
+    }
+
+    /// Checks that the object store alone yields the committed records.
+    pub(crate) fn check_restores(&mut self, run: &Run<'_>) {
+        self.registered.tiering.check_restores(run, &mut self.findings);
+    }
+
+    /// Returns the offset below which a topic with one partition lists records that neither tier has.
+    pub(crate) fn unreadable_below(&self, run: &Run<'_>, topic: &str) -> Option<Offset> {
+        self.registered.tiering.unreadable_below(run, topic)
     }
 
     /// Returns the revocation and the quota that apply to a connection of an account.

@@ -1,5 +1,6 @@
 //! The trait that every oracle implements, and the arguments of its hooks.
 
+use bytes::Bytes;
 use tidelog_core::broker::{Audit, Broker, GroupStatus};
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::event::Event;
@@ -7,6 +8,7 @@ use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::{GroupMessage, SnapshotMessage};
 use tidelog_core::security::Identity;
+use tidelog_core::store::StoreCommand;
 use tidelog_core::time::{Now, Timestamp};
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
@@ -84,6 +86,12 @@ pub(crate) trait Oracle {
 
     /// A disk operation of any kind succeeded.
     fn on_disk_done(&mut self, cx: &mut Context<'_>, op: OpId) {}
+
+    /// A broker issued a request to the object store.
+    fn on_store_command(&mut self, cx: &mut Context<'_>, host: &Host, command: &StoreCommand) {}
+
+    /// An object changes. The broker that caused this may have crashed since.
+    fn on_store_change(&mut self, cx: &mut Context<'_>, change: StoreChange<'_>) {}
 
     /// A broker's disk became full, and stays full until `until`.
     fn on_disk_full(&mut self, cx: &mut Context<'_>, until: u64) {}
@@ -172,6 +180,17 @@ pub(crate) enum Access<'a> {
     Admitted,
     Request(RequestId, &'a Request),
     Response(RequestId, &'a Response),
+}
+
+/// The argument of [`Oracle::on_store_change`], with the name of the object.
+#[derive(Clone, Copy)]
+pub(crate) enum StoreChange<'a> {
+    Put(&'a str, &'a Bytes),
+    /// The object goes to a store that only this broker has.
+    PutElsewhere(&'a str, &'a Bytes),
+    Deleted(&'a str),
+    /// A lifecycle rule deletes the object.
+    Expired(&'a str),
 }
 
 /// An event of a broker.

@@ -42,13 +42,14 @@ mod readiness;
 mod responses;
 mod sequences;
 mod share_groups;
+mod tiering;
 mod timestamps;
 mod transaction_requests;
 mod volumes;
 
 pub(crate) use dispatch::Oracles;
 pub(crate) use findings::Findings;
-pub(crate) use hooks::{Access, Emitted, IdleAudit, Oracle, Received, Responded, Run};
+pub(crate) use hooks::{Access, Emitted, IdleAudit, Oracle, Received, Responded, Run, StoreChange};
 
 // Hooks are called in this order, and collected violations are listed in this order.
 dispatch::register! {
@@ -73,6 +74,7 @@ dispatch::register! {
     moves: moves::MovesOracle,
     followers: followers::FollowersOracle,
     assignments: assignments::AssignmentsOracle,
+    tiering: tiering::TieringOracle,
 }
 
 /// The rules for Connect workers.

@@ -31,6 +31,12 @@ fn applied(broker: &Broker) -> Index {
     broker.inspect().image().map_or(Index(0), |image| image.applied())
 }
 
+/// Whether a broker cannot reach the object store, or other reads have filled its cache.
+fn remote_reads_wait(now: u64, host: &Host) -> bool {
+    let (Some(store), Some(process)) = (host.options.store, &host.process) else { return false };
+    now < host.store_cut_until || process.broker.inspect().remote_cache_bytes() > store.cache_bytes
+}
+
 impl ShareGroupsOracle {
     fn tick(&mut self, cx: &Context<'_>) {
         self.checker.at(cx.stamp(), self.clock.now());
@@ -104,6 +110,10 @@ impl Oracle for ShareGroupsOracle {
     fn on_timer(&mut self, cx: &mut Context<'_>, host: &Host) {
         if self.is_active {
             self.observe(cx.now, host);
+            if remote_reads_wait(cx.now, host) {
+                self.tick(cx);
+                self.checker.postpone_progress();
+            }
         }
     }
 

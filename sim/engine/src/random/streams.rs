@@ -153,3 +153,5 @@ pub(crate) const CONSUMER_PROTOCOL: u64 = 848;
 /// Whether a run has a share group: `[SHARE_GROUP]`. Its clients: `[SHARE_GROUP, 1, client]`. The faults that are aimed
 /// at it: `[SHARE_GROUP, 2]`.
 pub(crate) const SHARE_GROUP: u64 = 932;
+/// Whether a run has tiered storage: `[TIERING]`. The object store: `[TIERING, 1]`. The clients: `[TIERING, 2, client]`.
+pub(crate) const TIERING: u64 = 405;

@@ -14,6 +14,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     acquisition_fault perturbation query_failure brokers_given_up controllers_lost \
+    store_delay store_error store_hold store_damaged_response store_outage own_store lifecycle_deletion \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -35,6 +36,10 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     controller_recovered former_disk_started records_set_aside metadata_forgotten reported_loss_checked \
     consumer_protocol_records share_records_acquired share_record_released share_record_rejected share_lock_renewed \
     share_record_redelivered share_last_delivery share_offsets_reset \
+    tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
+    local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
+    store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
+    unreadable_records_deleted \
     consumer_redirected consumer_group_described lasting_worker_fault";
 
 /// The counters of one run.

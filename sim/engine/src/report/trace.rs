@@ -8,8 +8,10 @@ use tidelog_core::event::{BatchOutcome, Event};
 use tidelog_core::halt::Halt;
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::peer::{Envelope, GroupMessage};
+use tidelog_core::store::StoreCommand;
 
 use crate::report::digest::Digest;
+use crate::report::objects::describe_result;
 
 /// One printed line of a trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +63,7 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
             disk_result(digest, result);
         }
         Input::Computed { job, .. } => hash(&[7, job.0]),
+        Input::StoreDone { op, result } => hash(&[14, op.0, result.is_ok().into()]),
         Input::Identified { conn, .. } => hash(&[12, conn.0]),
         Input::Discovered { node } => hash(&[13, u64::from(node.0)]),
         Input::Stop => hash(&[8]),
@@ -135,6 +138,19 @@ pub(crate) fn disk_command(digest: &mut Digest, command: &DiskCommand) {
     }
 }
 
+/// Hashes a request to the object store. The name of an object covers its content.
+pub(crate) fn store_command(digest: &mut Digest, command: &StoreCommand) {
+    let (kind, name) = match command {
+        StoreCommand::Put { name, .. } => (1, name),
+        StoreCommand::Get { name, range } => (4 + range.as_ref().map_or(0, |range| range.end), name),
+        StoreCommand::List { prefix, page } => (2, page.as_ref().unwrap_or(prefix)),
+        StoreCommand::Delete { name } => (3, name),
+        _ => return,
+    };
+    digest.word(kind);
+    digest.bytes(name.as_bytes());
+}
+
 /// Formats a disk command without its payload.
 pub(crate) fn show_disk(command: &DiskCommand) -> String {
     match command {
@@ -152,6 +168,7 @@ pub(crate) fn show_input(input: &Input) -> String {
         Input::DiskDone { op, result: Ok(DiskOutput::Read(bytes)) } => {
             format!("DiskDone {op:?}: read {} bytes", bytes.len())
         }
+        Input::StoreDone { op, result } => format!("StoreDone {op:?}: {}", describe_result(result)),
         Input::Request { conn, id, request } => match &request.body {
             RequestBody::Produce(produce) => {
                 let topics = produce.topic_data.iter();

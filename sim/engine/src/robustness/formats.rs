@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tidelog_core::broker::Inspection;
 use tidelog_core::controller::command::Command;
 use tidelog_core::controller::image::Image;
 use tidelog_core::disk::DiskOutput;
@@ -18,6 +19,9 @@ use tidelog_core::partition::producers::Producers;
 use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::raft::{Change, Conf};
 use tidelog_core::rng::Rng;
+use tidelog_core::store::StoreCommand;
+use tidelog_core::store::names::{Folder, ObjectHash};
+use tidelog_core::store::summary::Summary;
 
 use super::TestFailure;
 use crate::machine::disk::Disk;
@@ -47,6 +51,11 @@ const PARTS: u32 = 6;
 const PART: u32 = 3;
 /// The kind of the part that holds producer state.
 const PRODUCERS: u64 = 2;
+/// The tag of a state blob's list of remote segments, and that of the local start within it.
+const REMOTE: u32 = 11;
+const LOCAL_START: u32 = 3;
+/// The kind of the Raft entries that change such a list.
+const TIER_ENTRY: u64 = 12;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Format {
@@ -58,6 +67,8 @@ enum Format {
     State,
     Producers,
     Envelope,
+    TierEntry,
+    Summary,
 }
 
 /// Data that brokers wrote during the run, by format and length.
@@ -79,12 +90,29 @@ impl Samples {
         }
         envelope.commands.iter().for_each(|command| self.keep(Format::Command, command));
         let entries = envelope.messages.iter().flat_map(|message| &message.raft.entries);
-        entries.filter(|entry| entry.kind != 0).for_each(|entry| self.keep(Format::Change, &entry.data));
+        for entry in entries {
+            if entry.kind != 0 {
+                self.keep(Format::Change, &entry.data);
+            } else if entry.data.is_empty()
+                && Message::read(&entry.context).is_some_and(|it| it.number(1) == TIER_ENTRY)
+            {
+                self.keep(Format::TierEntry, &entry.context);
+            }
+        }
         for copy in &envelope.copies {
             if let SnapshotBody::Offer(offer) = &copy.body {
                 self.keep(Format::Conf, &offer.conf);
                 self.keep(Format::Manifest, &offer.manifest);
             }
+        }
+    }
+
+    /// Collects the summary that a broker uploads, if that is what the command does.
+    pub(crate) fn add_store_command(&mut self, command: &StoreCommand) {
+        if let StoreCommand::Put { name, bytes } = command
+            && name.ends_with(".summary")
+        {
+            self.keep(Format::Summary, bytes);
         }
     }
 
@@ -95,7 +123,7 @@ impl Samples {
             // A blob whose segments were removed while it was being written is valid only together with its checkpoint
             // record.
             let first = state.message(SEGMENTS).map_or(state.number(NEXT_OFFSET), |segment| segment.number(BASE));
-            if first <= state.number(LOG_START) {
+            if first <= state.number(LOG_START).max(local_start(&state)) {
                 self.keep(Format::State, &blob);
             }
             let part = state.message(OWNER).and_then(|owner| owner.message(PARTS));
@@ -158,6 +186,11 @@ impl Format {
             Self::Manifest => Manifest::decode(bytes).ok().map(|read| is_valid_manifest(&read)),
             Self::State => restore(message).inspect(Log::check).map(|log| log.first_readable() >= Offset(0)),
             Self::Producers => Producers::decode(bytes.clone()).ok().map(|read| read.encode().len() >= bytes.len()),
+            Self::TierEntry => Inspection::reencode_entry_head(&bytes)
+                .map(|again| Inspection::reencode_entry_head(&again) == Some(again)),
+            Self::Summary => {
+                Summary::decode(bytes.clone(), ObjectHash::of(&bytes)).ok().map(|read| is_valid_summary(&read))
+            }
             Self::Envelope => decode_header(&bytes).map(|read| match &read.formation {
                 Some(formation::Message::Formed { charter, .. }) => is_valid_bootstrap_record(charter),
                 _ => true,
@@ -205,6 +238,13 @@ fn is_valid_change(change: &Change) -> bool {
     named && Change::decode(change.encode()).as_ref() == Ok(change)
 }
 
+fn is_valid_summary(summary: &Summary) -> bool {
+    let folder = Folder { offset: summary.offsets.end, recoveries: 0 };
+    let mut sizes = summary.chunks(folder).map(|(_, bytes)| bytes).peekable();
+    let has_bytes = sizes.peek().is_some() && sizes.all(|bytes| bytes > 0);
+    has_bytes && Offset(0) <= summary.offsets.start && !summary.offsets.is_empty() && summary.partitions > 0
+}
+
 fn is_valid_manifest(manifest: &Manifest) -> bool {
     let within = |offset| (Offset(0)..=manifest.next_offset).contains(&offset);
     manifest.state.kind() == FileKind::State && within(manifest.log_start) && within(manifest.removed_below)
@@ -220,6 +260,11 @@ fn is_valid_bootstrap_record(charter: &BootstrapRecord) -> bool {
     ascend && distinct && disks.contains(&charter.founder) && charter.cluster != ClusterId::ZERO
 }
 
+/// Returns the offset below which the log of a state blob has only remote segments.
+fn local_start(state: &Message) -> u64 {
+    state.message(REMOTE).map_or(0, |remote| remote.number(LOCAL_START))
+}
+
 /// Restores a log from a state blob, using a manifest with the correct length and checksum.
 fn restore(state: &Message) -> Option<Log> {
     let blob = state.write();
@@ -229,7 +274,7 @@ fn restore(state: &Message) -> Option<Log> {
         state_crc: crc32c::crc32c(&blob),
         log_start: Offset(state.number(LOG_START) as i64),
         next_offset: Offset(state.number(NEXT_OFFSET) as i64),
-        removed_below: Offset(0),
+        removed_below: Offset(local_start(state) as i64),
     };
     let settings = log::Settings {
         segment_bytes: 1,

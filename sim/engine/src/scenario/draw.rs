@@ -90,6 +90,7 @@ impl Scenario {
 
     /// Draws the optional workloads, and the timeouts and liveness checks that depend on them.
     fn draw_workloads(&mut self, shape: &Shape) {
+        self.draw_tiering(shape);
         self.draw_raw(shape);
         self.draw_rare_requests(shape);
         self.draw_groups(shape);

@@ -2,6 +2,8 @@
 //!
 //! Of twenty consecutive seeds, eight focus on one feature, four on any pair, and seven on related features. Each kind
 //! follows a cycle of its own. The multiple of twenty is a long run, which costs as much as about ten focused ones.
+//!
+//! Tiered storage works on the topics of the other features. It therefore has no turns of its own, and joins theirs.
 
 use super::features::{Feature, FeatureSet};
 
@@ -26,6 +28,17 @@ const RELATED: &[&[Feature]] = {
 
 /// Returns the focus of a seed, which is empty for a long run.
 pub(super) fn of_seed(seed: u64) -> FeatureSet {
+    let features = turn_of_seed(seed);
+    // Every pair keeps its turn without tiered storage.
+    let is_tiered = seed % 7 == 3 && seed % 5 != 2 && !features.is_empty();
+    if is_tiered { features.with(Feature::Tiered) } else { features }
+}
+
+fn with_turns() -> impl Iterator<Item = Feature> {
+    Feature::all().filter(|feature| feature.entry().weight > 0)
+}
+
+fn turn_of_seed(seed: u64) -> FeatureSet {
     let round = seed / 5;
     let turn_of = |cycle: &[FeatureSet], turn: u64| cycle[(turn % cycle.len() as u64) as usize];
     match seed % 5 {
@@ -42,9 +55,9 @@ pub(super) fn of_seed(seed: u64) -> FeatureSet {
 /// Lists each feature as often as its weight, at even distances.
 fn singles() -> Vec<FeatureSet> {
     const CYCLE: u64 = 1_000;
-    let count = Feature::all().count() as u64;
+    let count = with_turns().count() as u64;
     let mut turns = Vec::new();
-    for (index, feature) in (0..).zip(Feature::all()) {
+    for (index, feature) in (0..).zip(with_turns()) {
         let weight = feature.entry().weight;
         turns.extend((0..weight).map(|nth| ((nth * count + index) * CYCLE / weight, feature)));
     }
@@ -55,7 +68,7 @@ fn singles() -> Vec<FeatureSet> {
 /// Lists every possible pair once. Each round pairs every feature with the one at a fixed distance in the registry, so
 /// all features occur equally often in any part of the list.
 fn pairs() -> Vec<FeatureSet> {
-    let all: Vec<Feature> = Feature::all().collect();
+    let all: Vec<Feature> = with_turns().collect();
     let mut pairs = Vec::new();
     for distance in 1..=all.len() / 2 {
         let firsts = if 2 * distance == all.len() { distance } else { all.len() };

@@ -136,10 +136,10 @@ impl Scenario {
 
     /// Has the controller lose its majority if it has separate voters, and otherwise a partition.
     fn draw_lost_majorities(&mut self, spec: &mut ScalingSpec) {
-        use Feature::{Corruption, Membership, Moves};
+        use Feature::{Corruption, Membership, Moves, Tiered};
         // The checks of most workloads cannot follow a loss of metadata, and some read every topic.
         let has_only = |allowed: &[Feature]| self.focus().iter().all(|it| allowed.contains(it));
-        if spec.controllers == FOUNDING_CONTROLLERS && has_only(&[Moves, Membership, Corruption]) {
+        if spec.controllers == FOUNDING_CONTROLLERS && has_only(&[Moves, Membership, Corruption, Tiered]) {
             spec.lost_controllers = self.chaos / 4;
             spec.moves = SECOND / 3;
             self.topics.iter_mut().for_each(|topic| topic.deletions = 0);

@@ -14,6 +14,7 @@ pub struct Shape {
     /// If this is empty, the seed chooses the features.
     pub(super) features: FeatureSet,
     length: Length,
+    is_tiered: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -51,7 +52,8 @@ impl Shape {
                 return Err(format!("{name} needs at least {least} brokers"));
             }
         }
-        Ok(Self { brokers, features, length: if features.is_empty() { Length::BySeed } else { Length::Long } })
+        let length = if features.is_empty() { Length::BySeed } else { Length::Long };
+        Ok(Self { brokers, features, length, is_tiered: false })
     }
 
     /// Creates a shape whose runs all focus on these [features](Feature). If there are none, all its runs are long, and
@@ -65,6 +67,12 @@ impl Shape {
         Ok(Self { length, ..Self::new(brokers, features)? })
     }
 
+    /// Adds [`Feature::Tiered`] to every run of this shape.
+    #[must_use]
+    pub fn tiered(self) -> Self {
+        Self { is_tiered: true, ..self }
+    }
+
     /// Expands a seed into a scenario of this shape. For the default shape, that is [`Scenario::draw`].
     pub fn draw(&self, seed: u64) -> Scenario {
         if self.length != Length::BySeed {
@@ -74,7 +82,7 @@ impl Shape {
         if features.is_empty() || self.brokers.is_some_and(|brokers| brokers < features.brokers_min()) {
             return Scenario::draw_shaped(seed, self);
         }
-        Scenario::draw_shaped(seed, &Self { brokers: self.brokers, features, length: Length::Focused })
+        Scenario::draw_shaped(seed, &Self { features, length: Length::Focused, ..*self })
     }
 
     /// Returns the name and description of each workload.
@@ -86,10 +94,14 @@ impl Shape {
     pub(super) fn has(&self, feature: Feature, drawn: bool) -> bool {
         let is_open = self.features.is_empty() || feature.entry().is_background;
         let fits = self.features.iter().all(|named| named.conflict(feature).is_none());
-        self.features.contains(feature) || drawn && is_open && fits
+        self.features.contains(feature) || (self.is_tiered && feature == Feature::Tiered) || drawn && is_open && fits
     }
 
     pub(super) fn focus(&self) -> FeatureSet {
-        if self.length == Length::Focused { self.features } else { FeatureSet::default() }
+        match self.length {
+            Length::Focused if self.is_tiered => self.features.with(Feature::Tiered),
+            Length::Focused => self.features,
+            Length::BySeed | Length::Long => FeatureSet::default(),
+        }
     }
 }

@@ -27,8 +27,14 @@ impl Scenario {
             Some(_) => (if rng.per_mille(400) { FeatureLevel::SECURITY } else { older }, FeatureLevel::BULK_FILES),
             None => (older, newer),
         };
-        match self.variations.scaling {
+        let (older, newer) = match self.variations.scaling {
             Some(_) => (if rng.per_mille(600) { FeatureLevel::BULK_FILES } else { older }, FeatureLevel::SCALING),
+            None => (older, newer),
+        };
+        match self.variations.tiering {
+            Some(_) => {
+                (if rng.per_mille(600) { FeatureLevel::MEMBER_GOSSIP } else { older }, FeatureLevel::TIERED_STORAGE)
+            }
             None => (older, newer),
         }
     }

@@ -103,6 +103,9 @@ pub struct Variations {
     /// The moves of replicas and the changes of the members, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scaling: Option<super::ScalingSpec>,
+    /// The object store and its use, if the brokers have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tiering: Option<super::TieringSpec>,
     /// Whether a rolling upgrade reaches a feature level with consumer groups and retention in any case.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) full_upgrade: bool,

@@ -22,6 +22,8 @@ pub(crate) struct SharedScaling {
     pub(crate) given_up_at: Option<u64>,
     /// The contents of the files in which brokers have set records aside.
     pub(crate) set_aside: std::collections::BTreeSet<bytes::Bytes>,
+    /// The offset below which the recovered partition lists objects that its replaced leader has deleted.
+    pub(crate) unreadable_below: Option<tidelog_core::id::Offset>,
     /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.
     pub(crate) orders: VecDeque<(Option<usize>, Operation)>,
     /// In the lab: why the cluster refused the call of a fault.

@@ -47,13 +47,14 @@ mod sql;
 mod stalled_rebalance;
 mod static_member_fencing;
 mod subscriptions;
+mod tiering;
 mod topic_admin;
 mod topic_creator;
 mod topic_lifecycle;
 pub(crate) mod topic_names;
 mod topic_round_trip;
 pub(crate) mod transactions;
-mod write_probe;
+pub(crate) mod write_probe;
 
 use tidelog_core::client::Config;
 use tidelog_core::mutants::Mutants;
@@ -146,6 +147,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(scaling::programs(scenario));
     programs.extend(share_group::programs(scenario));
     programs.extend(sql::programs(scenario, mutants).into_iter().chain(misbehaving_consumers::program(scenario)));
+    programs.extend(tiering::programs(scenario));
     programs
 }
 

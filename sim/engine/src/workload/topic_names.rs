@@ -17,6 +17,8 @@ pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
 pub(crate) const SQL_PREFIXES: [&str; 2] = ["sql_", "_tidelog-sql-sim"];
 /// The topic whose forced recoveries lose records.
 pub(crate) const RECOVERED_TOPIC: &str = "recovered";
+/// The prefix of the topics on which tiered storage is also disabled.
+pub(crate) const ARCHIVE_PREFIX: &str = "archive-";
 
 pub(crate) fn is_compacted(topic: &str) -> bool {
     [TableSpec::TOPIC, ACCOUNTS].contains(&topic)

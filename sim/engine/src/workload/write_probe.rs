@@ -15,6 +15,8 @@ use crate::workload::program::{Calls, Program, WorkloadContext};
 /// The delay before a retry, in microseconds.
 const RETRY_BACKOFF: u64 = 300_000;
 
+pub(crate) const LABEL: &str = "write probe";
+
 #[derive(Debug)]
 pub(super) struct WriteProbe {
     config: Config,
@@ -41,7 +43,7 @@ impl WriteProbe {
 
 impl Program for WriteProbe {
     fn label(&self) -> String {
-        "write probe".to_owned()
+        LABEL.to_owned()
     }
 
     fn config(&self) -> Config {

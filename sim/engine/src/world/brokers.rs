@@ -132,6 +132,7 @@ impl World {
             | Input::Identified { .. }
             | Input::Discovered { .. }
             | Input::Computed { .. }
+            | Input::StoreDone { .. }
             | Input::Stop => {}
         }
         true
@@ -269,6 +270,7 @@ impl World {
         self.triggered.maybe_crash_after(rt, machines, broker_index, 10);
         network.delayed.redeliver(rt, Kind::Ack(group), Some(broker_index));
         network.delayed.redeliver(rt, Kind::LeaderTransfer(group), None);
+        self.store.iter_mut().for_each(|store| store.on_elected(rt));
         self.triggered.maybe_stall_after_election(rt, machines);
         let text = format!("broker {node} is elected leader of {} in term {}", invariants::group_name(group), term.0);
         rt.add_to_timeline(Some(broker_index), text);
@@ -350,6 +352,11 @@ impl World {
                 Effect::Send { to, envelope } => self.send_envelope(broker_index, at, to, envelope),
                 Effect::Disk { op, command } => self.issue_disk_command(broker_index, incarnation, at, op, command),
                 Effect::Compute { job, job_input } => self.compute(broker_index, incarnation, at, job, job_input),
+                Effect::Store { op, command } => {
+                    self.samples.add_store_command(&command);
+                    let store = self.store.as_mut().expect("only a broker with a store sends requests to it");
+                    store.issue(&mut self.cluster, broker_index, at, op, command);
+                }
                 Effect::WakeAt(moment) => {
                     let now = rt.now;
                     let Some(process) = machines[broker_index].alive(incarnation) else {

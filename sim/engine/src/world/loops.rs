@@ -42,6 +42,7 @@ impl From<&Input> for Cause {
             Input::Lost { .. }
             | Input::Wake
             | Input::Computed { .. }
+            | Input::StoreDone { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }

@@ -15,6 +15,7 @@ use crate::machine::disk::Disk;
 use crate::recording::describe;
 use crate::recording::event::{Description, EventId, Kind, Process, Tag, Weight};
 use crate::recording::state::{ReplicaState, Role, StateChange};
+use crate::report::objects::describe_result;
 
 #[derive(Debug, Default)]
 pub(super) struct Steps {
@@ -139,6 +140,10 @@ impl Scope<'_> {
             Input::Discovered { node } => (format!("finds broker {node} at an address to join"), Weight::Normal),
             Input::Lost { node } => (format!("loses its connection to broker {node}"), Weight::Normal),
             Input::Computed { .. } => ("receives the result of a background job".to_owned(), Weight::Normal),
+            Input::StoreDone { result, .. } => {
+                let weight = if result.is_ok() { Weight::Routine } else { Weight::Normal };
+                (format!("receives {} from the object store", describe_result(result)), weight)
+            }
             Input::Identified { identity, .. } => {
                 (format!("accepts a login of {}", identity.principal), Weight::Routine)
             }

@@ -63,6 +63,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     check_proxy(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_sql(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_scaling(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
+    check_tiering(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
@@ -197,6 +198,28 @@ fn check_scaling(scenario: &Scenario) -> Result<(), String> {
     within("bursts (per thousand)", spec.bursts, PER_MILLE)?;
     within("joins_within (microseconds)", spec.joins_within, 0..=DURATION_MAX)?;
     within("voter_timeout (microseconds)", spec.voter_timeout, 0..=DURATION_MAX)
+}
+
+fn check_tiering(scenario: &Scenario) -> Result<(), String> {
+    let Some(spec) = scenario.variations.tiering else { return Ok(()) };
+    let all = [
+        ("block_bytes", spec.block_bytes.into(), 64..=KIB * KIB),
+        ("chunk_blocks", spec.chunk_blocks.into(), 1..=KIB),
+        ("cache_bytes", spec.cache_bytes, 1..=KIB * KIB * KIB),
+        ("review_every (microseconds)", spec.review_every, 1_000..=DURATION_MAX),
+        ("sweep_every (microseconds)", spec.sweep_every, 1_000..=DURATION_MAX),
+        ("purge_delay (microseconds)", spec.purge_delay, 1_000..=DURATION_MAX),
+        ("copy_rate (bytes per second)", spec.copy_rate, 0..=KIB * KIB * KIB),
+        ("fetch_rate (bytes per second)", spec.fetch_rate, 0..=KIB * KIB * KIB),
+        ("latency_max (microseconds)", spec.latency_max, spec.latency_min..=DURATION_MAX),
+        ("page_len", spec.page_len, 1..=KIB * KIB),
+        ("delays (per thousand)", spec.delays, PER_MILLE),
+        ("errors (per thousand)", spec.errors, PER_MILLE),
+        ("holds (per thousand)", spec.holds, PER_MILLE),
+        ("damaged_responses (per thousand)", spec.damaged_responses, PER_MILLE),
+        ("lifecycle_deletions (per thousand)", spec.lifecycle_deletions, PER_MILLE),
+    ];
+    all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }
 
 fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {

@@ -42,6 +42,14 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.registry = None,
     |it| it.variations.sql = None,
     |it| it.variations.scaling = None,
+    |it| it.variations.tiering = None,
+    |it| tiering(it, |spec| (spec.delays, spec.holds) = (0, 0)),
+    |it| tiering(it, |spec| (spec.errors, spec.damaged_responses) = (0, 0)),
+    |it| tiering(it, |spec| (spec.outages, spec.final_outage) = (0, false)),
+    |it| tiering(it, |spec| spec.own_stores = 0),
+    |it| tiering(it, |spec| spec.lifecycle_deletions = 0),
+    |it| tiering(it, |spec| spec.changes = 0),
+    |it| tiering(it, |spec| (spec.copy_rate, spec.fetch_rate) = (0, 0)),
     |it| scaling(it, |spec| spec.moves = 0),
     |it| scaling(it, |spec| (spec.members, spec.voter_timeout) = (0, 0)),
     |it| scaling(it, |spec| spec.throttle = 0),
@@ -73,11 +81,12 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         let Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
             Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, ..Variations::default() };
-        let perturbations = it.variations.perturbations;
+        let Variations { perturbations, tiering, .. } = it.variations;
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         it.variations.perturbations = perturbations;
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
         it.variations.scaling = scaling;
+        it.variations.tiering = tiering;
         (it.variations.consumer_protocol, it.variations.share_group) = (consumer_protocol, share_group);
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
@@ -173,6 +182,10 @@ fn share_group(scenario: &mut Scenario, change: fn(&mut ShareGroupSpec)) {
 
 fn scaling(scenario: &mut Scenario, change: fn(&mut crate::scenario::ScalingSpec)) {
     scenario.variations.scaling.iter_mut().for_each(change);
+}
+
+fn tiering(scenario: &mut Scenario, change: fn(&mut crate::scenario::TieringSpec)) {
+    scenario.variations.tiering.iter_mut().for_each(change);
 }
 
 fn cluster(scenario: &mut Scenario, change: fn(&mut ConnectClusterSpec)) {

@@ -7,6 +7,17 @@ use tidelog_core::rng::Rng;
 use super::Feature;
 use crate::scenario::{PACE, SECOND, Scenario};
 
+pub(super) fn tiered(scenario: &mut Scenario, rng: &mut Rng) {
+    scenario.producers.iter_mut().for_each(|producer| producer.padding = producer.padding.max(200));
+    scenario.consumers.iter_mut().for_each(|consumer| consumer.seeks *= 3);
+    // Retention then deletes objects while they are read.
+    for topic in scenario.topics.iter_mut().filter(|topic| topic.deletions == 0 && !scenario.older) {
+        if rng.per_mille(300) {
+            topic.kept_bytes = rng.between(4, 24) * 1024;
+        }
+    }
+}
+
 pub(super) fn share_groups(scenario: &mut Scenario, rng: &mut Rng) {
     // Retention then overtakes records that are locked or released.
     for topic in scenario.topics.iter_mut().filter(|topic| topic.deletions == 0) {

@@ -22,7 +22,7 @@ pub(super) struct Entry {
     excludes: &'static [(Feature, &'static str)],
     /// The situations that show that the feature did work in a run, each with the count that it must reach.
     work: &'static [(&'static str, u64)],
-    /// How often the feature is the only focus in one rotation.
+    /// How often the feature is the only focus in one rotation. With 0, it joins the turns of the others instead.
     pub(super) weight: u64,
     pub(super) profile: Profile,
 }
@@ -326,6 +326,19 @@ register! {
         },
         ..ENTRY
     };
+    Tiered, "tiered", "An object store with faults, and tiered storage on the topics of the other features.", Entry {
+        work: &[("local_segment_dropped", 1), ("remote_records_fetched", 1)],
+        weight: 0,
+        profile: Profile {
+            seconds: 14,
+            records_per_second: 20,
+            faults: Rates { full: 4, clock: 3, leap: 3, targeted_crash: 3, ..CRASHES },
+            robustness_tests: 300,
+            intensify: intensify::tiered,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
 }
 
 impl Feature {
@@ -377,6 +390,10 @@ impl FeatureSet {
 
     pub(crate) fn contains(self, feature: Feature) -> bool {
         self.0 & (1 << feature as u32) != 0
+    }
+
+    pub(super) fn with(self, feature: Feature) -> Self {
+        self.iter().chain([feature]).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

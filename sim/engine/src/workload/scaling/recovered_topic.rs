@@ -24,7 +24,11 @@ pub(super) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
     config.idempotent = false;
     config.request_timeout = Duration::from_secs(1);
     config.delivery_timeout = Duration::from_millis(1_500);
-    let creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), Vec::new(), config.clone());
+    // With a store, the replaced replicas then sweep offsets that the survivor reuses.
+    let expires = scenario.variations.tiering.is_some();
+    let retention = [("retention.bytes", "1000".to_owned()), ("segment.ms", "300".to_owned())];
+    let configs = if expires { retention.to_vec() } else { Vec::new() };
+    let creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), configs, config.clone());
     let writer = Writer {
         config,
         pending: PendingCalls::default(),
@@ -32,6 +36,7 @@ pub(super) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
         reported: Vec::new(),
         reader: LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
         is_checked: false,
+        expires,
     };
     [Box::new(creator), Box::new(writer)]
 }
@@ -45,6 +50,7 @@ enum Call {
         given_up_at: u64,
     },
     Read,
+    DeleteRecords,
 }
 
 #[derive(Debug)]
@@ -57,6 +63,8 @@ struct Writer {
     reported: Vec<(i64, u64)>,
     reader: LogReader,
     is_checked: bool,
+    /// Whether the topic has a retention.
+    expires: bool,
 }
 
 impl Writer {
@@ -67,7 +75,7 @@ impl Writer {
     }
 
     fn check(&self, log: &Log, cx: &mut WorkloadContext<'_>) {
-        for &(offset, sent_at) in &self.acknowledged {
+        for &(offset, sent_at) in self.acknowledged.iter().filter(|(offset, _)| !self.expires || *offset >= log.start) {
             let stored = log.records.binary_search_by_key(&offset, |record| record.offset.0).map(|at| &log.records[at]);
             if stored.is_ok_and(|record| record.value.as_deref() == Some(sent_at.to_string().as_bytes())) {
                 continue;
@@ -124,6 +132,12 @@ impl Program for Writer {
             self.pending.begin(Call::Write(cx.now), operation, cx);
         } else if !has_topic || cx.shared.scaling.unsettled.is_some() {
             cx.wake = Some(cx.now + PAUSE);
+        } else if let Some(before) = cx.shared.scaling.unreadable_below.take() {
+            // The manual's remedy for remote segments that have lost their objects.
+            cx.shared.count_work("unreadable_records_deleted", 1);
+            let operation =
+                Operation::DeleteRecords { topic: RECOVERED_TOPIC.to_owned(), partition: 0, before: Some(before) };
+            self.pending.begin(Call::DeleteRecords, operation, cx);
         } else if let Some(operation) = self.reader.next() {
             self.pending.begin(Call::Read, operation, cx);
         } else {
@@ -151,7 +165,7 @@ impl Program for Writer {
             }
             (Call::Read, Ok(outcome)) => self.reader.completed(outcome),
             (Call::Read, Err(_)) => self.reader = LogReader::new(vec![RECOVERED_TOPIC.to_owned()]),
-            (Call::Write(_) | Call::Recover { .. }, _) => {}
+            (Call::Write(_) | Call::Recover { .. } | Call::DeleteRecords, _) => {}
         }
     }
 

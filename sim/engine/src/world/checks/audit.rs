@@ -55,7 +55,15 @@ pub(crate) fn audit(rt: &Runtime, machines: &Machines, clients: &Clients, oracle
             .chain([&ACCOUNTS, &"__consumer_offsets"])
             .filter_map(|it| process.broker.inspect().topic(it));
         let compacted: Vec<RaftGroupId> = compacted.flat_map(|(_, groups)| groups).collect();
-        let may_be_small = |group: &GroupAudit| timed || compacted.contains(&group.group);
+        // The leader of a tiered partition rolls a segment that has passed the local retention.
+        let is_tiered = |group| {
+            process
+                .broker
+                .inspect()
+                .partition(group)
+                .is_some_and(|(topic, ..)| process.broker.inspect().generation(topic).is_some())
+        };
+        let may_be_small = |group: &GroupAudit| timed || compacted.contains(&group.group) || is_tiered(group.group);
         if let Some(group) = audit.groups.iter().find(|it| !may_be_small(it) && has_small_segments(it, limit)) {
             let message = format!(
                 "Broker {node} stores Raft group {} in many segments that are far below the segment size.",

@@ -59,6 +59,7 @@ fn input_kind(input: &Input) -> u64 {
         Input::Lost { .. } | Input::Discovered { .. } => 2,
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,
+        Input::StoreDone { result, .. } => 64 + u64::from(result.is_err()),
         Input::Stop => 6,
         Input::Peer { envelope, .. } => 8 + envelope_kind(envelope),
     }

@@ -26,6 +26,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Calls a hook about the whole run on every oracle.
     pub(super) fn notify_run(&mut self, hook: impl Fn(&mut dyn Oracle, &Run<'_>, &mut Findings)) {
+        let (run, oracles) = self.as_run();
+        oracles.notify_run(&run, hook);
+    }
+
+    /// Returns the oracles, and what they see of the whole run.
+    pub(super) fn as_run(&mut self) -> (Run<'_>, &mut Oracles) {
         let Self { rt, machines, clients, oracles, .. } = self;
         let history = clients.record.history();
         let run = Run {
@@ -36,6 +42,6 @@ impl Cluster {
             disturbances: &rt.disturbances,
             shared: &clients.shared,
         };
-        oracles.notify_run(&run, hook);
+        (run, oracles)
     }
 }

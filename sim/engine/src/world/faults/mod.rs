@@ -8,6 +8,7 @@ pub(super) mod nemesis;
 pub(super) mod perturbations;
 pub(super) mod repair_restarts;
 pub(super) mod scaling;
+pub(super) mod store;
 pub(super) mod transactions;
 pub(super) mod triggered;
 pub(super) mod voter_lists;

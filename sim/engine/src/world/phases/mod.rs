@@ -2,6 +2,7 @@
 
 mod connect_cluster;
 pub(super) mod liveness;
+mod tiering;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use crate::scenario::SECOND;
 use crate::workload;
 use connect_cluster::poll_connect_cluster;
 use liveness::Liveness;
+use tiering::{TieringCheck, report_unreadable_records};
 use transactions::TransactionCheck;
 
 /// Interval between progress checks, in microseconds.
@@ -39,6 +41,7 @@ const CLOSING_TIME: u64 = 4 * SECOND;
 pub(crate) struct Phases {
     pub(super) liveness: Liveness,
     transaction_check: TransactionCheck,
+    tiering_check: TieringCheck,
     /// The number of records polled when reads last made progress, and the time of that.
     read_progress: (u64, u64),
     /// The accounts of the clients that were unfinished at a deadline.
@@ -53,6 +56,7 @@ impl Phases {
                 if cluster.rt.now >= quiet_from {
                     cluster.clients.all.iter_mut().for_each(|client| client.program.drain());
                 }
+                report_unreadable_records(cluster);
                 cluster.machines.stuck_brokers().or_else(|| cluster.clients.stuck_clients(&cluster.rt, quiet_from))
             }
             Phase::Liveness => None,
@@ -121,6 +125,9 @@ impl Phases {
     /// Advances the checks that precede those of [`Scenario::ending`](crate::Scenario::ending). Returns whether they are
     /// over. The Connect workers keep running during the fault that stays.
     fn poll_workload_checks(&mut self, cluster: &mut Cluster, disk_faults: &mut DiskFaults) -> bool {
+        if !self.tiering_check.poll(cluster, &mut self.liveness) {
+            return false;
+        }
         let is_fault_over = self.liveness.poll_lasting_fault(cluster, disk_faults);
         poll_connect_cluster(cluster, &mut self.liveness)
             && is_fault_over

@@ -1,0 +1,23 @@
+//! The clients of a run with tiered storage. The oracle in `oracle/tiering` checks what they read.
+
+mod operator;
+mod reader;
+
+use tidelog_core::rng::Rng;
+
+use crate::random::streams;
+use crate::scenario::Scenario;
+use crate::workload::program::{Program, client_config};
+
+pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
+    let Some(spec) = scenario.variations.tiering else { return Vec::new() };
+    let client = |name: &str, nth: u64| {
+        let mut rng = Rng::stream(scenario.seed, &[streams::TIERING, 2, nth]);
+        (client_config(scenario, name, &mut rng), rng)
+    };
+    vec![
+        Box::new(operator::TieringOperator::new(scenario, spec, client("tiering-operator", 0))),
+        Box::new(reader::HistoryReader::new(client("history-reader", 1))),
+        Box::new(reader::HistoryReader::new(client("history-reader", 2))),
+    ]
+}

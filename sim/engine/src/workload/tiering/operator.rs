@@ -1,0 +1,281 @@
+//! Enables tiered storage on every topic that it finds, stops and resumes uploads, and makes mistakes.
+//!
+//! Disabling deletes records, which the checkers of the other workloads would take for a loss. The operator therefore
+//! writes to topics of its own, which it also disables, deletes and compacts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
+use tidelog_core::id::{Offset, TopicId};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::rng::Rng;
+use tidelog_core::time::Duration;
+
+use crate::scenario::{SECOND, Scenario, TieringSpec};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::topic_names::ARCHIVE_PREFIX;
+
+const ENABLE: &str = "remote.storage.enable";
+const COPY_DISABLE: &str = "remote.log.copy.disable";
+const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
+/// The mean pause between two turns, each of which writes a record, in microseconds.
+const PAUSE: u64 = SECOND / 12;
+/// The share of turns, per thousand, in which the operator looks for new topics.
+const DESCRIPTIONS: u64 = 200;
+const WRITES_PENDING_MAX: usize = 10;
+
+#[derive(Debug)]
+enum Call {
+    Describe,
+    Enable(TopicId),
+    /// Sets `remote.log.copy.disable` to false.
+    Resume(String),
+    Change,
+    Write,
+}
+
+#[derive(Debug)]
+pub(super) struct TieringOperator {
+    spec: TieringSpec,
+    config: Config,
+    rng: Rng,
+    replicas: i16,
+    /// The operator's own topic, unless it makes no changes.
+    own: Option<String>,
+    /// Whether it may disable and delete that topic. A recovery of the controller could undo that too late.
+    may_purge: bool,
+    /// Whether the brokers refuse all topics until the feature level is raised.
+    is_upgrading: bool,
+    /// The time before which the own topic stays compacted.
+    compacts_until: u64,
+    /// The topics of the last description that are not internal.
+    topics: BTreeMap<String, TopicId>,
+    /// The topics that were enabled, or that the brokers refuse to enable.
+    handled: BTreeSet<TopicId>,
+    /// The topics whose uploads may be stopped.
+    stopped: BTreeSet<String>,
+    last_written: i64,
+    pending: PendingCalls<Call>,
+    pending_writes: usize,
+    is_busy: bool,
+    is_draining: bool,
+}
+
+fn alter(name: &str, configs: &[(&str, Option<&str>)]) -> Operation {
+    let configs = configs.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned))).collect();
+    Operation::AlterTopic { name: name.to_owned(), configs }
+}
+
+impl TieringOperator {
+    pub(super) fn new(scenario: &Scenario, spec: TieringSpec, (mut config, rng): (Config, Rng)) -> Self {
+        config.request_timeout = Duration::from_secs(1);
+        config.delivery_timeout = Duration::from_secs(2);
+        config.idempotent = false;
+        Self {
+            spec,
+            config,
+            rng,
+            replicas: scenario.brokers.min(3) as i16,
+            own: (spec.changes > 0).then(|| format!("{ARCHIVE_PREFIX}0")),
+            may_purge: scenario.variations.scaling.is_none_or(|spec| spec.controllers == 0),
+            is_upgrading: scenario.older,
+            compacts_until: 0,
+            topics: BTreeMap::new(),
+            handled: BTreeSet::new(),
+            stopped: BTreeSet::new(),
+            last_written: 0,
+            pending: PendingCalls::default(),
+            pending_writes: 0,
+            is_busy: false,
+            is_draining: false,
+        }
+    }
+
+    fn tiering_configs(&self) -> Vec<(String, String)> {
+        let limits = [
+            ("local.retention.ms", self.spec.local_retention_ms),
+            ("local.retention.bytes", self.spec.local_retention_bytes),
+        ];
+        let limits = limits.into_iter().filter_map(|(key, limit)| Some((key.to_owned(), limit?.to_string())));
+        limits.chain([(ENABLE.to_owned(), "true".to_owned())]).collect()
+    }
+
+    /// Creates the own topic: tiered, compacted for a while, or neither.
+    fn create(&mut self, name: String, now: u64) -> Operation {
+        let mut configs =
+            vec![("retention.ms", "-1".to_owned()), ("message.timestamp.after.max.ms", i64::MAX.to_string())];
+        let kind = self.rng.below(3);
+        if kind == 0 {
+            self.compacts_until = now + self.rng.between(2 * SECOND, 5 * SECOND);
+            let compaction =
+                [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.1"), ("segment.ms", "500")];
+            configs.extend(compaction.map(|(key, value)| (key, value.to_owned())));
+        }
+        let mut configs: Vec<_> = configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        if kind == 1 {
+            configs.extend(self.tiering_configs());
+        }
+        Operation::CreateTopic { name, partitions: 1, replication_factor: self.replicas, configs }
+    }
+
+    fn enable(&self, name: &str) -> Operation {
+        let mut configs: Vec<_> = self.tiering_configs().into_iter().map(|(key, value)| (key, Some(value))).collect();
+        if self.own.as_deref() == Some(name) {
+            configs.push(("cleanup.policy".to_owned(), Some("delete".to_owned())));
+        }
+        Operation::AlterTopic { name: name.to_owned(), configs }
+    }
+
+    /// Draws a change. The oracle reports a mistake that takes effect on a tiered topic.
+    fn change(&mut self) -> Option<(Call, Operation)> {
+        let own = self.own.clone()?;
+        let any = self.rng.pick(&self.topics.keys().cloned().collect::<Vec<_>>())?.clone();
+        let operation = match self.rng.below(12) {
+            0..=2 if !self.stopped.is_empty() => return self.resume(),
+            0 | 1 => {
+                self.stopped.insert(any.clone());
+                // As in Kafka, the local retention must not differ from the total one then.
+                let local = [("local.retention.ms", None), ("local.retention.bytes", None)];
+                alter(&any, &[(COPY_DISABLE, Some("true")), local[0], local[1]])
+            }
+            2 => {
+                // The mistake is harmless, and undone, if the topic is not tiered yet.
+                self.handled.remove(&self.topics[&any]);
+                alter(&any, &[(ENABLE, self.rng.per_mille(500).then_some("false"))])
+            }
+            3 => alter(&own, &[(ENABLE, Some("true")), ("cleanup.policy", Some("compact,delete"))]),
+            4 => alter("__consumer_offsets", &[(ENABLE, Some("true"))]),
+            5 | 6 => {
+                let before = Offset((self.last_written - self.rng.below(60) as i64).max(0));
+                Operation::DeleteRecords { topic: own, partition: 0, before: Some(before) }
+            }
+            7 if self.may_purge => Operation::DeleteTopic { name: own },
+            8 | 9 if self.may_purge => {
+                self.handled.remove(self.topics.get(&own)?);
+                alter(&own, &[(ENABLE, Some("false")), (DELETE_ON_DISABLE, Some("true"))])
+            }
+            _ => return None,
+        };
+        Some((Call::Change, operation))
+    }
+
+    fn resume(&self) -> Option<(Call, Operation)> {
+        let name = self.stopped.first()?;
+        Some((Call::Resume(name.clone()), alter(name, &[(COPY_DISABLE, Some("false"))])))
+    }
+
+    fn next_call(&mut self, now: u64) -> Option<(Call, Operation)> {
+        if self.is_draining {
+            return self.resume();
+        }
+        if self.topics.is_empty() || self.rng.per_mille(DESCRIPTIONS) {
+            return Some((Call::Describe, Operation::Describe { topics: None }));
+        }
+        if self.spec.changes > 0 && self.rng.below(self.spec.changes) < PAUSE {
+            return self.change();
+        }
+        if let Some(own) = self.own.clone().filter(|own| !self.topics.contains_key(own)) {
+            // The next description finds the topic.
+            self.topics.insert(own.clone(), TopicId::ZERO);
+            return Some((Call::Change, self.create(own, now)));
+        }
+        let is_due = |(name, id): &(&String, &TopicId)| {
+            let waits = self.stopped.contains(*name) || (self.own.as_ref() == Some(*name) && now < self.compacts_until);
+            **id != TopicId::ZERO && !self.handled.contains(id) && !waits
+        };
+        let due: Vec<_> = self.topics.iter().filter(is_due).collect();
+        let (name, id) = *self.rng.pick(&due)?;
+        Some((Call::Enable(*id), self.enable(name)))
+    }
+
+    fn write(&mut self, topic: String, cx: &mut WorkloadContext<'_>) {
+        let key = Some(self.rng.below(8).to_string().into());
+        let value = Some(format!("{:1$}", cx.now, self.rng.below(900) as usize).into());
+        let record = Record { key, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
+        self.pending_writes += 1;
+        self.pending.begin(Call::Write, Operation::Produce { topic, partition: Some(0), record }, cx);
+    }
+}
+
+impl Program for TieringOperator {
+    fn label(&self) -> String {
+        "operator of tiered storage".to_owned()
+    }
+
+    fn config(&self) -> Config {
+        self.config.clone()
+    }
+
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        self.pending = PendingCalls::default();
+        self.pending_writes = 0;
+        self.is_busy = false;
+        config_for_incarnation(&self.config, incarnation)
+    }
+
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.is_busy
+            && let Some((call, operation)) = self.next_call(cx.now)
+        {
+            self.is_busy = true;
+            self.pending.begin(call, operation, cx);
+        }
+        if let Some(own) = self.own.clone().filter(|own| self.topics.contains_key(own))
+            && !self.is_draining
+            && self.pending_writes < WRITES_PENDING_MAX
+        {
+            self.write(own, cx);
+        }
+        if !self.idle() {
+            cx.wake = Some(cx.now + self.rng.between(1, 2 * PAUSE));
+        }
+    }
+
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let call = self.pending.end(call);
+        match call {
+            Call::Write => self.pending_writes -= 1,
+            _ => self.is_busy = false,
+        }
+        let error = match result {
+            Err(Failure::Definite { error, .. }) => Some(error),
+            _ => None,
+        };
+        let is_refused = matches!(error, Some(ErrorCode::InvalidConfig | ErrorCode::UnknownTopicOrPartition));
+        match (call, result) {
+            (Call::Describe, Ok(Outcome::Cluster { topics, .. })) => {
+                let external = topics.into_iter().filter(|topic| !topic.name.starts_with("__"));
+                self.topics = external.map(|topic| (topic.name, topic.id)).collect();
+            }
+            (Call::Enable(id), Ok(_)) => {
+                self.handled.insert(id);
+                cx.shared.count_work("tiering_enabled", 1);
+            }
+            (Call::Enable(id), _) if error == Some(ErrorCode::InvalidConfig) => {
+                cx.shared.count_work("tiering_refused", 1);
+                if !self.is_upgrading {
+                    self.handled.insert(id);
+                }
+            }
+            (Call::Resume(name), result) if result.is_ok() || is_refused => {
+                self.stopped.remove(&name);
+                // The topic has lost its local retention.
+                self.handled.retain(|id| self.topics.get(&name) != Some(id));
+            }
+            (Call::Write, Ok(Outcome::Produced { offset: Some(offset), .. })) => self.last_written = offset.0,
+            _ => {}
+        }
+    }
+
+    fn drain(&mut self) {
+        self.is_draining = true;
+    }
+
+    fn idle(&self) -> bool {
+        self.is_draining && self.stopped.is_empty() && self.pending.is_idle()
+    }
+
+    fn waiting_for(&self) -> String {
+        format!("{:?} (operator of tiered storage)", self.pending.first())
+    }
+}

@@ -1,0 +1,325 @@
+//! Carries the brokers' requests to the object store, and injects its faults.
+//!
+//! As on a real host, each command gets one attempt. Its effect and its response are separate events, so a command can
+//! take effect after it has failed, or after its broker has crashed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use tidelog_core::effect::Input;
+use tidelog_core::id::{NodeId, OpId};
+use tidelog_core::rng::Rng;
+use tidelog_core::store::names::Kind;
+use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+
+use crate::disturbances::Disturbance;
+use crate::machine::store::ObjectStore;
+use crate::oracle::StoreChange;
+use crate::random::streams;
+use crate::report::objects::{ObjectName, describe_command, describe_object};
+use crate::report::trace;
+use crate::scenario::{SECOND, Scenario, TieringSpec};
+use crate::workload::write_probe;
+use crate::world::cluster::Cluster;
+use crate::world::runtime::Runtime;
+use crate::world::{Phase, SimEvent};
+
+/// The interval at which outages and failed mounts begin and end, in microseconds.
+const POLL_INTERVAL: u64 = SECOND / 10;
+/// The longest time until a slow request completes, or one fails in an outage.
+const SLOW_MAX: u64 = SECOND;
+/// The longest time until a failed or held request takes effect.
+const LATE_MAX: u64 = 4 * SECOND;
+/// The longest outage, and the longest time for which a broker has its own store.
+const OUTAGE_MAX: u64 = 3 * SECOND;
+/// The share of chunks, per thousand, beside which someone else stores an object.
+const FOREIGN_OBJECTS: u64 = 20;
+
+#[derive(Debug)]
+pub(crate) enum StoreEvent {
+    /// The request with this number reaches the store.
+    Arrive(u64),
+    Respond {
+        broker_index: u32,
+        incarnation: u64,
+        op: OpId,
+        result: Box<StoreResult>,
+    },
+    Poll,
+}
+
+/// A command that has not reached the store yet.
+#[derive(Debug)]
+struct Request {
+    broker_index: u32,
+    /// The incarnation and the operation that await the response, unless they have got an error instead.
+    waiter: Option<(u64, OpId)>,
+    command: StoreCommand,
+    is_for_own_store: bool,
+    is_held: bool,
+}
+
+/// The store that one broker has while its mount has failed.
+#[derive(Debug, Default)]
+struct Mount {
+    /// Until this time, the broker's requests go to `own_store`.
+    unmounted_until: u64,
+    own_store: ObjectStore,
+}
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    spec: TieringSpec,
+    pub(crate) rng: Rng,
+    shared: ObjectStore,
+    mounts: Vec<Mount>,
+    requests: BTreeMap<u64, Request>,
+    last_number: u64,
+    /// Whether a broker has read the marker. An earlier failed mount would need an operator to create it.
+    has_marker: bool,
+    /// The folders whose summary a broker has read, after which the replicas may drop their copies at any time.
+    verified: BTreeSet<String>,
+}
+
+impl Store {
+    pub(crate) fn new(scenario: &Scenario) -> Option<Box<Self>> {
+        Some(Box::new(Self {
+            spec: scenario.variations.tiering?,
+            rng: Rng::stream(scenario.seed, &[streams::TIERING, 1]),
+            shared: ObjectStore::default(),
+            mounts: (0..scenario.nodes()).map(|_| Mount::default()).collect(),
+            requests: BTreeMap::new(),
+            last_number: 0,
+            has_marker: false,
+            verified: BTreeSet::new(),
+        }))
+    }
+
+    /// Draws whether a fault with this share hits, and counts it.
+    fn hits(&mut self, rt: &mut Runtime, fault: &str, per_mille: u64) -> bool {
+        let hits = rt.phase == Phase::Faults && self.rng.per_mille(per_mille);
+        if hits {
+            rt.tally.fault(fault);
+        }
+        hits
+    }
+
+    fn one_way(&mut self) -> u64 {
+        self.rng.between(self.spec.latency_min, self.spec.latency_max).div_ceil(2)
+    }
+
+    /// Begins a command that a broker issues at the time `at`.
+    pub(crate) fn issue(&mut self, cluster: &mut Cluster, broker_index: u32, at: u64, op: OpId, command: StoreCommand) {
+        let Cluster { rt, machines, oracles, .. } = cluster;
+        let node = NodeId(broker_index + 1);
+        rt.digest.word(op.0);
+        trace::store_command(&mut rt.digest, &command);
+        rt.trace_line(Some(broker_index), || format!("  store {op:?}: {}", describe_command(&command)));
+        let host = &machines[broker_index];
+        oracles.notify(rt.now, node, |oracle, cx| oracle.on_store_command(cx, host, &command));
+        let incarnation = host.incarnation;
+        let is_cut = rt.now < host.store_cut_until;
+        let is_for_own_store = rt.now < self.mounts[broker_index as usize].unmounted_until;
+        let delay = host.store_delays.iter().rfind(|(_, until)| rt.now < *until).map_or(0, |(delay, _)| *delay);
+        let mut arrival = at + self.one_way() + delay;
+        if self.hits(rt, "store_delay", self.spec.delays) {
+            arrival += self.rng.below(SLOW_MAX);
+        }
+        let is_held = !is_cut && self.hits(rt, "store_hold", self.spec.holds);
+        let fails = is_cut || self.hits(rt, "store_error", self.spec.errors) || (is_held && self.rng.per_mille(500));
+        if fails {
+            let failed_at = arrival + self.rng.below(2) * self.rng.below(SLOW_MAX);
+            rt.disturbances.add(Disturbance::StoreFailure(node), failed_at);
+            let result = Box::new(Err(StoreError::Failed("the connection was reset".to_owned())));
+            rt.queue.push(failed_at, SimEvent::Store(StoreEvent::Respond { broker_index, incarnation, op, result }));
+            if is_cut || (!is_held && self.rng.per_mille(500)) {
+                return;
+            }
+            arrival += self.rng.below(2) * self.rng.below(LATE_MAX);
+        }
+        if is_held {
+            arrival = (at + LATE_MAX).min(rt.scenario.chaos).max(arrival);
+            let text = format!("fault: broker {node}'s request to {} is held", describe_command(&command));
+            rt.add_lasting_fault(broker_index, text + " until a leader changes", arrival - rt.now);
+        }
+        self.last_number += 1;
+        let waiter = (!fails).then_some((incarnation, op));
+        self.requests.insert(self.last_number, Request { broker_index, waiter, command, is_for_own_store, is_held });
+        rt.queue.push(arrival, SimEvent::Store(StoreEvent::Arrive(self.last_number)));
+    }
+
+    /// Releases the held requests soon, so that they meet those of a new leader.
+    pub(crate) fn on_elected(&mut self, rt: &mut Runtime) {
+        for (number, request) in self.requests.iter_mut().filter(|(_, request)| request.is_held) {
+            request.is_held = false;
+            rt.tally.mark("store_request_held_past_election");
+            rt.queue.push(rt.now + self.rng.below(SLOW_MAX / 2), SimEvent::Store(StoreEvent::Arrive(*number)));
+        }
+    }
+
+    pub(crate) fn on_event(&mut self, cluster: &mut Cluster, event: StoreEvent) {
+        match event {
+            StoreEvent::Arrive(number) => {
+                self.requests.remove(&number).into_iter().for_each(|it| self.serve(cluster, it))
+            }
+            StoreEvent::Respond { broker_index, incarnation, op, result } => {
+                let input = Input::StoreDone { op, result: *result };
+                cluster.machines.deliver(&mut cluster.rt, broker_index, incarnation, input);
+            }
+            StoreEvent::Poll => self.poll(cluster),
+        }
+    }
+
+    fn serve(&mut self, cluster: &mut Cluster, request: Request) {
+        let Request { broker_index, waiter, command, is_for_own_store, .. } = request;
+        let node = NodeId(broker_index + 1);
+        let page_len = self.rng.between(self.spec.page_len / 3, self.spec.page_len) as usize;
+        let mut result = if is_for_own_store {
+            if let StoreCommand::Put { name, bytes } = &command {
+                notify(cluster, node, StoreChange::PutElsewhere(name, bytes));
+            }
+            self.mounts[broker_index as usize].own_store.execute(&command, page_len)
+        } else {
+            self.before_shared_command(cluster, broker_index, &command);
+            self.shared.execute(&command, page_len)
+        };
+        let Cluster { rt, machines, .. } = cluster;
+        let is_awaited = waiter.is_some_and(|(incarnation, _)| machines[broker_index].alive(incarnation).is_some());
+        if !is_awaited && matches!(command, StoreCommand::Put { .. } | StoreCommand::Delete { .. }) {
+            rt.tally.mark("store_changed_late");
+        }
+        let Some((incarnation, op)) = waiter else { return };
+        let at = rt.now + self.one_way();
+        if let (StoreCommand::Get { name, range: Some(_) }, Ok(StoreOutput::Read(bytes))) = (&command, &mut result)
+            && self.hits(rt, "store_damaged_response", self.spec.damaged_responses)
+        {
+            *bytes = self.damage(name, bytes);
+            rt.disturbances.add(Disturbance::StoreFailure(node), at);
+        }
+        if is_for_own_store {
+            rt.disturbances.add(Disturbance::StoreFailure(node), at);
+        } else if result == Err(StoreError::Missing) {
+            rt.disturbances.add(Disturbance::ObjectGone(node), at);
+        }
+        let result = Box::new(result);
+        rt.queue.push(at, SimEvent::Store(StoreEvent::Respond { broker_index, incarnation, op, result }));
+    }
+
+    /// Reports a command's change to the oracles and the timeline, and lets others change the store first.
+    fn before_shared_command(&mut self, cluster: &mut Cluster, broker_index: u32, command: &StoreCommand) {
+        let node = NodeId(broker_index + 1);
+        let kind = |name: &str| ObjectName::parse(name).map(|parsed| parsed.object.kind);
+        match command {
+            StoreCommand::Put { name, bytes } => {
+                notify(cluster, node, StoreChange::Put(name, bytes));
+                if matches!(kind(name), Some(Kind::Chunk(_))) {
+                    if self.rng.per_mille(FOREIGN_OBJECTS) {
+                        self.shared.objects.insert(format!("{name}.bak"), bytes.clone());
+                    }
+                } else if !self.shared.objects.contains_key(name) {
+                    let text = format!("broker {node} stores {}", describe_object(name));
+                    cluster.rt.add_to_timeline(Some(broker_index), text);
+                }
+            }
+            StoreCommand::Delete { name } if self.shared.objects.contains_key(name) => {
+                if matches!(kind(name), Some(Kind::Summary(_))) {
+                    let text = format!("broker {node} deletes {}", describe_object(name));
+                    cluster.rt.add_to_timeline(Some(broker_index), text);
+                }
+                notify(cluster, node, StoreChange::Deleted(name));
+            }
+            StoreCommand::Get { name, .. } => match kind(name) {
+                Some(Kind::Summary(_)) => self.maybe_expire_object(cluster, broker_index, name),
+                Some(_) => {}
+                None => self.has_marker = true,
+            },
+            _ => {}
+        }
+    }
+
+    /// Lets a lifecycle rule delete an object of a segment, at the last moment at which the leader must notice it.
+    fn maybe_expire_object(&mut self, cluster: &mut Cluster, broker_index: u32, summary: &str) {
+        let folder = summary.trim_end_matches(|it| it != '/');
+        if !self.verified.insert(folder.to_owned()) {
+            return;
+        }
+        let later = self.shared.objects.range(folder.to_owned()..).map(|(name, _)| name);
+        let names: Vec<String> = later.take_while(|name| name.starts_with(folder)).cloned().collect();
+        let Some(name) = self.rng.pick(&names) else { return };
+        if self.hits(&mut cluster.rt, "lifecycle_deletion", self.spec.lifecycle_deletions) {
+            self.shared.objects.remove(name);
+            let text = format!("fault: a lifecycle rule deletes {}", describe_object(name));
+            cluster.rt.add_lasting_fault(broker_index, text, 0);
+            notify(cluster, NodeId(broker_index + 1), StoreChange::Expired(name));
+        }
+    }
+
+    fn damage(&mut self, name: &str, bytes: &Bytes) -> Bytes {
+        let mut damaged = bytes.to_vec();
+        let at = self.rng.below(damaged.len().max(1) as u64) as usize;
+        match self.rng.below(4) {
+            0 => damaged.truncate(at),
+            1 => damaged.push(0),
+            2 => return self.shared.objects.get(name).cloned().unwrap_or_default(),
+            _ => damaged.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 0x10),
+        }
+        damaged.into()
+    }
+
+    /// Begins outages and failed mounts, none of which outlasts the other faults.
+    fn poll(&mut self, cluster: &mut Cluster) {
+        let rt = &mut cluster.rt;
+        if rt.phase != Phase::Faults {
+            return self.poll_final_outage(cluster);
+        }
+        rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::Store(StoreEvent::Poll));
+        let odds = |interval: u64| (POLL_INTERVAL * 1_000).checked_div(interval).unwrap_or(0);
+        let broker_index = self.rng.below(self.mounts.len() as u64) as u32;
+        let node = NodeId(broker_index + 1);
+        let until = (rt.now + self.rng.between(POLL_INTERVAL, OUTAGE_MAX)).min(rt.scenario.chaos);
+        let lasts = until.saturating_sub(rt.now);
+        if self.hits(rt, "store_outage", odds(self.spec.outages)) {
+            let is_total = self.rng.per_mille(500);
+            let cut = cluster.machines.hosts.iter_mut().filter(|host| is_total || host.index == broker_index);
+            cut.for_each(|host| host.store_cut_until = until);
+            let subject = if is_total { "all brokers".to_owned() } else { format!("broker {node}") };
+            let text = format!("fault: {subject} cannot reach the object store for {} ms", lasts / 1_000);
+            rt.add_lasting_fault(broker_index, text, lasts);
+        } else if self.has_marker && self.hits(rt, "own_store", odds(self.spec.own_stores)) {
+            let mount = &mut self.mounts[broker_index as usize];
+            if mount.unmounted_until < rt.now {
+                mount.own_store = ObjectStore::default();
+            }
+            mount.unmounted_until = until;
+            rt.disturbances.add(Disturbance::OwnStore, until);
+            let text = format!("fault: broker {node} has an object store of its own for {} ms", lasts / 1_000);
+            rt.add_lasting_fault(broker_index, text, lasts);
+        }
+    }
+
+    /// Keeps the store away until the brokers are ready and every partition has accepted a write.
+    fn poll_final_outage(&self, cluster: &mut Cluster) {
+        let Cluster { rt, machines, clients, .. } = cluster;
+        let Phase::Settling { quiet_from, .. } = rt.phase else { return };
+        if !self.spec.final_outage {
+            return;
+        }
+        if machines[0].store_cut_until != u64::MAX {
+            machines.hosts.iter_mut().for_each(|host| host.store_cut_until = u64::MAX);
+            rt.tally.fault("store_outage");
+            rt.add_to_timeline(None, "fault: no broker can reach the object store until writes succeed".to_owned());
+        }
+        let is_probing = clients.all.iter().any(|it| it.program.label() == write_probe::LABEL && !it.program.idle());
+        if is_probing || machines.stuck_brokers().is_some() {
+            return rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::Store(StoreEvent::Poll));
+        }
+        machines.hosts.iter_mut().for_each(|host| host.store_cut_until = 0);
+        rt.tally.mark("written_during_store_outage");
+        rt.add_to_timeline(None, "the brokers can reach the object store again".to_owned());
+        rt.phase = Phase::Settling { deadline: rt.now + rt.scenario.settle, quiet_from };
+    }
+}
+
+fn notify(cluster: &mut Cluster, node: NodeId, change: StoreChange<'_>) {
+    cluster.oracles.notify(cluster.rt.now, node, |oracle, cx| oracle.on_store_change(cx, change));
+}
