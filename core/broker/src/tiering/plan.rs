@@ -172,7 +172,8 @@ pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: boo
         }
     }
     if !is_store_usable {
-        return;
+        // What it has seen so far may be in another store.
+        return tasks.end(verification);
     }
     led.sweep(tasks);
     if led.config.copy_disabled {

@@ -90,6 +90,8 @@ pub(super) enum Failure {
     /// The log has recorded any damage.
     Disk,
     Store(StoreError),
+    /// The task's earlier results may come from another store, so it ends after its pause.
+    Void(StoreError),
 }
 
 impl Failure {
@@ -248,9 +250,12 @@ impl Tasks {
             Err(failure) => {
                 task.failures = task.failures.saturating_add(1);
                 task.paused_until = cx.now + cx.settings().backoff(task.failures);
+                if matches!(failure, Failure::Void(_)) {
+                    task.work = Work::Proposed;
+                }
                 self.perform(id, part, Step::Continue, client, cx);
                 match failure {
-                    Failure::Store(error) => Some(error),
+                    Failure::Store(error) | Failure::Void(error) => Some(error),
                     Failure::Disk => None,
                 }
             }

@@ -1,7 +1,7 @@
 //! Checks that the store still has the objects of some segments, before their local copies are dropped.
 //!
-//! It reads each summary, and lists the chunks. It reads the marker last, because a folder whose mount has gone since the
-//! marker's last check accepts uploads too.
+//! It reads each summary, and lists the chunks. A folder whose mount has gone accepts uploads too, so that proves nothing
+//! unless the marker was there both before and after.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,6 +19,8 @@ pub(super) struct Verification {
     /// The offset up to which the store has the records.
     verified_to: Offset,
     marker: String,
+    /// Whether the first read of the marker has succeeded.
+    has_read_marker: bool,
     /// The chunks of the first segment that were not listed yet, with their sizes. `None` until its summary is read.
     unseen: Option<BTreeMap<String, u64>>,
     page: Option<String>,
@@ -27,15 +29,25 @@ pub(super) struct Verification {
 
 impl Verification {
     pub(super) fn new(from: Offset, segments: VecDeque<RemoteSegment>, marker: String) -> Self {
-        Self { segments, verified_to: from, marker, unseen: None, page: None, is_in_flight: false }
+        Self {
+            segments,
+            verified_to: from,
+            marker,
+            has_read_marker: false,
+            unseen: None,
+            page: None,
+            is_in_flight: false,
+        }
     }
 
     pub(super) fn next(&mut self, prefix: &str) -> Option<Step> {
         if std::mem::replace(&mut self.is_in_flight, true) {
             return None;
         }
+        let read_marker = || StoreCommand::Get { name: self.marker.clone(), range: None };
         Some(Step::Store(match (self.segments.front(), &self.unseen) {
-            (None, _) => StoreCommand::Get { name: self.marker.clone(), range: None },
+            (None, _) => read_marker(),
+            _ if !self.has_read_marker => read_marker(),
             (Some(first), None) => {
                 StoreCommand::Get { name: first.summary().under(prefix), range: Some(0..first.summary_bytes) }
             }
@@ -48,8 +60,12 @@ impl Verification {
     pub(super) fn resume(&mut self, done: Done, prefix: &str) -> Result<Step, Failure> {
         self.is_in_flight = false;
         let Done::Store(result) = done else { unreachable!("a verification uses only the store") };
+        if !self.has_read_marker {
+            self.has_read_marker = result.is_ok();
+            return result.map(|_| Step::Continue).map_err(Failure::Store);
+        }
         let Some(first) = self.segments.front() else {
-            return result.map(|_| Step::Propose(TierChange::LocalStart(self.verified_to))).map_err(Failure::Store);
+            return result.map(|_| Step::Propose(TierChange::LocalStart(self.verified_to))).map_err(Failure::Void);
         };
         let upload_again = |object: String| Ok(Step::UploadAgain { from: self.verified_to, object });
         match (result, &mut self.unseen) {
