@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Broker, Phase, REGISTER_EVERY};
+use crate::controller::command::Command;
 use crate::disk::{DiskCommand, DiskError};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
@@ -344,8 +345,11 @@ impl Broker {
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
         if self.registered() && self.unregistered_profile().is_none() && self.unreported_start().is_none() {
             let due = self.cluster.commands.check_tick(self.now.mono);
+            // Tiering sends its commands on a schedule of its own.
+            let commands = sent.iter().flat_map(|it| &it.commands);
+            let decoded = commands.map(|bytes| Command::decode(bytes.clone(), self.config.newest_level));
             assert!(
-                sent.iter().map(|it| it.commands.len()).sum::<usize>() <= due,
+                decoded.filter(|command| !matches!(command, Ok(Command::Tiering(_)))).count() <= due,
                 "a registered broker sends only the commands that are due"
             );
         }
