@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 use tidelog_core::mutants::Mutants;
+use tidelog_sim::lab::Measure;
 use tidelog_sim::{Fault, Options, Outcome, SECOND, Target, Verdict};
 
 use crate::fixtures::{plain, plan, run};
+use crate::lab;
 
 /// Runs the workloads of `variations` beside one producer, with an object store as in `tiering`.
 fn outcome(seed: u64, tiering: &Value, mut variations: Value, faults: &[(u64, Fault)], mutants: Mutants) -> Outcome {
@@ -41,7 +43,20 @@ fn records_are_read_and_restored_from_a_faulty_store() {
 #[ignore = "slow"]
 fn broker_with_a_store_of_its_own_drops_no_segment() {
     let tiering = json!({"own_stores": SECOND});
-    (1..=3).for_each(|seed| assert_passes(seed, &tiering, &["own_store", "marker-missing"]));
+    (1..=3).for_each(|seed| assert_passes(seed, &tiering, &["own_store"]));
+}
+
+#[test]
+fn slow_or_absent_store_delays_no_producer_of_a_lab_file() {
+    let file = "[cluster.config]\nremote.log.storage.system.enable = true\n[consumer.audit]\n[topic.orders.config]\n\
+        remote.storage.enable = true\nsegment.ms = 200\nlocal.retention.bytes = 0\n";
+    let faults = r#"fault=[{kind="slow_store",at="0.1s",delay="300ms"},{kind="store_outage",at="3s",target="any"}]"#;
+    let (outcome, measurements) = lab::run(&lab::spec(file, &["duration=6s", faults]));
+    assert_eq!(outcome.code(), 0, "{:?}", outcome.findings);
+    assert!(outcome.tally.marks.contains_key("local_segment_dropped"), "{:?}", outcome.tally);
+    assert!(measurements.get(Measure::LatencyP99).is_some_and(|latency| latency < SECOND / 10));
+    assert!(lab::error("[[fault]]\nkind = 'store_outage'\nat = '1s'").contains("needs an object store"));
+    assert!(lab::error("[topic.old.config]\nremote.storage.enable = true").contains("needs an object store"));
 }
 
 #[cfg(feature = "mutants")]
@@ -69,7 +84,12 @@ mod planted {
 
     #[test]
     fn a_store_error_that_is_reported_as_out_of_range_is_found() {
-        assert_caught("store-error-out-of-range", "wrong-tiered-read", &json!({"outages": SECOND}), &json!({}));
+        assert_caught(
+            "store-error-out-of-range",
+            "wrong-tiered-read",
+            &json!({"errors": 400, "cache_bytes": 1024}),
+            &json!({}),
+        );
     }
 
     #[test]

@@ -6,14 +6,15 @@ use tidelog_core::broker::{
 };
 use tidelog_core::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
 use tidelog_core::level::FeatureLevel;
+use tidelog_core::store::StoreSettings;
 use tidelog_core::time::Duration;
 
 use super::error::{Invalid, LabError, suggestion};
 use super::section::Section;
 use super::values::{self, INT_MAX};
 use crate::random::distribution::Latency;
-use crate::scenario::SECOND;
 use crate::scenario::shape::BROKERS_MAX;
+use crate::scenario::{SECOND, TieringSpec};
 
 /// The most partitions of all topics.
 pub(super) const PARTITIONS_MAX: u32 = 1_000;
@@ -24,6 +25,9 @@ const INTERNAL_PARTITIONS: i32 = 3;
 /// A node's default for `journal.bulk.min.batch.bytes`.
 const BULK_BATCH_BYTES_MIN: u64 = 128 * 1024;
 
+pub(super) const NEEDS_STORE: &str =
+    "needs an object store; set `remote.log.storage.system.enable = true` in [cluster.config]";
+
 /// The brokers, their network and their disks.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
@@ -33,6 +37,8 @@ pub(crate) struct Cluster {
     /// The latency between two racks whose tables state none.
     pub(super) rack_latency: Option<Latency>,
     pub(crate) disk_sync: Latency,
+    /// The shortest and the longest duration of a request to the object store.
+    store_latency: (u64, u64),
     pub(crate) auto_create: bool,
     pub(crate) settings: Settings,
     pub(crate) options: Options,
@@ -76,12 +82,28 @@ impl Cluster {
             client_latency: section.or("client_latency", network, values::latency)?,
             rack_latency: section.optional("rack_latency", values::latency)?,
             disk_sync: section.or("disk_sync", "1ms..3ms", values::latency)?,
+            store_latency: section.or("store_latency", "20ms..60ms", |text| values::range(text, 10 * SECOND))?,
             auto_create: true,
             settings,
             options: Options::default(),
         };
         section.table("config", |config| cluster.read_config(config))?;
         Ok(cluster)
+    }
+
+    /// Returns the object store, if the brokers have one. It has no faults of its own.
+    pub(super) fn tiering(&self) -> Option<TieringSpec> {
+        let settings = self.options.store?;
+        Some(TieringSpec {
+            block_bytes: settings.block_bytes,
+            chunk_blocks: settings.chunk_blocks,
+            cache_bytes: settings.cache_bytes,
+            copy_rate: settings.copy_bytes_per_second.unwrap_or(0),
+            fetch_rate: settings.fetch_bytes_per_second.unwrap_or(0),
+            latency_min: self.store_latency.0,
+            latency_max: self.store_latency.1,
+            ..TieringSpec::default()
+        })
     }
 
     /// Reads the broker settings that have an effect in a simulation.
@@ -98,6 +120,7 @@ impl Cluster {
         config.number("num.partitions", &mut settings.defaults.partitions, 1, PARTITIONS_MAX.into())?;
         config.number("default.replication.factor", &mut settings.defaults.replication_factor, 1, i16::MAX.into())?;
         config.millis("log.retention.check.interval.ms", &mut settings.retention_look_every, 1)?;
+        options.store = read_store(config)?;
         read_groups(config, &mut settings.groups, *brokers)?;
         read_group_protocols(config, &mut options.groups)?;
         config.number("offsets.topic.segment.bytes", &mut options.offsets_segment_bytes, 1, INT_MAX)?;
@@ -111,6 +134,16 @@ impl Cluster {
         configs::validate_all(&settings.topics, FeatureLevel::NEWEST)
             .map_err(|error| config.error("", format_args!("is invalid: {error}")))
     }
+}
+
+fn read_store(config: &mut Section<'_>) -> Result<Option<StoreSettings>, LabError> {
+    let mut store = StoreSettings::default();
+    let is_enabled = config.or("remote.log.storage.system.enable", false, values::flag)?;
+    config.number("tidelog.remote.cache.bytes", &mut store.cache_bytes, 1, i64::MAX)?;
+    let rate = |text: &str| values::integer(text, 1, i64::MAX);
+    store.copy_bytes_per_second = config.optional("remote.log.manager.copy.max.bytes.per.second", rate)?;
+    store.fetch_bytes_per_second = config.optional("remote.log.manager.fetch.max.bytes.per.second", rate)?;
+    Ok(is_enabled.then_some(store))
 }
 
 fn read_groups(config: &mut Section<'_>, groups: &mut GroupSettings, brokers: u32) -> Result<(), LabError> {
@@ -209,6 +242,10 @@ impl Topic {
                 .map_err(|error| config.error("", format_args!("is invalid: {error}")))?;
             Ok(overrides)
         })?;
+        let is_tiered = overrides.get("remote.storage.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        if is_tiered && cluster.options.store.is_none() {
+            return Err(section.error("config", NEEDS_STORE));
+        }
         let config = TopicConfig::of(&overrides, &cluster.settings.topics);
         let policy = overrides.get("cleanup.policy").or(cluster.settings.topics.get("cleanup.policy"));
         let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));

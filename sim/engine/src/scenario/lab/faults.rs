@@ -6,7 +6,7 @@
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 
 use super::bad_records::{self, BadRecord};
-use super::cluster::{Topic, parse_partition};
+use super::cluster::{NEEDS_STORE, Topic, parse_partition};
 use super::document::{Item, Value};
 use super::error::{Invalid, LabError, suggestion};
 use super::scaling::{self, Change};
@@ -104,6 +104,10 @@ pub(crate) enum Action {
     SlowConsumer {
         processing_time: Latency,
     },
+    /// Delays the requests to the object store, or fails them if there is no delay.
+    Store {
+        delay: Option<u64>,
+    },
     FullDisk,
     DiskError,
     Wipe,
@@ -153,6 +157,7 @@ pub(crate) enum LabTarget {
 pub(super) struct Context<'a> {
     pub(super) duration: u64,
     pub(super) brokers: u32,
+    pub(super) has_store: bool,
     pub(super) topics: &'a [Topic],
 }
 
@@ -162,6 +167,7 @@ enum Targets {
     Nothing,
     Broker,
     BrokerOrClient,
+    BrokerOrNothing,
     /// A broker, a client or nothing.
     Optional,
 }
@@ -194,6 +200,11 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("slow_consumer", Targets::BrokerOrClient, Some("1s"), |section, _, _| {
         Ok(Action::SlowConsumer { processing_time: section.required("processing_time", values::processing_time)? })
     }),
+    ("slow_store", Targets::BrokerOrNothing, Some("1s"), |section, context, _| {
+        let delay = section.required("delay", |text| values::duration(text, 0, 60 * SECOND))?;
+        store_action(section, context, Some(delay))
+    }),
+    ("store_outage", Targets::BrokerOrNothing, Some("1s"), |section, context, _| store_action(section, context, None)),
     ("full_disk", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::FullDisk)),
     ("disk_error", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::DiskError)),
     ("wipe", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::Wipe)),
@@ -247,7 +258,9 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> R
     let &(kind, targets, lasts, read_action) = section.required("kind", |text| values::choice(text, &kinds))?;
     let trigger = read_trigger(section, context.duration)?;
     let parse = |text: &str| match parse_target(text, context)? {
-        LabTarget::Client(_) if targets == Targets::Broker => Err(Invalid(format!("`{kind}` needs a broker"))),
+        LabTarget::Client(_) if matches!(targets, Targets::Broker | Targets::BrokerOrNothing) => {
+            Err(Invalid(format!("`{kind}` needs a broker")))
+        }
         LabTarget::Receiver if !matches!(trigger, Trigger::On { .. }) => {
             Err(Invalid("only a fault with `on` has a receiver".to_owned()))
         }
@@ -255,7 +268,7 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> R
     };
     let target = match targets {
         Targets::Nothing => None,
-        Targets::Optional => section.optional("target", parse)?,
+        Targets::Optional | Targets::BrokerOrNothing => section.optional("target", parse)?,
         Targets::Broker | Targets::BrokerOrClient => Some(section.required("target", parse)?),
     };
     let (target, label) = target.unzip();
@@ -317,6 +330,10 @@ fn parse_target(text: &str, context: Context<'_>) -> Result<LabTarget, Invalid> 
             Err(Invalid(suggestion(text, &forms)))
         }
     }
+}
+
+fn store_action(section: &Section<'_>, context: Context<'_>, delay: Option<u64>) -> Result<Action, LabError> {
+    if context.has_store { Ok(Action::Store { delay }) } else { Err(section.error("kind", NEEDS_STORE)) }
 }
 
 fn read_isolate(section: &mut Section<'_>) -> Result<Action, LabError> {

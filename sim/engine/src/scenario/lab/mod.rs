@@ -103,7 +103,9 @@ impl LabSpec {
         let consumers = root.named("consumer", |name, section| Consumer::read(name, section, context))?;
         check_clients(&root, &producers, &consumers, duration)?;
         let processes = root.named("process", ProcessSpec::read)?;
-        let faults = faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, topics: &topics })?;
+        let has_store = cluster.options.store.is_some();
+        let faults =
+            faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, has_store, topics: &topics })?;
         let expectations =
             root.table("expect", |section| Expectation::read_all(section, !producers.is_empty(), &consumers))?;
         let spec = Self {
@@ -280,6 +282,7 @@ impl LabSpec {
         };
         let mut scenario = Scenario::baseline(seed);
         scenario.brokers = self.brokers();
+        scenario.variations.tiering = self.cluster.tiering();
         scenario.variations.scaling = self.changes().next().map(|_| ScalingSpec::default());
         scenario.voters = self.cluster.brokers;
         scenario.chaos = self.duration;

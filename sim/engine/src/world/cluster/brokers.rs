@@ -173,6 +173,8 @@ impl Cluster {
         for broker_index in 0..self.rt.scenario.nodes() {
             let now = self.rt.now;
             let host = &mut self.machines[broker_index];
+            host.store_cut_until = 0;
+            host.store_delays.clear();
             host.stalled_until = 0;
             host.overloaded_until = host.overloaded_until.min(now);
             host.paused_until = host.paused_until.min(now);

@@ -118,6 +118,7 @@ impl LabRun {
         let is_unnoticed = self.waits_for_connection(clients, position, victim, rt.now + lasts);
         match (fault.action, victim) {
             (Action::Intercept { .. }, _) => return self.start_interception(&cluster.rt, position, victim),
+            (Action::Store { delay }, _) => strike_store(cluster, victim, delay, lasts),
             (Action::Change, _) => {
                 let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
                 cluster.rt.add_to_timeline(target, format!("the operator starts `{}`", fault.label));
@@ -298,4 +299,22 @@ impl LabRun {
             host.sync_latency = slow.map_or(self.spec.cluster.disk_sync, |(_, sync, _)| *sync);
         }
     }
+}
+
+/// Delays or fails the requests to the object store of one broker, or of all.
+fn strike_store(cluster: &mut Cluster, victim: Option<Victim>, delay: Option<u64>, lasts: u64) {
+    let Cluster { rt, machines, .. } = cluster;
+    let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
+    let until = rt.now + lasts;
+    for host in machines.hosts.iter_mut().filter(|host| target.is_none_or(|index| index == host.index)) {
+        host.store_delays.retain(|(_, end)| *end > rt.now);
+        match delay {
+            Some(delay) => host.store_delays.push((delay, until)),
+            None => host.store_cut_until = host.store_cut_until.max(until),
+        }
+    }
+    rt.tally.fault(if delay.is_some() { "store_delay" } else { "store_outage" });
+    let state = if delay.is_some() { "slow" } else { "unreachable" };
+    let brokers = target.map_or("all brokers".to_owned(), |index| format!("broker {}", index + 1));
+    rt.add_to_timeline(target, format!("fault: the object store is {state} for {brokers} for {} ms", lasts / 1_000));
 }
