@@ -140,6 +140,11 @@ impl Oracles {
         self.registered.tiering.unreadable_below(run, topic)
     }
 
+    /// Returns the offset below which the replaced replicas of a topic may have no records on their disks.
+    pub(crate) fn replaced_local_start(&self, topic: &str) -> i64 {
+        self.registered.tiering.replaced_local_start(topic)
+    }
+
     /// Returns the revocation and the quota that apply to a connection of an account.
     pub(crate) fn restrictions(
         &self,

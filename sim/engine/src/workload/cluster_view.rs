@@ -24,6 +24,8 @@ pub(crate) struct SharedScaling {
     pub(crate) set_aside: std::collections::BTreeSet<bytes::Bytes>,
     /// The offset below which the recovered partition lists objects that its replaced leader has deleted.
     pub(crate) unreadable_below: Option<tidelog_core::id::Offset>,
+    /// The offset below which its replaced replicas had expired their records, or moved them to the object store.
+    pub(crate) replaced_local_start: i64,
     /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.
     pub(crate) orders: VecDeque<(Option<usize>, Operation)>,
     /// In the lab: why the cluster refused the call of a fault.

@@ -130,6 +130,13 @@ impl TieringOracle {
         Some(end)
     }
 
+    /// Returns the offset below which the replaced replicas of a topic may have no records on their disks.
+    pub(in crate::oracle) fn replaced_local_start(&self, topic: &str) -> i64 {
+        let partitions = self.partitions.values().filter(|it| it.name.as_ref().is_some_and(|name| name.topic == topic));
+        let replaced = partitions.flat_map(|partition| partition.histories.values().rev().skip(1));
+        replaced.map(|history| history.log_start.max(history.stored_below)).max().unwrap_or(0)
+    }
+
     /// Checks that the objects alone yield the committed records of each partition, up to the end of its list.
     pub(in crate::oracle) fn check_restores(&self, run: &Run<'_>, findings: &mut Findings) {
         for leader in self.leaders(run) {

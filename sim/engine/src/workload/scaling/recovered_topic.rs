@@ -84,6 +84,10 @@ impl Writer {
                 cx.shared.count_work("reported_loss_checked", 1);
                 continue;
             }
+            // A replica can set aside only what its disk has.
+            if offset < cx.shared.scaling.replaced_local_start {
+                continue;
+            }
             let batches = cx.shared.scaling.set_aside.iter().flat_map(|file| views(file.clone(), Check::Crc).flatten());
             let mut kept = batches.flat_map(|batch| batch.records().unwrap_or_default());
             if kept.any(|record| record.value.as_deref() == Some(sent_at.to_string().as_bytes())) {

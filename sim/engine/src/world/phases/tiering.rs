@@ -44,5 +44,6 @@ pub(super) fn report_unreadable_records(cluster: &mut Cluster) {
     if cluster.rt.scenario.variations.tiering.is_some() {
         let (run, oracles) = cluster.as_run();
         cluster.clients.shared.scaling.unreadable_below = oracles.unreadable_below(&run, RECOVERED_TOPIC);
+        cluster.clients.shared.scaling.replaced_local_start = cluster.oracles.replaced_local_start(RECOVERED_TOPIC);
     }
 }
