@@ -28,22 +28,26 @@ impl Broker {
         let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.shared_sort();
+        let has_tiering = self.cluster.level() >= FeatureLevel::TIERED_STORAGE;
         BrokerStatus {
             controller_log_ends,
             disk_full: self.has_full_disk(),
             stopping: self.stopping.map(|_| self.boot.counter),
-            store: self.tiering.status(&self.options, self.now.mono),
+            store: if has_tiering { self.tiering.status(&self.options, self.now.mono) } else { Default::default() },
             ..BrokerStatus::default()
         }
     }
 
     /// Returns the part about the members in the next status for `to`, if the feature level has one.
     pub(super) fn members_status(&mut self, to: NodeId) -> Option<&mut MembersStatus> {
-        let own = self.own_status();
+        let mut own = self.own_status();
         let envelope = self.cluster.envelope(&self.config, to);
         // The envelope may have been started earlier in this step, before the level was raised.
         if envelope.level < FeatureLevel::MEMBER_GOSSIP {
             return None;
+        }
+        if envelope.level < FeatureLevel::TIERED_STORAGE {
+            own.store = Default::default();
         }
         Some(&mut envelope.status.get_or_insert_with(|| Box::new(own)).members)
     }

@@ -419,7 +419,9 @@ impl Cluster {
             // The envelope may have been started earlier in this step, before the level was raised.
             if envelope.level >= FeatureLevel::BROKER_STATE {
                 let sent = envelope.status.get_or_insert_default();
-                sent.store.clone_from(&status.store);
+                if envelope.level >= FeatureLevel::TIERED_STORAGE {
+                    sent.store.clone_from(&status.store);
+                }
                 (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
                 sent.lists_all_leaders |= group.is_none() && !config.mutants.planted(Mutant::LeadsToldOnce);
                 sent.out_of_sync.extend(&out_of_sync);
