@@ -32,6 +32,8 @@ mod compat;
 #[doc(hidden)]
 pub use compat::marks;
 pub use compat::{controller, effect, formation, limits, log, peer};
+#[doc(hidden)]
+pub use tidelog_broker::remote;
 pub use tidelog_broker::{broker, compute, coverage, disk, event, halt, journal, membership, partition, raft, store};
 pub use tidelog_client as client;
 pub use tidelog_connect as connect;

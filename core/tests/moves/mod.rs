@@ -7,6 +7,7 @@ mod formats;
 mod full_disks;
 mod outdated;
 mod recovery;
+mod remote_segments;
 mod requests;
 mod support;
 mod tiered;

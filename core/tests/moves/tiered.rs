@@ -19,18 +19,18 @@ use crate::support::members::{DECOMMISSION, Refusal, assert_refused, recover};
 use crate::support::store::store_settings;
 use crate::support::test_cluster::TestCluster;
 
-const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
+pub(super) const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
 const DISABLE: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-const RECORDS: usize = 20;
+pub(super) const RECORDS: usize = 20;
 
-fn with_store(cluster: &mut TestCluster) {
+pub(super) fn with_store(cluster: &mut TestCluster) {
     cluster.options.store = Some(store_settings());
     cluster.settings.segment_bytes_max = 4 * RECORD_BYTES as u64;
 }
 
 impl Fixture {
     /// Starts brokers with a topic `t` on `brokers`, whose first records are only in the store.
-    fn tiered(nodes: u32, brokers: &[i32], prepare: impl FnOnce(&mut TestCluster)) -> Self {
+    pub(super) fn tiered(nodes: u32, brokers: &[i32], prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut fixture = Self::empty(nodes, |cluster| {
             with_store(cluster);
             prepare(cluster);
@@ -44,19 +44,19 @@ impl Fixture {
 
     /// Waits until nothing awaits its upload, and a broker has dropped most of its records.
     #[track_caller]
-    fn until_remote(&mut self, broker: i32) {
+    pub(super) fn until_remote(&mut self, broker: i32) {
         self.until("the old segments are remote", |it| {
             it.pass(200);
             it.tiers(broker).is_some_and(|tiers| tiers.pending_bytes == 0 && tiers.local_bytes < 8_000)
         });
     }
 
-    fn tiers(&mut self, broker: i32) -> Option<PartitionTiers> {
+    pub(super) fn tiers(&mut self, broker: i32) -> Option<PartitionTiers> {
         self.request(call::describe_tiers(broker)).into_iter().find(|tiers| tiers.topic == "t")
     }
 
     /// Sets topic configs through the first running broker.
-    fn alter(&mut self, topic: &str, configs: &[(&str, &str)]) -> Result<(), Refusal> {
+    pub(super) fn alter(&mut self, topic: &str, configs: &[(&str, &str)]) -> Result<(), Refusal> {
         let set = |(name, value): &(&str, &str)| IncrementalAlterableConfig {
             name: (*name).into(),
             config_operation: 0,
@@ -90,7 +90,12 @@ impl Fixture {
         self.until("the broker is unfenced", |it| !it.image().is_fenced(NodeId(node)));
     }
 
-    fn list_offset(&mut self, version: i16, timestamp: i64, timeout_ms: i32) -> ListOffsetsPartitionResponse {
+    pub(super) fn list_offset(
+        &mut self,
+        version: i16,
+        timestamp: i64,
+        timeout_ms: i32,
+    ) -> ListOffsetsPartitionResponse {
         let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
         let mut request = ListOffsetsV10Request::default();
         request.topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
@@ -102,7 +107,7 @@ impl Fixture {
         response.topics[0].partitions[0].clone()
     }
 
-    fn metrics(&self, node: u32) -> Metrics {
+    pub(super) fn metrics(&self, node: u32) -> Metrics {
         let mut scan = MetricsScan::default();
         while !scan.is_complete() {
             self.cluster.nodes[&NodeId(node)].broker.scan_metrics(&mut scan);
@@ -111,7 +116,7 @@ impl Fixture {
     }
 
     /// Reads every record once, so that the reads of `Fixture::read`, which do not wait, find it in the cache.
-    fn fill_cache(&mut self) {
+    pub(super) fn fill_cache(&mut self) {
         let leader = self.cluster.topic_leader("t");
         let conn = self.cluster.connect_to(leader);
         for offset in 0..self.written.len() {

@@ -14,14 +14,14 @@ use crate::journal::{Journal, Ticket};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
-use crate::log;
+use crate::log::{self, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
 use crate::peer::Envelope;
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
 use crate::requests::view::View;
 use crate::requests::{self, Requests, Waiter};
-use crate::tiering::{self, UPLOAD_READS};
+use crate::tiering;
 use crate::time::Instant;
 
 impl Broker {

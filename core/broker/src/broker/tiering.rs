@@ -1,14 +1,15 @@
 //! Connects [tiered storage](crate::tiering) to the broker, and sends each read to the tier that has its offset.
 
 use super::{Broker, JobOwner};
+use crate::controller::command::Command;
 use crate::controller::configs::dynamic::{COPY_RATE, FETCH_RATE};
 use crate::effect::{Effect, Effects};
 use crate::id::RaftGroupId;
 use crate::log::{Fetch, Fetched, Lookup, Read};
 use crate::mutants::Mutant;
-use crate::requests::{Outcome, Search, Waiter};
+use crate::requests::{Miss, Outcome, Search, Waiter};
 use crate::store::StoreSettings;
-use crate::tiering::{Cx, Miss, Tier, Tiering};
+use crate::tiering::{Cx, Tier, Tiering};
 
 impl Broker {
     /// Returns the settings of the store, with the rates of the dynamic configs.
@@ -48,7 +49,7 @@ impl Broker {
             out.push(Effect::Compute { job, job_input });
         }
         for command in commands {
-            self.send_command(command.encode());
+            self.send_command(Command::Tiering(command).encode());
         }
         result
     }

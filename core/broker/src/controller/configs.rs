@@ -14,7 +14,7 @@
 
 mod defaults;
 pub(crate) mod dynamic;
-pub(super) mod tiered;
+pub(crate) mod tiered;
 mod values;
 
 use std::collections::BTreeMap;

@@ -26,6 +26,7 @@ mod apply_group_configs;
 mod apply_members;
 mod apply_moves;
 mod apply_recovery;
+mod apply_tiering;
 pub(crate) mod balance;
 mod broker_configs;
 pub mod command;

@@ -10,17 +10,8 @@ pub(super) mod wire;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
-use super::command::Command;
-pub(crate) use super::configs::tiered::TierConfig;
-use super::configs::tiered::is_tiered;
 use super::digest::Digest;
-use super::image::{Applied, Image, Rejection, TopicInfo};
-use super::names;
 use crate::id::{Index, TopicId};
-use crate::kafka::ErrorCode;
-use crate::level::FeatureLevel;
 
 /// The state of a topic that is or was tiered.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -41,9 +32,9 @@ pub(crate) struct Purge {
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct TieringState {
-    marker: Option<u64>,
-    topics: BTreeMap<TopicId, TopicTiering>,
-    purges: BTreeMap<TopicId, Purge>,
+    pub(super) marker: Option<u64>,
+    pub(super) topics: BTreeMap<TopicId, TopicTiering>,
+    pub(super) purges: BTreeMap<TopicId, Purge>,
 }
 
 /// A command of tiered storage. It has no origin, and is harmless when it is repeated or late.
@@ -59,12 +50,6 @@ pub enum TieringCommand {
         /// The generation below which they were deleted.
         ended_below: Index,
     },
-}
-
-impl TieringCommand {
-    pub(crate) fn encode(self) -> Bytes {
-        Command::Tiering(self).encode()
-    }
 }
 
 impl TieringState {
@@ -90,18 +75,6 @@ impl TieringState {
         &self.purges
     }
 
-    /// Starts or ends a generation if the command at `index` has enabled or disabled the topic.
-    pub(super) fn follow_configs(&mut self, index: Index, topic: &TopicInfo) {
-        match (self.is_enabled(topic.id), is_tiered(&topic.configs)) {
-            (false, true) => self.topics.entry(topic.id).or_default().generation = Some(index),
-            (true, false) => {
-                self.topics.insert(topic.id, TopicTiering { generation: None, ended_below: index });
-                self.purges.insert(topic.id, Purge { name: topic.name.clone(), ended_below: index });
-            }
-            (false, false) | (true, true) => {}
-        }
-    }
-
     /// Gives every tiered topic a new generation, because an offline recovery of the controller may have forgotten that
     /// the current one has ended. No generation ends here, so a partition that still has its list keeps it.
     pub(super) fn renew_generations(&mut self, index: Index) {
@@ -113,64 +86,5 @@ impl TieringState {
         let topic = self.topic(id).into_iter().flat_map(|it| [it.generation.unwrap_or_default(), it.ended_below]);
         let purge = self.purges.get(&id).map(|purge| purge.ended_below);
         topic.chain(purge).fold(digest, |digest, index| digest.u64(index.0))
-    }
-}
-
-impl Image {
-    pub(crate) fn tiering(&self) -> &TieringState {
-        &self.tiering
-    }
-
-    pub(super) fn apply_tiering(&mut self, command: TieringCommand) -> Result<Applied, Rejection> {
-        let needed = FeatureLevel::TIERED_STORAGE;
-        if self.level < needed {
-            return Err(Rejection::new(ErrorCode::UnsupportedVersion, self.level.too_low_for("Tiered topics", needed)));
-        }
-        let state = &mut self.tiering;
-        match command {
-            TieringCommand::RecordMarker(marker) => state.marker = state.marker.or(Some(marker)),
-            TieringCommand::FinishPurge { topic, ended_below } => {
-                if state.purges.get(&topic).is_some_and(|purge| purge.ended_below == ended_below) {
-                    state.purges.remove(&topic);
-                }
-            }
-        }
-        Ok(Applied::Tiering)
-    }
-
-    /// Adds the purge of a topic that the command at `index` has deleted, if it may have objects.
-    pub(super) fn purge_deleted(&mut self, index: Index, topic: &TopicInfo) {
-        // An offline recovery may have forgotten that the topic was enabled.
-        let is_uncertain = self.was_controller_recovered() && self.tiering.marker.is_some();
-        if self.tiering.topics.remove(&topic.id).is_some() || is_uncertain {
-            self.tiering.purges.insert(topic.id, Purge { name: topic.name.clone(), ended_below: index });
-        }
-    }
-
-    /// For a planted bug: moves the generation that the last command has started below the end of the previous one.
-    pub(crate) fn reuse_generation(&mut self) {
-        for topic in self.tiering.topics.values_mut() {
-            if topic.generation == Some(self.applied) && topic.ended_below > Index(0) {
-                topic.ended_below.0 -= 1;
-                topic.generation = Some(topic.ended_below);
-            }
-        }
-    }
-
-    /// Returns whether applying commands could have produced the state of tiered storage.
-    pub(super) fn has_consistent_tiering(&self) -> bool {
-        let state = &self.tiering;
-        let is_valid_topic = |(id, tiering): (&TopicId, &TopicTiering)| {
-            let latest = tiering.generation.unwrap_or(tiering.ended_below);
-            self.topic(*id).is_some() && (tiering.ended_below.max(Index(1))..=self.applied).contains(&latest)
-        };
-        let is_valid_purge = |(id, purge): (&TopicId, &Purge)| {
-            let is_known = self.topic(*id).is_none_or(|topic| topic.name == purge.name && state.topic(*id).is_some());
-            is_known && names::validate(&purge.name).is_ok() && purge.ended_below <= self.applied
-        };
-        (self.level >= FeatureLevel::TIERED_STORAGE || *state == TieringState::default())
-            && self.topics.values().all(|topic| is_tiered(&topic.configs) == state.is_enabled(topic.id))
-            && state.topics.iter().all(is_valid_topic)
-            && state.purges.iter().all(is_valid_purge)
     }
 }

@@ -83,6 +83,7 @@ pub use aborted::AbortedTxn;
 pub use compaction::CompactionNotStarted;
 pub use manifest::{Compacted, Manifest, ManifestError};
 pub use op::SnapshotReadId;
+pub(crate) use op::UPLOAD_READS;
 pub use pins::PinnedSnapshot;
 pub(crate) use plan::Fetch;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};

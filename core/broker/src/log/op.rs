@@ -12,6 +12,9 @@ use crate::id::{FileId, Offset};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SnapshotReadId(pub u64);
 
+/// The bit that distinguishes the reads of uploads from those of snapshot transfers.
+pub(crate) const UPLOAD_READS: u64 = 1 << 63;
+
 /// The purpose of an in-flight disk command.
 #[derive(Debug)]
 pub(super) enum Op {
@@ -45,7 +48,7 @@ impl Log {
             Op::ReadState => "recovery",
             Op::Remove | Op::Mark => "cleanup",
             Op::Read { id, .. } => self.reads.purpose(*id),
-            Op::Copy { copy, .. } if copy.0 & crate::tiering::UPLOAD_READS != 0 => "an upload",
+            Op::Copy { copy, .. } if copy.0 & UPLOAD_READS != 0 => "an upload",
             Op::Copy { .. } => "a follower's snapshot",
             Op::ReadMap { .. } => "freeing bulk files",
             Op::Scrub { .. } => "a scrub",

@@ -5,9 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::aborted::AbortedTxn;
-use super::op::SnapshotReadId;
 use super::segment::{Companion, Entry};
-use super::upload::SealedSegment;
 use crate::disk::DiskError;
 use crate::id::{FileId, Offset};
 use crate::time::Timestamp;
@@ -96,8 +94,10 @@ pub(super) enum Goal {
 /// The state of a read of a segment's index and aborted transactions, for its upload.
 #[derive(Clone, Debug)]
 pub(super) struct RemoteIndex {
-    pub(super) copy: SnapshotReadId,
-    pub(super) segment: SealedSegment,
+    /// The id of the result.
+    pub(super) copy: u64,
+    pub(super) base: Offset,
+    pub(super) file: FileId,
     /// Empty until the index is read.
     pub(super) entries: Vec<Entry>,
     pub(super) scan: AbortScan,

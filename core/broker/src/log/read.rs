@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::op::{Op, bytes_of};
+use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
 use super::segment::{Companion, Entry, Index, IndexFile, Segment, decode_index, floor};
 use super::{Done, Log};
@@ -187,9 +187,9 @@ impl Log {
             (Outcome::Batches(batches), _) => Some(Done::Read(id, Ok(batches))),
             (Outcome::Committed(fetched), _) => Some(Done::ReadCommitted(id, Ok(fetched))),
             (Outcome::Aborted(aborted), Goal::RemoteIndex(read)) => {
-                Some(Done::Copied(read.copy, Some(read.encode(&aborted))))
+                Some(Done::Copied(SnapshotReadId(read.copy), Some(read.encode(&aborted))))
             }
-            (Outcome::Failed(_), Goal::RemoteIndex(read)) => Some(Done::Copied(read.copy, None)),
+            (Outcome::Failed(_), Goal::RemoteIndex(read)) => Some(Done::Copied(SnapshotReadId(read.copy), None)),
             (Outcome::Aborted(aborted), _) => {
                 self.input_aborts_read(id, Some(aborted));
                 None

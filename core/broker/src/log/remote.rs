@@ -322,3 +322,74 @@ impl WireOperation {
         Some(TierOperation { generation: Index(self.generation), change })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GENERATION: Index = Index(7);
+
+    fn segment(base: i64, end: i64) -> RemoteSegment {
+        RemoteSegment { base: Offset(base), end: Offset(end), bytes: 100, ..RemoteSegment::default() }
+    }
+
+    fn list(ranges: &[(i64, i64)]) -> RemoteLog {
+        let mut log = RemoteLog::default();
+        ranges.iter().for_each(|(base, end)| log.add(GENERATION, segment(*base, *end), Offset(0)));
+        log
+    }
+
+    fn ranges(log: &RemoteLog) -> Vec<(i64, i64)> {
+        assert!(log.is_valid(Offset(0), Offset(100)));
+        log.segments.iter().map(|segment| (segment.base.0, segment.end.0)).collect()
+    }
+
+    #[test]
+    fn segment_that_leaves_a_gap_or_adds_nothing_is_ignored() {
+        assert_eq!(ranges(&list(&[(1, 10), (0, 10), (11, 20), (5, 10), (5, 20)])), [(0, 10), (5, 20)]);
+    }
+
+    #[test]
+    fn repeated_upload_replaces_only_entries_above_the_local_start() {
+        let mut log = list(&[(0, 10), (5, 20), (20, 30)]);
+        log.advance_local_start(GENERATION, Offset(19), Mutants::NONE);
+        assert_eq!(log.local_start(), Offset(10));
+        log.add(GENERATION, segment(0, 10), Offset(0));
+        assert_eq!(ranges(&log), [(0, 10), (5, 20), (20, 30)]);
+        log.add(GENERATION, segment(8, 15), Offset(0));
+        assert_eq!(ranges(&log), [(0, 10), (8, 15)]);
+    }
+
+    #[test]
+    fn ended_generation_takes_no_more_segments() {
+        let mut log = list(&[(0, 10)]);
+        log.add(Index(8), segment(10, 20), Offset(0));
+        assert!(!log.end_generation(Index(8)) && log.end_generation(GENERATION));
+        log.add(GENERATION, segment(0, 10), Offset(0));
+        assert_eq!(ranges(&log), []);
+        log.add(Index(8), segment(0, 10), Offset(0));
+        assert_eq!((ranges(&log), log.generation()), (vec![(0, 10)], Some(Index(8))));
+    }
+
+    #[test]
+    fn overlapping_segments_count_as_empty() {
+        let local = |base, end| {
+            let extent =
+                Extent { end: Offset(end), bytes: 100, max_timestamp: Timestamp(0), appended: None, sealed: true };
+            (Offset(base), extent)
+        };
+        let extents = list(&[(0, 10), (5, 20)]).followed_by([local(5, 15), local(15, 25), local(25, 30)].into_iter());
+        assert_eq!(
+            extents.iter().map(|it| (it.end.0, it.bytes)).collect::<Vec<_>>(),
+            [(10, 100), (20, 0), (25, 0), (30, 100)]
+        );
+    }
+
+    #[test]
+    fn survivor_lists_the_offsets_that_neither_tier_has() {
+        let mut log = list(&[(0, 10)]);
+        assert_eq!(log.adopt(GENERATION, Offset(0), Offset(30)), Some(Offset(10)));
+        assert_eq!((ranges(&log), log.local_start()), (vec![(0, 10), (10, 30)], Offset(30)));
+        assert_eq!(log.predecessor(Offset(30), Offset(0)), Some(&segment(0, 10)));
+    }
+}

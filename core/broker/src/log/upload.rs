@@ -44,7 +44,7 @@ impl Log {
     /// If that needs the disk, it returns `None` and the result arrives as [`Done::Copied`](super::Done::Copied).
     pub(crate) fn read_remote_index(&mut self, copy: SnapshotReadId, segment: &SealedSegment) -> Option<Bytes> {
         let scan = AbortScan::new(segment.base, segment.extent.end);
-        let mut read = RemoteIndex { copy, segment: *segment, entries: Vec::new(), scan };
+        let mut read = RemoteIndex { copy: copy.0, base: segment.base, file: segment.file, entries: Vec::new(), scan };
         match self.plan_remote_index(&mut read) {
             Outcome::Aborted(aborted) => Some(read.encode(&aborted)),
             Outcome::Need(need) => {
@@ -56,7 +56,7 @@ impl Log {
     }
 
     pub(super) fn plan_remote_index(&self, read: &mut RemoteIndex) -> Outcome {
-        let Some(segment) = self.segment_of(read.segment.base).filter(|it| it.file == Some(read.segment.file)) else {
+        let Some(segment) = self.segment_of(read.base).filter(|it| it.file == Some(read.file)) else {
             return Outcome::Failed(super::ReadError::OutOfRange);
         };
         if read.entries.is_empty() {

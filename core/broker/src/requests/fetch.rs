@@ -35,7 +35,7 @@ use crate::kafka::{ErrorCode, Records};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::log::{AbortedTxn, Fetched, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
-use crate::tiering::Miss;
+use crate::requests::Miss;
 use crate::time::{Duration, Instant};
 
 /// The first Fetch version that identifies topics by id (KIP-516).

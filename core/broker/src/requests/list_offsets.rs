@@ -22,8 +22,8 @@ use crate::kafka::messages::{
 };
 use crate::log::{Candidate, Lookup, ReadError, ReadId};
 use crate::mutants::Mutant;
+use crate::requests::Miss;
 use crate::slices::Budget;
-use crate::tiering::Miss;
 use crate::time::{Instant, Timestamp};
 
 /// Special timestamps of ListOffsets (KIP-734, KIP-405, KIP-1005, KIP-1023).

@@ -86,7 +86,6 @@ use crate::peer::moves::MovesStatus;
 use crate::peer::{CallId, ShareBody, ShareMessage, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
-use crate::tiering::Miss;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use authorize::Authorized;
 use connections::{Connections, Reply};
@@ -239,6 +238,15 @@ pub(crate) enum Search {
     Since(Offset, Timestamp),
     /// The first batch with the largest timestamp.
     MaxTimestamp(Offset),
+}
+
+/// Why an attempt to read from the object store has no result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Miss {
+    /// A download is needed. Its end wakes the partition's readers.
+    Loading,
+    /// The store is absent or has failed, or its data is damaged.
+    Failed,
 }
 
 /// The result of an [`Action`].

@@ -1,15 +1,11 @@
-//! The object store of tiered storage, as the broker sees it: the commands that the host runs, and the objects' formats.
+//! The object store of tiered storage, as the broker sees it: the commands that the host runs, and the objects' names.
 //!
 //! The broker decides all names, retries and deletions. The host makes one attempt at each command, with a deadline. A
 //! command that has failed may still take effect, even much later.
 
 #[doc(hidden)]
 pub mod names;
-#[doc(hidden)]
-pub mod restore;
 mod status;
-#[doc(hidden)]
-pub mod summary;
 
 use std::fmt;
 use std::ops::Range;
@@ -17,8 +13,8 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::time::Duration;
+use names::ObjectHash;
 pub use status::{StoreHealth, StoreMetrics, StoreStatus};
-pub use summary::ChunkDigest;
 
 /// A request to the object store. Names are relative to the host's key prefix, and `/` separates their parts.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -93,6 +89,20 @@ impl std::error::Error for StoreError {}
 
 /// The result of a [`StoreCommand`].
 pub type StoreResult = Result<StoreOutput, StoreError>;
+
+/// The hash of a chunk and the checksums of its blocks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChunkDigest {
+    pub(crate) hash: ObjectHash,
+    pub(crate) block_crcs: Vec<u32>,
+}
+
+impl ChunkDigest {
+    pub(crate) fn of(chunk: &[u8], block_bytes: u32) -> Self {
+        let blocks = chunk.chunks(block_bytes.max(1) as usize);
+        Self { hash: ObjectHash::of(chunk), block_crcs: blocks.map(crc32c::crc32c).collect() }
+    }
+}
 
 /// The settings of a broker that has an object store. Start from [`StoreSettings::default`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -81,7 +81,7 @@ impl fmt::Display for Folder {
 pub enum Kind {
     /// A piece of a segment's batches.
     Chunk(ObjectHash),
-    /// A segment's [`Summary`](super::summary::Summary).
+    /// A segment's summary.
     Summary(ObjectHash),
     /// An empty object that shows the log start offset to a restore.
     Start,

@@ -7,38 +7,21 @@
 //! Entries are named by content, so they are never outdated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::client::{Client, Owner};
+use super::client::{Client, Key, Owner};
 use crate::effect::Effects;
 use crate::id::{Offset, RaftGroupId};
+use crate::remote::summary::Summary;
 use crate::replica::Bucket;
-use crate::store::names::ObjectHash;
-use crate::store::summary::Summary;
+use crate::requests::Miss;
 use crate::store::{StoreCommand, StoreOutput, StoreResult};
 use crate::time::{Instant, Timestamp};
 
 const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u8 = 3;
-
-/// Identifies a range of an object.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Key {
-    pub(super) object: ObjectHash,
-    pub(super) at: u64,
-    pub(super) len: u64,
-    /// The checksum of a block. A summary has none, and is verified by its hash.
-    pub(super) crc: Option<u32>,
-}
-
-impl Key {
-    fn range(self) -> Range<u64> {
-        self.at..self.at + self.len
-    }
-}
 
 /// Identifies a read across its attempts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -53,15 +36,6 @@ pub(super) struct Reader {
 pub(super) enum Content {
     Summary(Arc<Summary>),
     Block(Bytes),
-}
-
-/// Why an attempt to read has no result.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Miss {
-    /// A download is needed. Its end wakes the partition's readers.
-    Loading,
-    /// The store is absent or has failed, or its data is damaged.
-    Failed,
 }
 
 #[derive(Debug)]
@@ -180,7 +154,7 @@ impl Cache {
     }
 
     /// Ends a claim whose read has not completed, and may still be waiting.
-    fn revoke(&mut self, reader: Reader) {
+    pub(super) fn revoke(&mut self, reader: Reader) {
         self.release(reader);
         self.woken.insert(reader.group);
     }

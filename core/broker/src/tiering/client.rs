@@ -1,16 +1,33 @@
 //! Issues commands to the object store, and remembers who waits for each.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use super::cache::Key;
 use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::id::OpId;
 use crate::store::StoreCommand;
+use crate::store::names::ObjectHash;
 use crate::time::{Duration, Instant};
 
 /// The shortest time between two warnings about failed requests.
 const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Identifies a range of an object.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Key {
+    pub(super) object: ObjectHash,
+    pub(super) at: u64,
+    pub(super) len: u64,
+    /// The checksum of a block. A summary has none, and is verified by its hash.
+    pub(super) crc: Option<u32>,
+}
+
+impl Key {
+    pub(super) fn range(self) -> Range<u64> {
+        self.at..self.at + self.len
+    }
+}
 
 /// The component that receives the result of a command.
 #[derive(Clone, Copy, Debug)]

@@ -16,6 +16,7 @@ mod client;
 mod marker;
 mod plan;
 mod read;
+mod step;
 mod sweep;
 mod tasks;
 mod upload;
@@ -38,16 +39,13 @@ use crate::id::{NodeId, OpId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::log::{Candidate, Fetch, Fetched, TierChange};
 use crate::replica::Replicas;
-use crate::requests::Search;
+use crate::requests::{Miss, Search};
 use crate::store::{StoreHealth, StoreResult, StoreSettings, StoreStatus};
 use crate::time::{Duration, Instant, Timestamp};
-pub(crate) use cache::Miss;
 pub(crate) use client::StoreTraffic;
 pub(crate) use read::Tier;
-pub(crate) use tasks::Done;
+pub(crate) use step::Done;
 
-/// The bit that distinguishes the reads of uploads from those of snapshot transfers.
-pub(crate) const UPLOAD_READS: u64 = 1 << 63;
 /// The number of review intervals for which an abandoned read keeps its entries in the cache.
 const CLAIM_REVIEWS: u64 = 30;
 /// The limits on reporting the last error, which is part of every gossip round.
@@ -187,6 +185,9 @@ impl Tiering {
                 self.tasks.done(number, Done::Store(result), &mut self.client, cx).map(|error| error.to_string())
             }
         };
+        if let Some((group, from)) = self.tasks.incomplete.take() {
+            plan::upload_again(&mut self.tasks, group, from, cx);
+        }
         if let Some(reason) = failure {
             self.client.report_failure(&name, &reason, cx.now, cx.out);
         }
@@ -213,8 +214,9 @@ impl Tiering {
         let reader = Reader { group, from: fetch.from, time: None };
         let result = self.attempt(reader, cx, |attempt, streak| attempt.read(fetch, committed, streak));
         // A batch that did not fit into this response stays claimed for a later one.
-        if !matches!(&result, Ok(Tier::Remote(fetched)) if fetched.batches.is_empty()) {
-            self.finish(reader, result.as_ref().err());
+        let is_left = matches!(&result, Ok(Tier::Remote(fetched)) if fetched.batches.is_empty());
+        if !is_left && !matches!(result, Err(Miss::Loading)) {
+            self.cache.release(reader);
         }
         result
     }
@@ -230,7 +232,10 @@ impl Tiering {
             Search::Since(..) => attempt.find_timestamp(from, time),
             Search::MaxTimestamp(_) => attempt.find_max_timestamp(from),
         });
-        self.finish(reader, result.as_ref().err());
+        if !matches!(result, Err(Miss::Loading)) {
+            // An equal search may wait for this claim, and has no deadline.
+            self.cache.revoke(reader);
+        }
         result
     }
 
@@ -248,12 +253,6 @@ impl Tiering {
         self.cache.limit = settings.cache_bytes;
         let streak = self.cache.attempt(reader, expires);
         read(&mut Attempt { cache: &mut self.cache, log, prefix, reader, expires }, streak)
-    }
-
-    fn finish(&mut self, reader: Reader, miss: Option<&Miss>) {
-        if miss != Some(&Miss::Loading) {
-            self.cache.release(reader);
-        }
     }
 
     pub(crate) fn check(&self) {

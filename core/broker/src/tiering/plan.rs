@@ -2,19 +2,18 @@
 
 use super::Cx;
 use super::sweep::{Scope, Sweep};
-use super::tasks::{Task, TaskId, Tasks, Work};
+use super::tasks::{Task, TaskId, Tasks, Work, propose};
 use super::upload::Upload;
 use super::verify::Verification;
 use crate::controller::configs::TopicConfig;
+use crate::controller::configs::tiered::TierConfig;
 use crate::controller::image::Image;
 use crate::controller::moves::RECOVERY_INDEXES_SKIPPED;
-use crate::controller::tiering::TierConfig;
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, Term};
 use crate::log::{Extent, TierChange, TierOperation};
 use crate::mutants::Mutant;
-use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::expired;
 use crate::replica::Replica;
 use crate::requests::Waiter;
@@ -30,14 +29,6 @@ pub(super) fn prefix(image: &Image, group: RaftGroupId, generation: Index) -> Op
     let (topic, partition, _) = image.partition_of(group)?;
     let topic_prefix = names::topic_prefix(image.cluster(), &topic.name, topic.id);
     Some(names::partition_prefix(&topic_prefix, generation, partition))
-}
-
-pub(super) fn propose(group: RaftGroupId, operation: TierOperation, cx: &mut Cx<'_>) {
-    let head = EntryHead { kind: EntryKind::Tier(Box::new(operation)), stamp: cx.stamp, rolls: None };
-    if let Some(replica) = cx.replicas.touch(group) {
-        replica.measure_active_segment();
-        replica.raft.propose(Waiter::NOTHING.into(), head.encode(), bytes::Bytes::new());
-    }
 }
 
 /// A tiered partition that this broker leads.

@@ -8,12 +8,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::cache::{Cache, Content, Key, Miss, Reader};
+use super::cache::{Cache, Content, Reader};
+use super::client::Key;
 use crate::id::Offset;
 use crate::kafka::batch::{HEADER_BYTES, Header};
 use crate::log::{Candidate, Fetch, Fetched, Log, RemoteSegment, floor};
+use crate::remote::summary::Summary;
+use crate::requests::Miss;
 use crate::store::names::{Kind, Object};
-use crate::store::summary::Summary;
 use crate::time::{Instant, Timestamp};
 
 /// The most blocks that a sequential reader claims ahead.

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::tasks::{Done, Failure, Step};
+use super::step::{Done, Failure, Step};
 use crate::id::Index;
 use crate::mutants::{Mutant, Mutants};
 use crate::store::names::{self, Folder, Kind, Object};

@@ -8,20 +8,23 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::Cx;
 use super::client::{Client, Owner};
+use super::step::{Done, Failure, Step};
 use super::sweep::{Scope, Sweep};
 use super::upload::Upload;
 use super::verify::Verification;
-use super::{Cx, UPLOAD_READS, plan};
 use crate::compute::Job;
 use crate::controller::tiering::TieringCommand;
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, Offset, RaftGroupId, Term, TopicId};
-use crate::log::{ReadError, SnapshotReadId, TierChange, TierOperation};
+use crate::log::{Log, ReadError, SnapshotReadId, TierOperation, UPLOAD_READS};
 use crate::mutants::Mutant;
+use crate::partition::entry::{EntryHead, EntryKind};
 use crate::replica::Bucket;
-use crate::store::{ChunkDigest, StoreCommand, StoreError, StoreResult};
+use crate::requests::Waiter;
+use crate::store::StoreError;
 use crate::time::Instant;
 
 const SLOTS: usize = 8;
@@ -50,55 +53,6 @@ pub(super) enum Work {
     Sweep(Sweep),
     /// The task waits until its proposal is applied. A proposal can be lost, so it ends at `Task::paused_until`.
     Proposed,
-}
-
-/// What a task does next.
-pub(super) enum Step {
-    ReadChunk(Range<u64>),
-    ReadIndex,
-    Digest {
-        bytes: Bytes,
-        block_bytes: u32,
-    },
-    Store(StoreCommand),
-    /// The part has finished.
-    Continue,
-    Propose(TierChange),
-    /// The local segment does not match its checksum.
-    ReportDamage,
-    /// An object of the segment that serves this offset is missing or damaged.
-    UploadAgain {
-        from: Offset,
-        object: String,
-    },
-    /// A sweep has finished a pass in which deletions failed.
-    Repeat,
-    /// A sweep has finished a pass, which may be a second one that found nothing.
-    Rest {
-        stayed_empty: bool,
-    },
-}
-
-/// The result of a step.
-pub(crate) enum Done {
-    Read(Option<Bytes>),
-    Digest(Bytes, ChunkDigest),
-    Store(StoreResult),
-}
-
-pub(super) enum Failure {
-    /// The log has recorded any damage.
-    Disk,
-    Store(StoreError),
-    /// The task's earlier results may come from another store, so it ends after its pause.
-    Void(StoreError),
-}
-
-impl Failure {
-    /// Describes a result that is not the expected output.
-    pub(super) fn of(result: StoreResult) -> Self {
-        Self::Store(result.err().unwrap_or_else(|| StoreError::Failed("unexpected response".to_owned())))
-    }
 }
 
 #[derive(Debug)]
@@ -135,6 +89,8 @@ pub(super) struct Tasks {
     pub(super) throttle: Bucket,
     slots: BTreeMap<u64, Slot>,
     last_number: u64,
+    /// A partition that must be uploaded again from this offset.
+    pub(super) incomplete: Option<(RaftGroupId, Offset)>,
 }
 
 impl Tasks {
@@ -269,11 +225,11 @@ impl Tasks {
         }
         self.last_number += 1;
         let number = self.last_number;
-        let is_reading = matches!(step, Step::ReadChunk(_) | Step::ReadIndex);
-        if is_reading || matches!(step, Step::Digest { .. } | Step::Store(_)) {
-            self.slots.insert(number, Slot { task: id, serial: task.serial, part, is_reading });
+        if step.takes_slot() {
+            self.slots.insert(number, Slot { task: id, serial: task.serial, part, is_reading: step.is_read() });
         }
         let group = id.group().unwrap_or(RaftGroupId::CONTROLLER);
+        let read = SnapshotReadId(UPLOAD_READS | number);
         match (step, &task.work) {
             (Step::Continue, _) => {}
             (Step::Digest { bytes, block_bytes }, _) => cx.jobs.push((number, Job::Digest { bytes, block_bytes })),
@@ -287,7 +243,7 @@ impl Tasks {
                 }
             }
             (Step::Propose(change), _) => {
-                plan::propose(group, TierOperation { generation: task.generation, change }, cx);
+                propose(group, TierOperation { generation: task.generation, change }, cx);
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.config.settings.request_timeout;
             }
@@ -299,7 +255,7 @@ impl Tasks {
                 )));
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.settings().backoff(u32::MAX);
-                plan::upload_again(self, group, from, cx);
+                self.incomplete = Some((group, from));
             }
             (Step::Repeat, _) => task.paused_until = cx.now + cx.settings().backoff(u32::MAX),
             (Step::Rest { stayed_empty }, Work::Sweep(sweep)) => {
@@ -310,26 +266,20 @@ impl Tasks {
                     cx.commands.push(TieringCommand::FinishPurge { topic, ended_below });
                 }
             }
-            (step, Work::Upload(upload)) => {
-                let segment = upload.segment;
-                let log = &mut cx.replicas.read(group).expect("a current task has a replica").machine.log;
-                let read = SnapshotReadId(UPLOAD_READS | number);
-                match step {
-                    Step::ReadChunk(Range { start, end }) => {
-                        self.throttle.charge(u32::try_from(end - start).unwrap_or(u32::MAX));
-                        log.read_sealed(read, &segment, start, end - start);
-                    }
-                    Step::ReadIndex => {
-                        if let Some(index) = log.read_remote_index(read, &segment) {
-                            self.done(number, Done::Read(Some(index)), client, cx);
-                        }
-                    }
-                    _ => {
-                        cx.out.event(Event::Sometimes(coverage::UPLOAD_FOUND_DAMAGE));
-                        let what = "checksum or length mismatch".to_owned();
-                        log.record_damage(segment.file, &ReadError::Damaged { file: segment.file, what });
-                        self.end(id);
-                    }
+            (Step::ReportDamage, Work::Upload(upload)) => {
+                cx.out.event(Event::Sometimes(coverage::UPLOAD_FOUND_DAMAGE));
+                let file = upload.segment.file;
+                let what = "checksum or length mismatch".to_owned();
+                log_of(group, cx).record_damage(file, &ReadError::Damaged { file, what });
+                self.end(id);
+            }
+            (Step::ReadChunk(Range { start, end }), Work::Upload(upload)) => {
+                self.throttle.charge(u32::try_from(end - start).unwrap_or(u32::MAX));
+                log_of(group, cx).read_sealed(read, &upload.segment, start, end - start);
+            }
+            (Step::ReadIndex, Work::Upload(upload)) => {
+                if let Some(index) = log_of(group, cx).read_remote_index(read, &upload.segment) {
+                    self.done(number, Done::Read(Some(index)), client, cx);
                 }
             }
             _ => unreachable!("only an upload reads the log, and only a sweep rests"),
@@ -349,4 +299,16 @@ impl Task {
         log.remote.accepts(self.generation)
             && if let Work::Upload(upload) = &self.work { has_segment(upload) } else { true }
     }
+}
+
+pub(super) fn propose(group: RaftGroupId, operation: TierOperation, cx: &mut Cx<'_>) {
+    let head = EntryHead { kind: EntryKind::Tier(Box::new(operation)), stamp: cx.stamp, rolls: None };
+    if let Some(replica) = cx.replicas.touch(group) {
+        replica.measure_active_segment();
+        replica.raft.propose(Waiter::NOTHING.into(), head.encode(), Bytes::new());
+    }
+}
+
+fn log_of<'a>(group: RaftGroupId, cx: &'a mut Cx<'_>) -> &'a mut Log {
+    &mut cx.replicas.read(group).expect("a current task has a replica").machine.log
 }

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::tasks::{Done, Failure, Step};
+use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{IndexFile, Log, RemoteSegment, SealedSegment, TierChange};
 use crate::mutants::{Mutant, Mutants};
+use crate::remote::summary::{Layout, Summary};
 use crate::store::names::{Folder, Kind, Object, ObjectHash};
-use crate::store::summary::{Layout, Summary};
 use crate::store::{ChunkDigest, StoreCommand, StoreSettings};
 
 #[derive(Debug)]

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::tasks::{Done, Failure, Step};
+use super::step::{Done, Failure, Step};
 use crate::collections::CollectTree;
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
-use crate::store::summary::Summary;
+use crate::remote::summary::Summary;
 use crate::store::{StoreCommand, StoreError, StoreOutput};
 
 #[derive(Debug)]

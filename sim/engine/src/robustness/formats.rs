@@ -18,10 +18,10 @@ use tidelog_core::log::{self, Done, Log, Manifest};
 use tidelog_core::partition::producers::Producers;
 use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::raft::{Change, Conf};
+use tidelog_core::remote::summary::Summary;
 use tidelog_core::rng::Rng;
 use tidelog_core::store::StoreCommand;
 use tidelog_core::store::names::{Folder, ObjectHash};
-use tidelog_core::store::summary::Summary;
 
 use super::TestFailure;
 use crate::machine::disk::Disk;

@@ -10,8 +10,8 @@ use std::ops::Bound;
 
 use super::Broker;
 use crate::controller::command::TopicKind;
+use crate::controller::configs::tiered::TierConfig;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
-use crate::controller::tiering::TierConfig;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;

@@ -19,10 +19,10 @@ use crate::kafka::ErrorCode;
 use crate::log::{Fetched, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::partition::share::{Lock, OffsetRange, OperationKind};
+use crate::requests::Miss;
 use crate::requests::pending::{Key, Wait};
 use crate::requests::view::PartitionView;
 use crate::requests::{Action, Cx, Kind, Outcome, Waiter, authorize, fetch, throttle};
-use crate::tiering::Miss;
 use crate::time::{Duration, Instant};
 
 /// The most that one read returns, unless the first batch is larger.

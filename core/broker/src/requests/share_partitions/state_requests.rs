@@ -12,9 +12,9 @@ use crate::id::{NodeId, Offset, RaftGroupId};
 use crate::log::{Candidate, Lookup};
 use crate::partition::share::{OperationKind, StateEpoch};
 use crate::peer::{ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
+use crate::requests::Miss;
 use crate::requests::pending::Wait;
 use crate::requests::{Action, Cx, Kind, Outcome, Search, Waiter, coordinator};
-use crate::tiering::Miss;
 
 /// A request that waits for a read barrier, or for the search of its start offset.
 #[derive(Debug)]

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_core::id::{Index, Offset};
+use tidelog_core::remote::restore::{Cause, Histories, History, Loss};
 use tidelog_core::store::StoreError;
 use tidelog_core::store::names::{self, Kind, Object};
-use tidelog_core::store::restore::{Cause, Histories, History, Loss};
 use tidelog_service::{config_providers, text_file};
 use tidelog_store::{Error, Store, StoreConfig};
 

@@ -12,7 +12,7 @@ use tidelog_core::client::{
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::batch::{self, Compressor};
-use tidelog_core::store::restore::{Committed, Loss};
+use tidelog_core::remote::restore::{Committed, Loss};
 use tidelog_core::time::Duration;
 use tidelog_service::client::{Driver, OperationResult};
 use tidelog_service::limits;

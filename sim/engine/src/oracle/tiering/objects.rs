@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::kafka::batch::{Check, StoredView, views};
+use tidelog_core::remote::summary::Summary;
 use tidelog_core::store::names::{Kind, Object};
-use tidelog_core::store::summary::Summary;
 use tidelog_properties::Stamp;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use tidelog_core::broker::{Inspection, Tiers};
 use tidelog_core::id::{NodeId, Offset, RaftGroupId};
 use tidelog_core::kafka::batch::Record;
+use tidelog_core::remote::restore::Histories;
 use tidelog_core::store::StoreError;
 use tidelog_core::store::names::{Kind, Object};
-use tidelog_core::store::restore::Histories;
 use tidelog_properties::{DetailedViolation, Details, Fact};
 
 use super::objects::State;

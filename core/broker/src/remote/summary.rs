@@ -9,28 +9,14 @@ use std::ops::Range;
 use bytes::Bytes;
 use prost::Message;
 
-use super::names::{Folder, Kind, Object, ObjectHash};
 use crate::halt::decode_exact;
 use crate::id::Offset;
 use crate::kafka::batch::crc::combine;
 use crate::log::{AbortedTxn, IndexFile};
+use crate::store::names::{Folder, Kind, Object, ObjectHash};
 use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
-
-/// The hash of a chunk and the checksums of its blocks.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ChunkDigest {
-    pub(crate) hash: ObjectHash,
-    pub(crate) block_crcs: Vec<u32>,
-}
-
-impl ChunkDigest {
-    pub(crate) fn of(chunk: &[u8], block_bytes: u32) -> Self {
-        let blocks = chunk.chunks(block_bytes.max(1) as usize);
-        Self { hash: ObjectHash::of(chunk), block_crcs: blocks.map(crc32c::crc32c).collect() }
-    }
-}
 
 /// Where a segment's bytes are cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

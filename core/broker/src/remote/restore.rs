@@ -11,11 +11,11 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::StoreError;
-use super::names::{Folder, Kind, Object, ObjectHash};
 use super::summary::{Summary, SummaryError};
 use crate::id::{Offset, ProducerId};
 use crate::kafka::batch::{Check, Compression, Damage, Header, Record, StoredView, views};
+use crate::store::StoreError;
+use crate::store::names::{Folder, Kind, Object, ObjectHash};
 
 /// Reads a whole object of the partition.
 pub type Get<'a> = &'a dyn Fn(Object) -> Result<Bytes, StoreError>;
