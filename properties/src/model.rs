@@ -174,12 +174,19 @@ pub struct Model {
     groups: BTreeMap<String, Group>,
     producers: Vec<i64>,
     changes: facts::Changes,
+    has_store: bool,
 }
 
 impl Model {
     /// Creates a model of a cluster that has no model topics or groups yet.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster, ..Self::default() }
+    }
+
+    /// Sets whether the brokers have an object store, without which no topic can be tiered.
+    #[must_use]
+    pub fn with_store(self, has_store: bool) -> Self {
+        Self { has_store, ..self }
     }
 
     /// Returns the most recent cluster state.

@@ -64,7 +64,7 @@ fn damaged_or_missing_object_is_a_storage_error_until_it_returns() {
 
 #[test]
 fn object_that_disappears_is_uploaded_again_before_its_segment_is_dropped() {
-    for suffix in [".chunk", ".summary"] {
+    for (suffix, remainder) in [(".chunk", None), (".summary", None), (".summary", Some(Bytes::from("short")))] {
         let mut fixture = Fixture::empty(1, with_store);
         fixture.create("t", &[&[1]]);
         assert_eq!(fixture.alter("t", &[ENABLE]), Ok(()));
@@ -72,6 +72,7 @@ fn object_that_disappears_is_uploaded_again_before_its_segment_is_dropped() {
         fixture.pass(1_000);
         let name = fixture.names_ending_in(suffix).remove(2);
         fixture.cluster.store.objects.remove(&name);
+        fixture.cluster.store.objects.extend(remainder.map(|bytes| (name.clone(), bytes)));
         assert_eq!(fixture.alter("t", &[("local.retention.bytes", "4000")]), Ok(()));
         fixture.until_remote(1);
         assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains(&name)), "{:?}", fixture.cluster.notes);
@@ -140,6 +141,18 @@ fn sweep_deletes_whole_expired_segments_and_leaves_foreign_objects() {
     assert!(matches!(&fixture.names_ending_in("start")[..], [start] if start.ends_with("00007-0/start")));
     assert_eq!(fixture.fetch(6, 100).error_code, ErrorCode::OffsetOutOfRange.code());
     assert!(size(&fixture.fetch(7, 100)) > 0);
+}
+
+#[test]
+fn sweep_frees_a_store_that_takes_no_more_objects() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    let summaries = fixture.names_ending_in(".summary");
+    fixture.cluster.store.is_full = true;
+    let conn = fixture.cluster.connect_to(ONE);
+    assert_eq!(delete_records(&mut fixture.cluster, ONE, conn, 7), (7, 0));
+    fixture.until("segments are deleted", |it| it.names_ending_in(".summary") == summaries[2..]);
+    fixture.cluster.store.is_full = false;
+    fixture.until("the start is marked", |it| it.names_ending_in("00007-0/start").len() == 1);
 }
 
 #[test]

@@ -200,15 +200,20 @@ fn move_waits_for_a_store_with_the_marker_but_not_for_an_outage() {
     fixture.pass(2_000);
     assert!(!fixture.until_state("waiting"), "the broker has not read the marker");
     fixture.cluster.release_store_commands();
-    assert!(fixture.until_state("store of broker 2 lacks the cluster's marker"));
+    assert!(fixture.until_state("broker 2 cannot read the cluster's marker"));
     let nodes = fixture.request(call::describe_nodes()).nodes;
     let healths: Vec<_> = nodes.iter().map(|node| node.store_health.as_deref().unwrap()).collect();
     assert_eq!(healths, ["usable", "marker missing", "usable"]);
     assert!(nodes[1].store_error.as_ref().is_some_and(|(_, error)| error.contains("rsm.config")), "{nodes:?}");
 
     fixture.cluster.store.separate.clear();
-    fixture.cluster.store.is_down = true;
+    fixture.cluster.store.down_for.insert(NodeId(2));
     fixture.restart_with_store(2, true);
+    fixture.pass(3_000);
+    assert!(fixture.until_state("broker 2 cannot read the cluster's marker"), "only this broker fails");
+
+    fixture.cluster.store.down_for.clear();
+    fixture.cluster.store.is_down = true;
     fixture.until("the move ends", |it| !it.is_moving());
     assert_eq!(fixture.metrics(2).store.status.health, StoreHealth::Unreachable);
     assert!(fixture.tiers(2).is_some_and(|tiers| tiers.is_leader && tiers.local_bytes < 8_000));

@@ -16,6 +16,8 @@ pub(crate) struct MemoryStore {
     pub(crate) separate: BTreeMap<NodeId, BTreeMap<String, Bytes>>,
     /// Whether all commands fail.
     pub(crate) is_down: bool,
+    /// Whether all uploads fail.
+    pub(crate) is_full: bool,
     /// The brokers whose commands fail.
     pub(crate) down_for: BTreeSet<NodeId>,
     /// Selects the commands that wait in `held` until `TestCluster::release_store_commands`.
@@ -29,6 +31,7 @@ impl Default for MemoryStore {
             objects: BTreeMap::new(),
             separate: BTreeMap::new(),
             is_down: false,
+            is_full: false,
             down_for: BTreeSet::new(),
             holds: |_, _| false,
             held: Vec::new(),
@@ -54,6 +57,7 @@ impl MemoryStore {
         }
         let objects = self.separate.get_mut(&node).unwrap_or(&mut self.objects);
         match command {
+            StoreCommand::Put { .. } if self.is_full => return Err(StoreError::Failed("the store is full".to_owned())),
             StoreCommand::Put { name, bytes } => drop(objects.insert(name, bytes)),
             StoreCommand::Delete { name } => drop(objects.remove(&name)),
             StoreCommand::Get { name, range } => {

@@ -77,7 +77,8 @@ const fn setting(
 /// The first feature level with all of Kafka's values, dynamic broker configs and an alterable offsets topic.
 const DYNAMIC_FROM: i16 = 5;
 const CODECS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-const NEVER: i16 = i16::MAX;
+const TIERED_FROM: i16 = 13;
+const TIERED: &str = "remote.storage.enable";
 const FOREVER: &str = "9223372036854775807";
 
 /// All topic configs, sorted by name.
@@ -113,7 +114,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("preallocate", Boolean, "true", 4, "log.preallocate"),
     setting("remote.log.copy.disable", Boolean, "false", 5, ""),
     setting("remote.log.delete.on.disable", Boolean, "false", 5, ""),
-    setting("remote.storage.enable", Boolean, "false", NEVER, ""),
+    setting(TIERED, Boolean, "false", TIERED_FROM, ""),
     setting("retention.bytes", Long(i64::MIN), "-1", 4, "log.retention.bytes"),
     setting("retention.ms", Long(-1), "604800000", 4, "log.retention.ms"),
     setting("segment.bytes", Int(1 << 20, i32::MAX), "1073741824", 0, "log.segment.bytes"),
@@ -201,6 +202,10 @@ pub(super) fn number(set: &Set, name: &str) -> i64 {
     text(set, name).parse().expect("the value was validated")
 }
 
+fn is_true(set: &Set, name: &str) -> bool {
+    text(set, name).eq_ignore_ascii_case("true")
+}
+
 /// Validates a topic's config overrides and returns them.
 pub(super) fn allowed(set: Set, level: i16) -> Result<Set, ErrorCode> {
     for (name, value) in &set {
@@ -280,7 +285,7 @@ impl Model {
                 it.resource_type == resource_type && it.resource_name == resource_name
             });
             let result = match resource_type {
-                TOPIC if !twice => self.altered(&resource_name, &resource.configs, replace),
+                TOPIC if !twice => self.altered(node, &resource_name, &resource.configs, replace),
                 BROKER if !twice && [String::new(), node.to_string()].contains(&resource_name) => {
                     self.altered_defaults(&resource_name, &resource.configs, replace)
                 }
@@ -298,7 +303,13 @@ impl Model {
         responses
     }
 
-    fn altered(&self, name: &str, configs: &[IncrementalAlterableConfig], replace: bool) -> Result<Set, ErrorCode> {
+    fn altered(
+        &self,
+        node: i32,
+        name: &str,
+        configs: &[IncrementalAlterableConfig],
+        replace: bool,
+    ) -> Result<Set, ErrorCode> {
         fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
         well_formed(configs)?;
         fail_if(!self.cluster.topics.contains_key(name), ErrorCode::UnknownTopicOrPartition)?;
@@ -313,7 +324,26 @@ impl Model {
         configs.iter().try_for_each(|config| change(&mut set, config))?;
         let compacts_only = |policy: &String| List(&[]).reported(policy) == "compact";
         fail_if(internal && !set.get("cleanup.policy").is_none_or(compacts_only), ErrorCode::InvalidConfig)?;
-        allowed(set, level)
+        let set = self.allowed_tiering(node, allowed(set, level)?)?;
+        let disables = before.is_some_and(|before| is_true(before, TIERED)) && !is_true(&set, TIERED);
+        fail_if(disables && !is_true(&set, "remote.log.delete.on.disable"), ErrorCode::InvalidConfig)?;
+        Ok(set)
+    }
+
+    /// Validates the overrides of a tiered topic together with the defaults of `node` (KIP-405, KIP-950).
+    pub(super) fn allowed_tiering(&self, node: i32, set: Set) -> Result<Set, ErrorCode> {
+        let layers = [self.other_configs.get(""), self.other_configs.get(&node.to_string()), Some(&set)];
+        let all: Set = layers.into_iter().flatten().flat_map(Set::clone).collect();
+        let conflicts = |name: &str| {
+            let local = number(&all, &format!("local.{name}"));
+            let total = number(&all, name);
+            let exceeds = total >= 0 && (local == -1 || local > total);
+            local != -2 && (exceeds || (local != total && is_true(&all, "remote.log.copy.disable")))
+        };
+        let compacts = items(text(&all, "cleanup.policy")).any(|policy| policy == "compact");
+        let is_invalid = !self.has_store || compacts || conflicts("retention.ms") || conflicts("retention.bytes");
+        fail_if(is_true(&set, TIERED) && is_invalid, ErrorCode::InvalidConfig)?;
+        Ok(set)
     }
 
     /// Returns the dynamic defaults of a broker, or of the cluster if `name` is empty, by topic config name.

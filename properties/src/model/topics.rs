@@ -45,7 +45,8 @@ impl Model {
             let with_defaults =
                 CreatableTopic { name, num_partitions: -1, replication_factor: -1, ..Default::default() };
             if creates
-                && let (Ok(configs), Ok(shape)) = (self.validate_topic(&with_defaults), self.shape(&with_defaults))
+                && let (Ok(configs), Ok(shape)) =
+                    (self.validate_topic(cx.node, &with_defaults), self.shape(&with_defaults))
             {
                 self.topics.insert(with_defaults.name.clone(), Topic { configs, logs: Vec::new() });
                 self.grow(cx, &with_defaults.name, &shape);
@@ -75,7 +76,7 @@ impl Model {
             let name = &topic.name;
             let result = fail_if(several(&request.topics, |other| other.name == *name), ErrorCode::InvalidRequest)
                 .and(fail_if(too_many, ErrorCode::PolicyViolation))
-                .and_then(|()| Ok((self.validate_topic(topic)?, self.shape(topic)?)));
+                .and_then(|()| Ok((self.validate_topic(cx.node, topic)?, self.shape(topic)?)));
             let mut response = CreatableTopicResult {
                 name: name.clone(),
                 error_code: code(&result),
@@ -98,7 +99,7 @@ impl Model {
     }
 
     /// Validates the name and configs of a new topic, and returns the configs.
-    fn validate_topic(&self, topic: &CreatableTopic) -> Result<Set, ErrorCode> {
+    fn validate_topic(&self, node: i32, topic: &CreatableTopic) -> Result<Set, ErrorCode> {
         // Kafka allows clients to create internal topics.
         fail_if(!is_legal(&topic.name) || is_internal(&topic.name), ErrorCode::InvalidTopicException)?;
         let set: Option<Set> = topic.configs.iter().map(|it| Some((it.name.clone(), it.value.clone()?))).collect();
@@ -106,7 +107,7 @@ impl Model {
         fail_if(self.topics.contains_key(&topic.name), ErrorCode::TopicAlreadyExists)?;
         let collides = |other: &String| other.split(['.', '_']).eq(topic.name.split(['.', '_']));
         fail_if(self.topics.keys().any(collides), ErrorCode::InvalidTopicException)?;
-        configs::allowed(set, self.cluster.level)
+        self.allowed_tiering(node, configs::allowed(set, self.cluster.level)?)
     }
 
     fn shape(&self, topic: &CreatableTopic) -> Result<Shape, ErrorCode> {

@@ -83,6 +83,7 @@ impl Moves {
         health: &Health<'_>,
     ) -> BTreeMap<RaftGroupId, MoveProgress> {
         let before = std::mem::take(&mut self.copies);
+        let is_outage = health.store(node) == StoreHealth::Unreachable;
         let mut all = BTreeMap::new();
         for (group, index, step) in replicas.led_moves() {
             let partition = replicas.image().and_then(|image| image.partition_of(group));
@@ -97,6 +98,7 @@ impl Moves {
             let store_obstacle = |(node, _): &(NodeId, _)| match health.store(*node) {
                 StoreHealth::Absent => Some(MoveState::NoStore(*node)),
                 StoreHealth::MarkerMissing => Some(MoveState::MarkerMissing(*node)),
+                StoreHealth::Unreachable if !is_outage => Some(MoveState::MarkerMissing(*node)),
                 StoreHealth::Unchecked | StoreHealth::Unreachable | StoreHealth::Usable => None,
             };
             let state = if let Some((node, _)) = new.clone().find(|(node, _)| !health.is_up(*node)) {

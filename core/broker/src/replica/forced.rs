@@ -81,6 +81,7 @@ impl Replicas {
                 first_kept.0 - 1
             )));
         }
+        replica.machine.skip_deleted_segments();
         (replica.machine.applied, replica.machine.applied_term) = (recovery.index, recovery.term);
         replica.recovery = Some(recovery);
         replica.begin_checkpoint(level);

@@ -106,9 +106,13 @@ impl Replicas {
         let image_index = image.applied();
         let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
         let is_tiered = self.is_tiered(group);
-        // An outage of the store delays no move, but a broker that has not looked for the marker yet may lack it.
-        let lacks_store =
-            |node: NodeId| is_tiered && !matches!(health.store(node), StoreHealth::Usable | StoreHealth::Unreachable);
+        // An outage of the store delays no move. A broker that fails where this one succeeds may have the wrong store.
+        let is_outage = health.store(cx.config.node) == StoreHealth::Unreachable;
+        let lacks_store = |node: NodeId| match health.store(node) {
+            StoreHealth::Usable => false,
+            StoreHealth::Unreachable => is_tiered && !is_outage,
+            _ => is_tiered,
+        };
         let replica = self.running.get_mut(&group).filter(|replica| replica.raft.leading())?;
         let mut damaged = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
         damaged.extend(replica.is_damaged().then(|| replica.raft.replica()));

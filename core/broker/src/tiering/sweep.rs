@@ -14,6 +14,8 @@ use crate::store::{StoreCommand, StoreOutput};
 /// The part of a sweep that is not a deletion.
 const LISTING: usize = 0;
 const DELETION: usize = 1;
+/// How often writing the `start` object must fail before a sweep tries to continue without it.
+const MARK_ATTEMPTS: u32 = 4;
 
 /// The objects to delete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,8 +41,9 @@ pub(super) struct Sweep {
     /// The listed objects that are still to be deleted, in descending order.
     doomed: Vec<String>,
     in_flight: usize,
-    /// Whether a deletion has failed, which the next pass repeats.
+    /// Whether a request has failed that the next pass repeats.
     has_failed: bool,
+    failed_marks: u32,
     has_found_objects: bool,
     /// The number of finished passes.
     passes: u32,
@@ -49,7 +52,16 @@ pub(super) struct Sweep {
 impl Sweep {
     pub(super) fn new(scope: Scope) -> Self {
         let stage = if matches!(scope, Scope::Expired(_)) { Stage::MarkStart } else { Stage::List(None) };
-        Self { scope, stage, doomed: Vec::new(), in_flight: 0, has_failed: false, has_found_objects: false, passes: 0 }
+        Self {
+            scope,
+            stage,
+            doomed: Vec::new(),
+            in_flight: 0,
+            has_failed: false,
+            failed_marks: 0,
+            has_found_objects: false,
+            passes: 0,
+        }
     }
 
     /// Returns whether a pass has finished, and the next has not begun.
@@ -100,7 +112,17 @@ impl Sweep {
             result => {
                 if part == DELETION {
                     self.has_failed = true;
-                } else if self.stage != Stage::MarkStart {
+                } else if self.stage == Stage::MarkStart {
+                    self.failed_marks += 1;
+                    // A full store takes the object only after deletions. The next pass writes it.
+                    if self.failed_marks >= MARK_ATTEMPTS {
+                        self.has_failed = true;
+                        self.stage = Stage::List(None);
+                    }
+                } else if self.failed_marks >= MARK_ATTEMPTS {
+                    self.failed_marks = 0;
+                    self.stage = Stage::MarkStart;
+                } else {
                     // The store may have rejected the token.
                     self.stage = Stage::List(None);
                 }

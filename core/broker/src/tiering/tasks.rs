@@ -88,6 +88,8 @@ pub(super) struct Tasks {
     throttled: VecDeque<TaskId>,
     pub(super) throttle: Bucket,
     slots: BTreeMap<u64, Slot>,
+    /// Failures halve the number of slots in use, because requests that share a slow link can all time out.
+    withheld_slots: usize,
     last_number: u64,
     /// A partition that must be uploaded again from this offset.
     pub(super) incomplete: Option<(RaftGroupId, Offset)>,
@@ -149,7 +151,7 @@ impl Tasks {
 
     /// Begins parts while slots are free.
     pub(super) fn run(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
-        while self.slots.len() < SLOTS
+        while self.slots.len() + self.withheld_slots < SLOTS
             && let Some(id) = self.ready.pop_front()
         {
             let task = self.tasks.get_mut(&id).expect("a queued task exists");
@@ -178,6 +180,11 @@ impl Tasks {
     /// Handles the result of a step. Returns the store's error, if it has failed.
     pub(super) fn done(&mut self, number: u64, done: Done, client: &mut Client, cx: &mut Cx<'_>) -> Option<StoreError> {
         let Slot { task: id, serial, part, .. } = self.slots.remove(&number)?;
+        match &done {
+            Done::Store(Ok(_)) => self.withheld_slots = self.withheld_slots.saturating_sub(1),
+            Done::Store(Err(_)) => self.withheld_slots = SLOTS - (SLOTS - self.withheld_slots).div_ceil(2),
+            Done::Read(_) | Done::Digest(..) => {}
+        }
         let task = self.tasks.get_mut(&id).filter(|task| task.serial == serial)?;
         if !task.is_current(id, cx) {
             cx.out.event(Event::Sometimes(coverage::STORE_TASK_OUTDATED));

@@ -1,12 +1,11 @@
 //! Checks that the store still has the objects of some segments, before their local copies are dropped.
 //!
-//! It reads each summary, and lists the chunks. A folder whose mount has gone accepts uploads too, so that proves nothing
+//! It lists each segment's objects, and reads its summary. A folder whose mount has gone accepts uploads too, so that proves nothing
 //! unless the marker was there both before and after.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::step::{Done, Failure, Step};
-use crate::collections::CollectTree;
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
 use crate::remote::summary::Summary;
@@ -21,8 +20,9 @@ pub(super) struct Verification {
     marker: String,
     /// Whether the first read of the marker has succeeded.
     has_read_marker: bool,
-    /// The chunks of the first segment that were not listed yet, with their sizes. `None` until its summary is read.
-    unseen: Option<BTreeMap<String, u64>>,
+    /// The sizes of the objects in the first segment's folder.
+    listed: BTreeMap<String, u64>,
+    has_listed: bool,
     page: Option<String>,
     is_in_flight: bool,
 }
@@ -34,7 +34,8 @@ impl Verification {
             verified_to: from,
             marker,
             has_read_marker: false,
-            unseen: None,
+            listed: BTreeMap::new(),
+            has_listed: false,
             page: None,
             is_in_flight: false,
         }
@@ -45,13 +46,13 @@ impl Verification {
             return None;
         }
         let read_marker = || StoreCommand::Get { name: self.marker.clone(), range: None };
-        Some(Step::Store(match (self.segments.front(), &self.unseen) {
+        Some(Step::Store(match (self.segments.front(), self.has_listed) {
             (None, _) => read_marker(),
             _ if !self.has_read_marker => read_marker(),
-            (Some(first), None) => {
+            (Some(first), true) => {
                 StoreCommand::Get { name: first.summary().under(prefix), range: Some(0..first.summary_bytes) }
             }
-            (Some(first), Some(_)) => {
+            (Some(first), false) => {
                 StoreCommand::List { prefix: format!("{prefix}{}", first.folder()), page: self.page.clone() }
             }
         }))
@@ -68,33 +69,29 @@ impl Verification {
             return result.map(|_| Step::Propose(TierChange::LocalStart(self.verified_to))).map_err(Failure::Void);
         };
         let upload_again = |object: String| Ok(Step::UploadAgain { from: self.verified_to, object });
-        match (result, &mut self.unseen) {
-            (Ok(StoreOutput::Read(bytes)), None) => {
-                let Ok(summary) = Summary::decode(bytes, first.summary_hash) else {
-                    return upload_again(first.summary().under(prefix));
-                };
-                let chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
-                self.unseen = Some(chunks.collect_map());
-            }
-            (Err(StoreError::Missing), None) => return upload_again(first.summary().under(prefix)),
-            (Ok(StoreOutput::Listed { objects, next }), Some(unseen)) => {
-                for (name, len) in objects {
-                    if unseen.get(&name) == Some(&len) {
-                        unseen.remove(&name);
-                    }
-                }
+        let summary = first.summary().under(prefix);
+        match (result, self.has_listed) {
+            (Ok(StoreOutput::Listed { objects, next }), false) => {
+                self.listed.extend(objects);
+                self.has_listed = next.is_none();
                 self.page = next;
-                match unseen.keys().next() {
-                    Some(_) if self.page.is_some() => {}
-                    Some(name) => return upload_again(name.clone()),
-                    None => {
-                        self.verified_to = first.end;
-                        self.segments.pop_front();
-                        self.unseen = None;
-                        self.page = None;
-                    }
+                // Reading a summary that is too short would fail like an outage.
+                if self.has_listed && self.listed.get(&summary) != Some(&first.summary_bytes) {
+                    return upload_again(summary);
                 }
             }
+            (Ok(StoreOutput::Read(bytes)), true) => {
+                let Ok(summary) = Summary::decode(bytes, first.summary_hash) else { return upload_again(summary) };
+                let mut chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
+                if let Some((name, _)) = chunks.find(|(name, len)| self.listed.get(name) != Some(len)) {
+                    return upload_again(name);
+                }
+                self.verified_to = first.end;
+                self.segments.pop_front();
+                self.listed.clear();
+                self.has_listed = false;
+            }
+            (Err(StoreError::Missing), true) => return upload_again(summary),
             (result, _) => {
                 // The store may have rejected the token.
                 self.page = None;

@@ -36,6 +36,7 @@ pub(super) struct ModelChecker {
     connections: RawConnections<()>,
     /// `None` until the cluster is first stable.
     model: Option<Model>,
+    has_store: bool,
     requests: u32,
     /// The number of responses that matched the model.
     passed: u32,
@@ -59,6 +60,7 @@ impl ModelChecker {
             rng,
             connections: RawConnections::named(MODEL_CHECK_CLIENT_ID),
             model: None,
+            has_store: scenario.variations.tiering.is_some(),
             requests,
             passed: 0,
             current: None,
@@ -83,7 +85,7 @@ impl ModelChecker {
             return None;
         }
         self.unstable_since = None;
-        let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()));
+        let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()).with_store(self.has_store));
         if !is_steady(model.cluster(), &cluster) {
             return Some(ModelCheckResult::Aborted("a leader or the feature level has changed"));
         }

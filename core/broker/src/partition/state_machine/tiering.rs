@@ -5,6 +5,14 @@ use crate::id::Index;
 use crate::log::{TierChange, TierOperation};
 
 impl Machine {
+    /// For the survivor of a forced recovery: moves the log start offset past the segments that it has dropped ahead of
+    /// an entry which it never received, unless the object store stands in for them.
+    pub(crate) fn skip_deleted_segments(&mut self) {
+        if self.log.remote.generation().is_none() {
+            self.advance_log_start(self.applied, false, self.log.first_kept());
+        }
+    }
+
     pub(super) fn apply_tier_operation(&mut self, index: Index, operation: TierOperation) -> Outcome {
         if self.partition().is_none() {
             return self.pass(index);

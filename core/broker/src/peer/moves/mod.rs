@@ -94,7 +94,7 @@ impl MoveState {
             Self::BrokerDown(node) => format!("broker {node} is down"),
             Self::DiskFull(node) => format!("the disk of broker {node} is full"),
             Self::NoStore(node) => format!("the topic is tiered, and broker {node} has no object store"),
-            Self::MarkerMissing(node) => format!("the object store of broker {node} lacks the cluster's marker"),
+            Self::MarkerMissing(node) => format!("broker {node} cannot read the cluster's marker in its object store"),
             Self::TooFewVoters => "too few of the target replicas are running, in sync and undamaged".to_owned(),
             Self::Outpaced => "the partition grows as fast as it is copied: raise the throttle".to_owned(),
             Self::NoProgress => "nothing was copied for a minute: check the throttle and the brokers' logs".to_owned(),
