@@ -22,7 +22,7 @@ CONFIGS = {
     "classic, `cooperative-sticky`": {"partition.assignment.strategy": "cooperative-sticky"},
     "KIP-848": {"group.protocol": "consumer"},
 }
-MEASURES = ["pause_max_ms", "pause_mean_ms"]
+MEASURES = ["pause_max_ms", "paused_per_partition_ms"]
 
 
 def run_lab(simulator: str, runs: int) -> list[list[Results]]:

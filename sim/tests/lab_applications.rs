@@ -107,7 +107,7 @@ fn static_member_pauses_its_partitions_without_a_rebalance() {
     let get = measure(&file, fault, &["consumer.c.config.group.instance.id=s"]);
     assert_eq!([Rebalances, Redelivered].map(&get), [0, 0]);
     assert_within(&get, PauseMax, SECOND..=1_100_000);
-    assert_within(&get, PauseMean, SECOND / 2..=550_000);
+    assert_within(&get, PausedPerPartition, SECOND / 2..=550_000);
 }
 
 #[test]
@@ -123,12 +123,41 @@ fn story_shows_consumers_that_join_and_leave() {
     for part in [
         "consumer old has left",
         "the lag of group g on orders rises",
+        " in partition ",
         "consumer new starts",
         "group g has rebalanced",
         "consumer new reads the partitions [0, 1, 2, 3, 4, 5], after a pause of 1.",
     ] {
         assert!(story.any(|moment| moment.text.contains(part)), "{part}");
     }
+}
+
+#[test]
+fn notes_explain_deleted_records_and_events_without_effect() {
+    let retention = "[topic.orders.config]\nretention.ms = 500\nsegment.ms = 200
+        [cluster.config]\nlog.retention.check.interval.ms = 200\n[consumer.c]\ngroup = 'g'\njoin_at = '1500ms'";
+    let late = "[consumer.c]\ngroup = 'g'\n[consumer.d]\ngroup = 'g'\njoin_at = '1999ms'";
+    for (file, part) in [
+        (retention, "Retention deletes records before group g on orders reads them: "),
+        (late, "The consumer d has not joined its group"),
+        ("records = 10\nburst = { rate = 100, at = '1s' }", "before its burst starts"),
+    ] {
+        let (outcome, measured) = run(&spec(file, &[]));
+        assert!(outcome.code() == 0 && measured.notes.iter().any(|it| it.contains(part)), "{:?}", measured.notes);
+    }
+}
+
+#[test]
+fn slow_consumer_strikes_an_instance_with_partitions() {
+    let fault = "{ at = '200ms', kind = 'slow_consumer', target = 'client:c', processing_time = '500ms' }";
+    let get = measure(&format!("[consumer.c]\ninstances = 8\n{RANGE}"), fault, &[]);
+    assert!(get(LagMax) >= 10, "{}", get(LagMax));
+}
+
+#[test]
+fn expected_lag_is_an_upper_bound() {
+    let code = |bound: &str| run(&spec("[consumer.c]\nprocessing_time = '100ms'", &[bound])).0.code();
+    assert_eq!(["expect.lag_max=500", "expect.lag_end=500", "expect.lag_max=5"].map(code), [0, 0, 8]);
 }
 
 #[test]
@@ -175,6 +204,8 @@ fn impossible_applications_are_refused() {
     let fault = |rest: &str| format!("[consumer.c]\ngroup = 'g'\ninstances = 2\n[[fault]]\nat = '1s'\n{rest}");
     for (more, part) in [
         ("skew = 1", "needs `keys`"),
+        ("schema_registry = true", "a top-level key must come before the first table"),
+        ("[consumer.c]\n[expect]\nlag = 5", "did you mean `lag_max`?"),
         ("keys = 5\n[topic.orders.config]\ncleanup.policy = 'compact'", "compacted topic"),
         ("burst = { rate = 5 }", "needs `at`, `every` or both"),
         ("burst = { rate = 5, at = '2s' }", "starts after the experiment ends"),

@@ -282,17 +282,56 @@ fn run_that_tests_less_than_its_file_says_so() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn failure_page_has_the_checks_message_and_the_log_of_a_failing_process() {
-    let file = "process.worker.command = 'echo no such module; printf x >> $TIDELOG_LAB_DIR/starts; exit 1'";
+    let fail = "echo no such module; printf x >> $TIDELOG_LAB_DIR/starts; exit 1";
+    let file = format!("process.worker.command = ['bash', '-c', '''{CONNECT}; {fail}''']");
     let restarted = format!("{CONNECT}; until grep -qs xx $TIDELOG_LAB_DIR/starts; do sleep 0.05; done");
     let scratch = Scratch::new();
-    let (code, text) = serve_script(&scratch, file, &format!("{restarted}; echo '<3> orders are missing' >&2; exit 1"));
+    let (code, text) =
+        serve_script(&scratch, &file, &format!("{restarted}; echo '<3> orders are missing' >&2; exit 1"));
     assert!(code == Some(8) && text.contains("exited with status 1: <3> orders are missing"), "{text}");
     let page = fs::read_to_string(scratch.join("out/seed-1/failure.html")).expect("the page is written");
     for part in ["&lt;3&gt; orders are missing", "seed-1/worker-1.log", "no such module"] {
         assert!(page.contains(part), "the page lacks {part}");
     }
-    let (code, text) = serve_script(&scratch, file, &restarted);
-    assert!(code == Some(1) && text.contains("worker-1 fails before it connects"), "{text}");
+    for status in [0, 1] {
+        let file = format!("process.worker.command = '{fail}'");
+        let (code, text) = serve_script(&scratch, &file, &format!("{restarted}; exit {status}"));
+        assert!(code == Some(1) && text.contains("worker-1 fails before it connects"), "{text}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn faults_that_only_the_check_meets_do_not_count() {
+    let file = r#"
+        duration = "1h"
+        schema_registry = true
+        cluster.brokers = 1
+        topic.a = {}
+        process.idle.command = "sleep 300"
+        fault = [
+            { at = "0s", kind = "corrupt_record" },
+            { at = "0s", kind = "registry_outage", response = 503, for = "1h" },
+        ]
+    "#;
+    let scratch = Scratch::new();
+    let mut server = serve(&scratch, file).spawn();
+    let broker = addresses(&mut server)[0];
+    let line = server.await_stdout("SCHEMA_REGISTRY_URL=");
+    let registry: SocketAddr = line.trim().rsplit('/').next().and_then(|it| it.parse().ok()).expect("an address");
+    // Version 4: a consumer that does not wait, and partition 0 of `a` from offset 0.
+    let limit = [0, 1, 0, 0];
+    let fetch = [&[0xff; 4][..], &[0; 8], &limit, &[0, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1], &[0; 12], &limit].concat();
+    wait_until(|| {
+        let ResponseBody::Fetch(fetched) = receive(send(broker, 1, 4, &fetch), ApiKey::Fetch, 4) else { return false };
+        fetched.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.to_bytes().is_empty())
+    });
+    let mut socket = connect(registry).expect("the registry listens");
+    socket.write_all(b"GET /subjects HTTP/1.1\r\n\r\n").expect("the registry reads");
+    assert!(std::io::read_to_string(socket).expect("the registry responds").starts_with("HTTP/1.1 503"));
+    server.signal(Signal::INT);
+    let stdout = String::from_utf8(server.output().stdout).expect("text");
+    assert!(stdout.contains("no process fetched") && stdout.contains("no process called"), "{stdout}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ import sqlite3
 import sys
 import time
 from collections import Counter
+from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -14,6 +15,13 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 ORDERS = [f"order-{number}" for number in range(10)]
 SCHEMA = '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "string"}]}'
 SERVERS = os.environ["BOOTSTRAP_SERVERS"]
+
+# The first order starts the registry's outage, which must not be over before the process reads.
+deadline = time.monotonic() + 30
+while not Path(os.environ["TIDELOG_LAB_DIR"], "ready").exists():
+    if time.monotonic() > deadline:
+        sys.exit("the process has no partition")
+    time.sleep(0.1)
 
 serialize = AvroSerializer(SchemaRegistryClient({"url": os.environ["SCHEMA_REGISTRY_URL"]}), SCHEMA)
 producer = Producer({"bootstrap.servers": SERVERS, "client.id": "shop", "enable.idempotence": True})

@@ -3,6 +3,7 @@
 import os
 import sqlite3
 import time
+from pathlib import Path
 
 from confluent_kafka import Consumer, Message
 from confluent_kafka.schema_registry import SchemaRegistryClient, SchemaRegistryError
@@ -47,7 +48,7 @@ def read_order(message: Message) -> str | None:
 
 
 database.execute("CREATE TABLE IF NOT EXISTS invoices (id TEXT)")
-consumer.subscribe(["orders"])
+consumer.subscribe(["orders"], on_assign=lambda *_: Path(os.environ["TIDELOG_LAB_DIR"], "ready").touch())
 while True:
     message = consumer.poll(0.2)
     if message is None or message.error():

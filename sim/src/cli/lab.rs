@@ -23,7 +23,7 @@ const PRINTED: [Measure; 15] = [
     Measure::LagMax,
     Measure::Rebalances,
     Measure::PauseMax,
-    Measure::PauseMean,
+    Measure::PausedPerPartition,
     Measure::Failed,
     Measure::Unknown,
     Measure::Lost,

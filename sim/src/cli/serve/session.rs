@@ -245,15 +245,14 @@ impl Session<'_> {
         let status = self.command.as_mut().and_then(ProcessGroup::status);
         // This follows the look at the status, so that it includes the command's last output.
         self.output.iter_mut().for_each(CommandOutput::copy);
-        match status {
-            Some(status) if !status.success() => {
-                return Ok(Some(Ending::Finished(Some(self.describe_failure(status)))));
-            }
-            Some(_) => return self.processes.never_started().map_or(Ok(Some(Ending::Finished(None))), Err),
-            None => {}
-        }
         let exceeded = args.timeout.filter(|timeout| started.elapsed() >= Duration::from_secs(*timeout));
-        Ok(exceeded.map(|timeout| Ending::Finished(Some(format!("was still running after {timeout} s")))))
+        let failure = match (status, exceeded) {
+            (Some(status), _) => (!status.success()).then(|| self.describe_failure(status)),
+            (None, Some(timeout)) => Some(format!("was still running after {timeout} s")),
+            (None, None) => return Ok(None),
+        };
+        // A check that fails or hangs without its process is only the symptom.
+        self.processes.never_started().map_or(Ok(Some(Ending::Finished(failure))), Err)
     }
 
     /// Lets the programs clean up after an interrupt. Dropping them kills what is left.

@@ -61,6 +61,10 @@ pub(crate) fn suggestion(name: &str, known: &[impl AsRef<str>]) -> String {
         return format!("expected one of {}", known.join(", "));
     }
     let start: String = name.chars().take(QUOTED_MAX).collect();
+    let prefix = format!("{start}_");
+    if let Some(longer) = known.iter().find(|known| known.starts_with(&prefix)) {
+        return format!("did you mean `{longer}`?");
+    }
     match known.iter().min_by_key(|known| strsim::osa_distance(&start, known)) {
         Some(nearest) => format!("the nearest name is `{nearest}`"),
         None => "the file declares none".to_owned(),

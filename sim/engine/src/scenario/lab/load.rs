@@ -89,7 +89,7 @@ impl Burst {
     }
 
     /// Returns when the first burst starts.
-    pub(super) fn start(self) -> u64 {
+    pub(crate) fn start(self) -> u64 {
         self.at
     }
 

@@ -62,13 +62,13 @@ measures! {
     LagEnd, "lag_end", false, "Records that a group had yet to process at the end";
     Rebalances, "rebalances", false, "Completed rebalances of all groups";
     PauseMax, "pause_max", true, "Longest time in which a partition had no consumer";
-    PauseMean, "pause_mean", true, "Total time without a consumer, for the average partition";
+    PausedPerPartition, "paused_per_partition", true, "Total time without a consumer, for the average partition";
 }
 
 impl Measure {
     /// Whether the measure is about the records of the file's producers.
     fn is_about_records(self) -> bool {
-        let is_about_groups = matches!(self, Self::Rebalances | Self::PauseMax | Self::PauseMean);
+        let is_about_groups = matches!(self, Self::Rebalances | Self::PauseMax | Self::PausedPerPartition);
         !is_about_groups && !matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs)
     }
 
@@ -77,7 +77,7 @@ impl Measure {
         let (exists, kind) = match self {
             Self::LagMax | Self::LagEnd => (!consumers.is_empty(), "a [consumer.NAME]"),
             Self::Rebalances => (consumers.iter().any(|it| it.group_id().is_some()), "a [consumer.NAME] in a group"),
-            Self::PauseMax | Self::PauseMean => {
+            Self::PauseMax | Self::PausedPerPartition => {
                 (consumers.iter().any(|it| it.group.is_some()), "a [consumer.NAME] with a `group`")
             }
             _ => return None,
@@ -129,7 +129,9 @@ impl Expectation {
                 }
                 let (min, max) = match suffix {
                     "_min" => (bound, u64::MAX),
-                    "" if !measure.is_duration() => (bound, bound),
+                    "" if !measure.is_duration() && !matches!(measure, Measure::LagMax | Measure::LagEnd) => {
+                        (bound, bound)
+                    }
                     _ => (0, bound),
                 };
                 all.push(Self { key, measure, min, max });

@@ -11,6 +11,9 @@ use super::document::{Item, Value};
 use super::error::{Invalid, LabError, quoted, suggestion};
 use super::values::{self, INT_MAX};
 
+/// The keys of a file that are not tables. Below a table's header, TOML takes them for keys of that table.
+const TOP_LEVEL_VALUES: [&str; 5] = ["duration", "seeds", "settle", "allow_data_loss", "schema_registry"];
+
 /// The path and the effective value of each key, including those that have their default.
 pub(crate) type EffectiveSettings = Vec<(String, String)>;
 
@@ -190,6 +193,8 @@ impl<'a> Section<'a> {
 
     fn unknown(&self, key: &str, known: &[impl AsRef<str>]) -> LabError {
         let path = quoted(&format!("{}{key}", self.prefix));
-        LabError::new(self.line_of(key), format!("unknown key {path}; {}", suggestion(key, known)))
+        let is_misplaced = !self.prefix.is_empty() && TOP_LEVEL_VALUES.contains(&key);
+        let hint = if is_misplaced { "a top-level key must come before the first table; otherwise " } else { "" };
+        LabError::new(self.line_of(key), format!("unknown key {path}; {hint}{}", suggestion(key, known)))
     }
 }

@@ -97,7 +97,11 @@ impl RateProducer {
         let skips = std::mem::take(&mut self.was_killed);
         loop {
             let due = start + self.spec.schedule.due(self.next, self.phase);
-            self.is_finished = due >= end || self.spec.records.is_some_and(|records| self.next >= records);
+            let has_sent_all = self.spec.records.is_some_and(|records| self.next >= records);
+            if has_sent_all && !self.is_finished {
+                self.note_missed_burst(cx);
+            }
+            self.is_finished = due >= end || has_sent_all;
             if self.is_finished || due > cx.now {
                 return (!self.is_finished).then_some(due);
             }
@@ -115,6 +119,16 @@ impl RateProducer {
                 cx.shared.lab.entries.insert(id, entry);
                 self.queued.push_back((id, index));
             }
+        }
+    }
+
+    /// Adds a note if the last record was due before the first burst.
+    fn note_missed_burst(&self, cx: &mut WorkloadContext<'_>) {
+        let schedule = self.spec.schedule;
+        if schedule.burst.is_some_and(|burst| schedule.due(self.next.saturating_sub(1), self.phase) < burst.start()) {
+            let name = &self.spec.name;
+            let note = format!("The producer {name} has sent all of its `records` before its burst starts.");
+            cx.shared.lab.notes.insert(format!("{name} bursts"), note);
         }
     }
 

@@ -129,6 +129,16 @@ impl Ledger {
         self.news.extend(members.map(Member::describe_partitions));
     }
 
+    /// Adds a note about each member whose first rebalance is still to come at the end of the experiment.
+    pub(crate) fn note_late_members(&mut self) {
+        for Member { name, .. } in self.members.iter().filter(|member| member.group.is_some() && member.epoch == 0) {
+            let note = format!(
+                "The consumer {name} has not joined its group when `duration` ends, so no measure has its rebalance."
+            );
+            self.notes.insert(format!("{name} joins"), note);
+        }
+    }
+
     /// Notes a broker's response to a client. A higher generation or epoch than any before is a rebalance.
     pub(crate) fn observe_response(&mut self, index: u32, response: &ResponseBody, now: u64) {
         let Some(&position) = self.member_positions.get(&index) else { return };

@@ -1,6 +1,6 @@
 //! The lag of a subscriber: the acknowledged records that it has yet to process.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Entry;
 
@@ -47,6 +47,10 @@ impl Lag {
             return None;
         };
         self.reported = lag;
-        Some(format!("{change} to {lag}"))
+        let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
+        self.waiting.iter().for_each(|(partition, ..)| *counts.entry(*partition).or_default() += 1);
+        let worst = counts.into_iter().max_by_key(|(_, count)| *count);
+        let share = worst.map(|(partition, count)| format!(", with {count} in partition {partition}"));
+        Some(format!("{change} to {lag}{}", share.unwrap_or_default()))
     }
 }

@@ -77,7 +77,7 @@ pub(crate) struct Ledger {
     pub(crate) rebalances: Vec<u64>,
     /// The events that are not in the timeline yet.
     pub(crate) news: Vec<String>,
-    /// The first problem of each client that explains its measures, by the client's name.
+    /// What explains the measures: each client's first problem by its name, and other events by a name and a word.
     pub(crate) notes: BTreeMap<String, String>,
     /// The log start offset of each partition that the final read has completed.
     pub(crate) log_starts: BTreeMap<Partition, i64>,

@@ -48,12 +48,16 @@ impl LabRun {
         cluster.clients.shared.outside.bad_records.push(position);
         cluster.run_program(writer, |program, cx| program.wake(cx));
         self.bad_records.unfetched.insert(position);
-        self.note_missed(&cluster.rt, position, "the application never fetched the record that was due at");
+        let reason = match self.spec.processes.is_empty() {
+            true => "the application never fetched the record that was due at",
+            false => "no process fetched the record that was due at",
+        };
+        self.note_missed(&cluster.rt, position, reason);
     }
 
     /// Looks for bad records in a response to a client.
     pub(super) fn note_fetched_records(&mut self, rt: &mut Runtime, client: u32, response: &ResponseBody) {
-        if self.bad_records.unfetched.is_empty() || !self.is_application_client(client) {
+        if self.bad_records.unfetched.is_empty() || !self.is_under_test(client) {
             return;
         }
         let partitions: Vec<Bytes> = match response {

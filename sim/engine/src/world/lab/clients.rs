@@ -143,9 +143,7 @@ impl LabRun {
     /// Adds a fault of a client to the timeline. `action` follows the client's name.
     pub(super) fn add_client_fault(&self, rt: &mut Runtime, client: u32, action: &str, lasts: Option<u64>) {
         let name = tidelog_text::escape(self.clients.name(client).unwrap_or_default()).to_string();
-        let text = format!("client {client} ({name}) {action}");
-        rt.if_recording(|scope| scope.fault(Process::Client(client), &text, lasts));
-        rt.add_to_timeline_unrecorded(None, format!("fault: {text}"));
+        record_client_fault(rt, client, &format!("client {client} ({name}) {action}"), lasts);
     }
 
     pub(super) fn kill_client(
@@ -258,6 +256,12 @@ impl LabRun {
             cluster.restart_client(client, cluster.clients.all[client as usize].incarnation);
         }
     }
+}
+
+/// Adds a fault of a client to the recording and to the timeline.
+pub(super) fn record_client_fault(rt: &mut Runtime, client: u32, text: &str, lasts: Option<u64>) {
+    rt.if_recording(|scope| scope.fault(Process::Client(client), text, lasts));
+    rt.add_to_timeline_unrecorded(None, format!("fault: {text}"));
 }
 
 pub(super) fn unready_client(clients: &Clients) -> Option<Details> {

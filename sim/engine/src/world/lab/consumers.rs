@@ -4,6 +4,7 @@ use tidelog_core::id::ConnId;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_properties::Details;
 
+use super::clients::record_client_fault;
 use super::{LabEvent, LabRun, Stage};
 use crate::random::distribution::Latency;
 use crate::scenario::lab::values::{show_duration, show_rounded};
@@ -76,18 +77,19 @@ impl LabRun {
             rt.queue.push(rt.now + turn * (down + gap), SimEvent::Lab(LabEvent::StopConsumer { client, down }));
         }
     }
+}
 
-    pub(super) fn slow_down_consumer(
-        &self,
-        rt: &mut Runtime,
-        clients: &mut Clients,
-        client: u32,
-        time: Latency,
-        lasts: u64,
-    ) {
-        let Some(member) = clients.shared.lab.member_of(client) else { return };
-        member.slowdowns.push((time, rt.now + lasts));
-        let action = format!("takes up to {} for a record, for {} ms", show_rounded(time.max()), lasts / 1_000);
-        self.add_client_fault(rt, client, &action, Some(lasts));
+pub(super) fn slow_down_consumer(rt: &mut Runtime, clients: &mut Clients, client: u32, time: Latency, lasts: u64) {
+    let ledger = &mut clients.shared.lab;
+    let Some(&position) = ledger.member_positions.get(&client) else { return };
+    let member = &mut ledger.members[position];
+    member.slowdowns.push((time, rt.now + lasts));
+    let name = &member.name;
+    let longest = show_rounded(time.max());
+    let text = format!("consumer {name} takes up to {longest} for a record, for {} ms", lasts / 1_000);
+    record_client_fault(rt, client, &text, Some(lasts));
+    if member.partitions.is_empty() && !ledger.subscribers[member.subscriber].is_share_group {
+        let note = format!("The consumer {name} has no partitions when `slow_consumer` strikes it.");
+        ledger.notes.insert(format!("{name} idles"), note);
     }
 }

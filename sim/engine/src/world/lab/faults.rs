@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_core::rng::Rng;
 
+use super::consumers::slow_down_consumer;
 use super::measurements::FiredFault;
 use super::scaling::start_change;
 use super::targets::{Cause, Victim};
@@ -106,7 +107,8 @@ impl LabRun {
             _ => {}
         }
         let mut rng = self.faults.progress[position].targets.clone();
-        let victim = fault.target.as_ref().map(|target| self.find_victim(machines, clients, target, cause, &mut rng));
+        let find = |target| self.find_victim(machines, clients, target, fault.action, cause, &mut rng);
+        let victim = fault.target.as_ref().map(find);
         self.faults.progress[position].targets = rng;
         let victim = match victim {
             Some(None) => {
@@ -172,7 +174,7 @@ impl LabRun {
             Action::Stop => self.stop_consumer(rt, clients, client, lasts),
             Action::RollingRestart { gap } => self.roll_consumer(rt, client, fault.lasts, gap),
             Action::SlowConsumer { processing_time } => {
-                self.slow_down_consumer(rt, clients, client, processing_time, lasts);
+                slow_down_consumer(rt, clients, client, processing_time, lasts);
             }
             Action::SlowNetwork { delay } => self.slow_down_client(rt, network, client, delay, lasts),
             Action::Isolate { direction, .. } => self.isolate_client(rt, network, client, direction, lasts),

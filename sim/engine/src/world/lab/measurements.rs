@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidelog_core::peer::Envelope;
 
 use crate::scenario::lab::measures::Measure;
-use crate::workload::ledger::{Entry, Ledger, Partition, SendResult};
+use crate::workload::ledger::{Entry, Ledger, Partition, SendResult, Subscriber};
 
 /// The results of a lab run. Times are in microseconds since the start of the experiment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -118,6 +118,7 @@ impl Measurements {
         it.measure_deliveries(ledger, was_read);
         if was_read {
             it.measure_log(ledger);
+            it.note_deleted_records(ledger);
         }
         it.values.extend([
             (Measure::Elections, counters.elections.len() as u64),
@@ -197,7 +198,7 @@ impl Measurements {
             let pauses: Vec<u64> = ended.chain(open).collect();
             let longest = pauses.iter().copied().max().unwrap_or(0);
             let mean = pauses.iter().sum::<u64>() / partitions.len() as u64;
-            for (measure, value) in [(Measure::PauseMax, longest), (Measure::PauseMean, mean)] {
+            for (measure, value) in [(Measure::PauseMax, longest), (Measure::PausedPerPartition, mean)] {
                 let worst = self.values.entry(measure).or_default();
                 *worst = value.max(*worst);
             }
@@ -221,6 +222,25 @@ impl Measurements {
             (Measure::Unreadable, unreadable),
             (Measure::Duplicated, duplicated),
         ]);
+    }
+
+    /// Explains the records that are neither `received` nor `missed`, because they are no longer in the log.
+    fn note_deleted_records(&mut self, ledger: &Ledger) {
+        let is_deleted = |entry: &Entry| {
+            let Some((_, SendResult::Acknowledged(offset))) = entry.result else { return false };
+            let start = ledger.log_starts.get(&entry.partition);
+            entry.copies == 0 && start.is_some_and(|start| offset.unwrap_or(0) < *start)
+        };
+        for Subscriber { name, topic, received, .. } in &ledger.subscribers {
+            let unread =
+                ledger.entries.iter().filter(|(id, it)| it.partition.0 == *topic && !received.contains_key(*id));
+            let count = unread.filter(|(_, entry)| is_deleted(entry)).count();
+            if count > 0 {
+                self.notes.push(format!(
+                    "Retention deletes records before {name} reads them: {count} in one run, which are not `missed`."
+                ));
+            }
+        }
     }
 
     fn add_percentiles(&mut self, measures: [Measure; 3], mut values: Vec<u64>) {

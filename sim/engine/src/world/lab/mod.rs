@@ -269,6 +269,7 @@ impl LabRun {
         }
         rt.scenario.chaos = rt.now;
         clients.shared.lab.window = clients.shared.lab.window.map(|(start, _)| (start, rt.now));
+        clients.shared.lab.note_late_members();
         self.counters.is_counting = false;
         self.enter_stage(cluster, Stage::Settling);
         cluster.end_all_faults();

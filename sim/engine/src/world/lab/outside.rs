@@ -179,6 +179,16 @@ impl LabRun {
             .is_some_and(|own| outside.exited.contains(own) || own == name && self.spec.is_process(name))
     }
 
+    /// Whether a client is under test. Beside processes, the other clients belong to the user's check.
+    pub(super) fn is_under_test(&self, client: u32) -> bool {
+        match &self.outside {
+            Some(outside) if !self.spec.processes.is_empty() => outside.name_of(client).is_some_and(|own| {
+                self.spec.processes.iter().any(|process| process.instance_names().any(|instance| instance == *own))
+            }),
+            _ => self.is_application_client(client),
+        }
+    }
+
     /// Whether a fault affects only the connections of an outside client that has none. It then fires only if the
     /// client connects before the time `until`.
     pub(super) fn waits_for_connection(

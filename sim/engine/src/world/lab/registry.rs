@@ -75,8 +75,16 @@ impl LabRun {
         rt.add_to_timeline(None, format!("fault: the schema registry is unavailable for {} ms", lasts / 1_000));
         self.registry.outages.retain(|outage| outage.until > rt.now);
         self.registry.outages.push(Outage { fault, response, until: rt.now + lasts, has_struck: false });
-        let reason = "clients cache schemas, and none called the registry during the outage that began at";
+        let reason = match self.counts_only_processes() {
+            true => "clients cache schemas, and no process called the registry during the outage that began at",
+            false => "clients cache schemas, and none called the registry during the outage that began at",
+        };
         self.note_missed(rt, fault, reason);
+    }
+
+    /// Whether only the request of a process makes an outage count. Only Linux tells which process has connected.
+    fn counts_only_processes(&self) -> bool {
+        cfg!(target_os = "linux") && !self.spec.processes.is_empty()
     }
 
     pub(super) fn receive_for_registry(&mut self, cluster: &mut Cluster, conn: u64, bytes: &[u8]) {
@@ -107,6 +115,7 @@ impl LabRun {
     /// Returns the effect and the end of the outage that a request meets, and counts that outage as fired.
     fn meet_outage(&mut self, rt: &Runtime, instance: Option<&str>) -> Option<(OutageResponse, u64)> {
         let process = instance.and_then(|name| name.rsplit_once('-')).map(|(process, _)| process);
+        let counts = process.is_some() || !self.counts_only_processes();
         let outage = self.registry.outages.iter_mut().find(|outage| {
             let is_target = match &self.spec.faults[outage.fault].target {
                 Some(LabTarget::Client(name)) => Some(name.as_str()) == process,
@@ -115,8 +124,8 @@ impl LabRun {
             is_target && rt.now < outage.until
         })?;
         let Outage { fault, response, until, has_struck } = *outage;
-        outage.has_struck = true;
-        if !has_struck {
+        outage.has_struck |= counts;
+        if counts && !has_struck {
             self.note_fired(rt, fault, until - rt.now);
         }
         Some((response, until))

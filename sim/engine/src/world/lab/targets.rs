@@ -6,7 +6,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
 
 use super::LabRun;
-use crate::scenario::lab::faults::LabTarget;
+use crate::scenario::lab::faults::{Action, LabTarget};
 use crate::world::clients::Clients;
 use crate::world::machines::Machines;
 
@@ -33,12 +33,13 @@ impl LabRun {
         machines: &Machines,
         clients: &Clients,
         target: &LabTarget,
+        action: Action,
         cause: Option<Cause>,
         rng: &mut Rng,
     ) -> Option<Victim> {
         let running: Vec<u32> = running_brokers(machines).map(|(index, _)| index).collect();
         let index = match target {
-            LabTarget::Client(name) => return self.find_client(clients, name, cause, rng).map(Victim::Client),
+            LabTarget::Client(name) => return self.find_client(clients, name, action, cause, rng).map(Victim::Client),
             LabTarget::Broker(node) => node - 1,
             LabTarget::Receiver => cause?.broker_index,
             LabTarget::Any => *rng.pick(&running)?,
@@ -59,7 +60,14 @@ impl LabRun {
     }
 
     /// Chooses a running instance, and prefers the one whose request has triggered the fault.
-    fn find_client(&self, clients: &Clients, name: &str, cause: Option<Cause>, rng: &mut Rng) -> Option<u32> {
+    fn find_client(
+        &self,
+        clients: &Clients,
+        name: &str,
+        action: Action,
+        cause: Option<Cause>,
+        rng: &mut Rng,
+    ) -> Option<u32> {
         let ledger = &clients.shared.lab;
         let is_absent =
             |client: &u32| ledger.member_positions.get(client).is_some_and(|it| ledger.members[*it].is_absent);
@@ -68,7 +76,13 @@ impl LabRun {
         };
         let instances: Vec<u32> = self.clients.named(name).filter(is_running).collect();
         let sender = cause.map(|cause| cause.client).filter(|sender| instances.contains(sender));
-        sender.or_else(|| rng.pick(&instances).copied())
+        // A consumer without partitions has no records to be slow with.
+        let is_preferred = |client: &u32| {
+            let member = ledger.member_positions.get(client).map(|it| &ledger.members[*it]);
+            matches!(action, Action::SlowConsumer { .. }) && member.is_some_and(|it| !it.partitions.is_empty())
+        };
+        let preferred: Vec<u32> = instances.iter().copied().filter(is_preferred).collect();
+        sender.or_else(|| rng.pick(if preferred.is_empty() { &instances } else { &preferred }).copied())
     }
 }
 
