@@ -119,9 +119,13 @@ fn seek_downloads_nothing_ahead_and_a_sequential_reader_does() {
     fixture.fetch(0, 1_000);
     let after_seek = fixture.metrics(1).store.downloaded_bytes - before.downloaded_bytes;
     assert!(after_seek < 3 * RECORD_BYTES as u64, "{after_seek}");
-    fixture.fetch(1, 1_000);
-    fixture.fetch(3, 1_000);
-    assert!(size(&fixture.fetch(6, 0)) > 0, "it was read ahead");
+    let mut next = 1;
+    while next < 12 {
+        // The later segments have been read ahead.
+        let records = size(&fixture.fetch(next, if next < 6 { 1_000 } else { 0 })) / RECORD_BYTES;
+        assert!(records > 0, "offset {next}");
+        next += records as i64;
+    }
     fixture.fill_cache();
     let downloaded = fixture.metrics(1).store.downloaded_bytes - before.downloaded_bytes;
     assert!(downloaded < before.remote_bytes * 11 / 10, "{downloaded} of {}", before.remote_bytes);

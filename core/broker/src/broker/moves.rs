@@ -57,7 +57,8 @@ impl Broker {
             return;
         }
         let peers = std::mem::take(&mut self.cluster.peers);
-        let health = Health { peers: &peers, session_timeout: self.options.broker_session_timeout };
+        let own_store = (self.config.node, self.tiering.health());
+        let health = Health { own_store, peers: &peers, session_timeout: self.options.broker_session_timeout };
         self.with_replicas(out, |replicas, cx| replicas.moves_tick(&health, cx));
         self.cluster.peers = peers;
         if !self.cluster.moves.is_finishing {
@@ -106,7 +107,9 @@ impl Broker {
         moves.reports.expire(now, Duration(self.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS)));
         let settings = (&self.config, &self.options);
         let changes = moves.balancer.round(now, &self.replicas, &moves.reports, without_store, settings);
-        let health = Health { peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };
+        let own_store = (self.config.node, self.tiering.health());
+        let health =
+            Health { own_store, peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };
         let mut common = self.requests.moves_status();
         common.progress = moves.progress((node, now), &self.replicas, &health);
         common.copies = self.replicas.copy_reports();

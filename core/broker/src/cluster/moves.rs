@@ -40,6 +40,8 @@ struct CopyWatch {
 pub(crate) struct Health<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) session_timeout: Duration,
+    /// This broker, and the state of its own store.
+    pub(crate) own_store: (NodeId, StoreHealth),
 }
 
 impl BrokerHealth for Health<'_> {
@@ -52,6 +54,9 @@ impl BrokerHealth for Health<'_> {
     }
 
     fn store(&self, node: NodeId) -> StoreHealth {
+        if node == self.own_store.0 {
+            return self.own_store.1;
+        }
         self.peers.store(node, self.session_timeout).map_or(StoreHealth::Unchecked, |store| store.health)
     }
 }

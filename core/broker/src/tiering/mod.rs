@@ -111,6 +111,10 @@ impl Tiering {
         StoreStatus { health, last_error: error.map(|(age, it)| (age, it.chars().take(ERROR_CHARS_MAX).collect())) }
     }
 
+    pub(crate) fn health(&self) -> StoreHealth {
+        self.marker.health
+    }
+
     pub(crate) fn traffic(&self) -> &StoreTraffic {
         &self.client.traffic
     }

@@ -228,18 +228,17 @@ impl Store {
                 }
                 notify(cluster, node, StoreChange::Deleted(name));
             }
-            StoreCommand::Get { name, .. } => match kind(name) {
-                Some(Kind::Summary(_)) => self.maybe_expire_object(cluster, broker_index, name),
-                Some(_) => {}
-                None => self.has_marker = true,
-            },
+            StoreCommand::Get { name, .. } if kind(name).is_none() => self.has_marker = true,
+            // Only a verification lists the folder of a segment.
+            StoreCommand::List { prefix, .. } if kind(&format!("{prefix}start")).is_some() => {
+                self.maybe_expire_object(cluster, broker_index, prefix);
+            }
             _ => {}
         }
     }
 
     /// Lets a lifecycle rule delete an object of a segment, at the last moment at which the leader must notice it.
-    fn maybe_expire_object(&mut self, cluster: &mut Cluster, broker_index: u32, summary: &str) {
-        let folder = summary.trim_end_matches(|it| it != '/');
+    fn maybe_expire_object(&mut self, cluster: &mut Cluster, broker_index: u32, folder: &str) {
         if !self.verified.insert(folder.to_owned()) {
             return;
         }
