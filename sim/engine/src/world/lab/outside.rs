@@ -42,8 +42,6 @@ const SETUP_STEP: u64 = 10_000;
 pub enum Input {
     /// A client has connected to the broker with this id. `client` is the name of a process instance, or a `client.id`.
     Open { conn: u64, broker: u32, client: String },
-    /// A client has connected to the schema registry. `instance` is its process instance, if it has one.
-    OpenRegistry { conn: u64, instance: Option<String> },
     /// A client has sent bytes.
     Bytes { conn: u64, bytes: Bytes },
     /// A client has closed its connection.
@@ -54,11 +52,13 @@ pub enum Input {
     Exit { instance: String },
     /// A process instance has started again after its own exit.
     Restart { instance: String },
-    /// The end of a log that belongs on the page of a failure.
-    Log { heading: String, lines: Vec<String> },
     /// The application has ended. `failure` is a clause that follows "The command". A colon and the command's own
     /// message may end it.
     Finish { failure: Option<String> },
+    /// A client has connected to the schema registry. `instance` is its process instance, if it has one.
+    OpenRegistry { conn: u64, instance: Option<String> },
+    /// The end of a log that belongs on the page of a failure.
+    Log { heading: String, lines: Vec<String> },
 }
 
 /// Everything from outside the simulator that has gone into a run.
