@@ -63,8 +63,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     // Declared before the cluster so that it is dropped after it: a disk in use cannot be unmounted.
     let mut disks = Disks::none();
     let mut cluster = prepare_cluster(options, &binary, directory)?;
-    let store = options.tiered.then(|| Store::prepare(&mut cluster, options.nodes + spares(options), directory, seed));
-    let store = store.transpose().map_err(failed("cannot prepare the store"))?;
+    let store = prepare_store(options, &mut cluster, directory, seed)?;
     if kinds.contains(&Kind::Power) {
         disks = mount(options, &cluster, seed)?;
     }
@@ -127,8 +126,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let mut report = check_history(options, directory, &context, &faults.nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
     workloads.report(&mut report);
-    faults.operator.iter().for_each(|operator| operator.report(&mut report));
-    faults.store.iter().for_each(|store| store.report(&mut report));
+    faults.report(&mut report);
     Ok(report)
 }
 
@@ -222,7 +220,22 @@ struct Faults {
     store: Option<Store>,
 }
 
+fn prepare_store(
+    options: &Options,
+    cluster: &mut Cluster,
+    directory: &Path,
+    seed: u64,
+) -> Result<Option<Store>, Stopped> {
+    let store = options.tiered.then(|| Store::prepare(cluster, options.nodes + spares(options), directory, seed));
+    store.transpose().map_err(failed("cannot prepare the store"))
+}
+
 impl Faults {
+    fn report(&self, report: &mut Report) {
+        self.operator.iter().for_each(|operator| operator.report(report));
+        self.store.iter().for_each(|store| store.report(report));
+    }
+
     fn new(
         options: &Options,
         context: &Arc<Context>,

@@ -512,6 +512,7 @@ impl Command {
         if command.version() == version { Ok(command) } else { Err(CommandError::Field("version")) }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn of(kind: wire::Kind) -> Result<Self, CommandError> {
         Ok(match kind {
             wire::Kind::RegisterBroker(register) => Self::RegisterBroker(RegisterBroker {

@@ -188,13 +188,17 @@ impl Image {
             }
             image.add_tombstone(index, tombstone);
         }
-        if let Some(record) = snapshot.tiering {
-            image.tiering = record.parse().ok_or(SnapshotError::Field("tiering state"))?;
-        }
-        if !image.has_consistent_tiering() {
-            return Err(SnapshotError::Field("tiering state"));
-        }
+        let image = image.with_tiering(snapshot.tiering)?;
         image.with_scaling_state(snapshot.members, snapshot.moves)?.with_group_configs(snapshot.group_configs)
+    }
+
+    /// Adds the state of version 9 to an image whose topics are decoded.
+    fn with_tiering(mut self, record: Option<tiering::wire::StateRecord>) -> Result<Self, SnapshotError> {
+        let invalid = || SnapshotError::Field("tiering state");
+        if let Some(record) = record {
+            self.tiering = record.parse().ok_or_else(invalid)?;
+        }
+        if self.has_consistent_tiering() { Ok(self) } else { Err(invalid()) }
     }
 
     /// Adds the state of version 7 to an image that is otherwise decoded.

@@ -113,10 +113,8 @@ const SOURCE: &[Key] = &[
         "Whether to update the configs of existing target topics, and to raise their limits where a record needs it.",
     ),
     seconds("sync.topic.configs.interval.seconds", "600"),
-    Key::new("config.properties.exclude", Type::List, Medium, "The topic configs to leave out.").or(
-        ".*.replication.throttled.replicas,message.timestamp.*,min.insync.replicas,unclean.leader.election.enable,\
-             remote.*,local.retention.*",
-    ),
+    Key::new("config.properties.exclude", Type::List, Medium, "The topic configs to leave out.")
+        .or(".*.replication.throttled.replicas,message.timestamp.*,min.insync.replicas,unclean.leader.election.enable"),
     former_name("config.properties.blacklist"),
     fixed_class("config.property.filter.class", "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"),
     Key::new(

@@ -82,7 +82,9 @@ pub(super) fn changes(
     let mut changes = Changes::default();
     for ConfigEntry { name, value, is_default } in &source.entries {
         let Some(value) = value else { continue };
-        if !config.topic_configs.accepts(name) {
+        // The tiers are the target cluster's choice. Turning them off would delete the copy's old records.
+        let is_tiering = name.starts_with("remote.") || name.starts_with("local.retention.");
+        if is_tiering || !config.topic_configs.accepts(name) {
             continue;
         }
         let is_copied = config.uses_source_defaults

@@ -57,6 +57,7 @@ pub(super) struct Late {
 
 /// Returns how long a request may take when no earlier request delays it, in microseconds. `request_timeout` is the
 /// broker's limit for work that needs other brokers.
+#[expect(clippy::too_many_lines, reason = "one arm for each request")]
 pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
     let millis = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
     match &request.body {

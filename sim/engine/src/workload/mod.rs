@@ -147,8 +147,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(scaling::programs(scenario));
     programs.extend(share_group::programs(scenario));
     programs.extend(sql::programs(scenario, mutants).into_iter().chain(misbehaving_consumers::program(scenario)));
-    programs.extend(tiering::programs(scenario));
-    programs
+    programs.into_iter().chain(tiering::programs(scenario)).collect()
 }
 
 /// Creates the members of a consumer group, and the workloads that misuse the group protocol beside it.

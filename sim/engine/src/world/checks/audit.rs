@@ -55,15 +55,8 @@ pub(crate) fn audit(rt: &Runtime, machines: &Machines, clients: &Clients, oracle
             .chain([&ACCOUNTS, &"__consumer_offsets"])
             .filter_map(|it| process.broker.inspect().topic(it));
         let compacted: Vec<RaftGroupId> = compacted.flat_map(|(_, groups)| groups).collect();
-        // The leader of a tiered partition rolls a segment that has passed the local retention.
-        let is_tiered = |group| {
-            process
-                .broker
-                .inspect()
-                .partition(group)
-                .is_some_and(|(topic, ..)| process.broker.inspect().generation(topic).is_some())
-        };
-        let may_be_small = |group: &GroupAudit| timed || compacted.contains(&group.group) || is_tiered(group.group);
+        let may_be_small =
+            |it: &GroupAudit| timed || compacted.contains(&it.group) || is_tiered(&process.broker, it.group);
         if let Some(group) = audit.groups.iter().find(|it| !may_be_small(it) && has_small_segments(it, limit)) {
             let message = format!(
                 "Broker {node} stores Raft group {} in many segments that are far below the segment size.",
@@ -232,4 +225,9 @@ fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Opti
             Some((file, len - last.to_stored().len())).filter(|(_, before)| *before > limit)
         },
     )
+}
+
+/// The leader of a tiered partition rolls a segment that has passed the local retention.
+fn is_tiered(broker: &tidelog_core::broker::Broker, group: RaftGroupId) -> bool {
+    broker.inspect().partition(group).is_some_and(|(topic, ..)| broker.inspect().generation(topic).is_some())
 }
