@@ -53,7 +53,7 @@ impl Log {
             -1 => Ok(Some((self.end(), -1))),
             -2 | -4 => Ok(Some((self.start, -1))),
             -3 => Ok(first(records().map(|(_, time)| time).fold(0, i64::max))),
-            -5 => Ok(None),
+            -6 | -5 => Ok(None),
             _ => Err(ErrorCode::UnsupportedVersion),
         }
     }
@@ -307,8 +307,8 @@ impl Model {
             let partition_index = wanted.partition_index;
             let same = request.topics.iter().filter(|it| it.name == topic).flat_map(|it| &it.partitions);
             let repeated = same.filter(|it| it.partition_index == partition_index).count() > 1;
-            // Versions 7, 8 and 9 each added one special timestamp.
-            let lowest = -2 - i64::from((cx.version - 6).max(0));
+            // Versions 7, 8, 9 and 11 each added one special timestamp.
+            let lowest = -2 - i64::from((cx.version - 6).clamp(0, 3)) - i64::from(cx.version >= 11);
             let led = fail_if(repeated, ErrorCode::InvalidRequest)
                 .and(fail_if(wanted.timestamp < lowest, ErrorCode::UnsupportedVersion))
                 .and(self.led(cx.node, (topic, partition_index), wanted.current_leader_epoch));
