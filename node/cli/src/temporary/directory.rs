@@ -3,10 +3,12 @@
 //! A shell in a process group of its own reads a pipe from this process. The system closes the pipe however this
 //! process ends, and the shell then cleans up. On a system without `/bin/sh`, only an orderly exit does.
 
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 
 use tempfile::TempDir;
 
@@ -40,13 +42,35 @@ impl Directory {
         self.directory.path()
     }
 
-    /// Sets the process that is killed if this one is. As for kill(2), a negative number is a process group.
-    pub(crate) fn set_dependent(&mut self, target: Option<i32>) {
-        if let Some(Watchdog(Child { stdin: Some(pipe), .. })) = &mut self.watchdog {
-            let line = target.map(|target| target.to_string()).unwrap_or_default() + "\n";
-            // This fails only if the watchdog has been killed.
-            let _ = pipe.write_all(line.as_bytes());
+    /// Starts a process that is killed if this one is, together with its process group if it has its own.
+    ///
+    /// The child sends its id to the watchdog before it runs the program. This process could be killed too early to
+    /// do so.
+    #[allow(unsafe_code, reason = "the standard library has no safe way to act between fork and exec")]
+    pub(crate) fn spawn_dependent(&self, mut command: Command, has_own_group: bool) -> io::Result<Child> {
+        if has_own_group {
+            command.process_group(0);
         }
+        if let Some(pipe) = self.pipe() {
+            let mut pipe = File::from(pipe.as_fd().try_clone_to_owned()?);
+            // As for kill(2), a negative number is a process group.
+            let sign = if has_own_group { "-" } else { "" };
+            // SAFETY: the closure calls only getpid(2) and write(2). It neither allocates nor takes a lock.
+            unsafe { command.pre_exec(move || writeln!(pipe, "{sign}{}", std::process::id())) };
+        }
+        command.spawn().inspect_err(|_| self.forget_dependent())
+    }
+
+    /// Must be called when the dependent process has exited, because the system may reuse its id.
+    pub(crate) fn forget_dependent(&self) {
+        if let Some(mut pipe) = self.pipe() {
+            // This fails only if the watchdog has been killed.
+            let _ = pipe.write_all(b"\n");
+        }
+    }
+
+    fn pipe(&self) -> Option<&ChildStdin> {
+        self.watchdog.as_ref()?.0.stdin.as_ref()
     }
 
     pub(super) fn remove(self) -> Result<(), CommandError> {

@@ -6,7 +6,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use std::thread;
@@ -38,11 +38,8 @@ pub(super) fn run(
     let mut command = Command::new(program);
     set_environment(command.args(arguments), &node.addresses, client_file);
     let has_own_group = !io::stdin().is_terminal();
-    if has_own_group {
-        command.process_group(0);
-    }
     let name = program.display();
-    let child = match command.spawn() {
+    let child = match node.directory.spawn_dependent(command, has_own_group) {
         Ok(child) => child,
         Err(error) => {
             log::report_error(&format!("could not run {name} ({error}): check the command after --"));
@@ -51,11 +48,9 @@ pub(super) fn run(
         }
     };
     let mut suite = Suite { pid: Pid::from_child(&child), child, has_own_group, is_signalled: false };
-    let pid = suite.pid.as_raw_nonzero().get();
-    node.directory.set_dependent(Some(if has_own_group { -pid } else { pid }));
     let status = suite.wait(node).map_err(|error| format!("could not wait for {name}: {error}"))?;
     suite.end_group();
-    node.directory.set_dependent(None);
+    node.directory.forget_dependent();
     Ok(match status.signal() {
         Some(number) => status_of_signal(number),
         None => status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from),
