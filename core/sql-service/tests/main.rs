@@ -5,6 +5,7 @@
 #[path = "../../tests/support"]
 mod support {
     pub(crate) mod disk;
+    pub(crate) mod store;
     pub(crate) mod test_cluster;
     pub(crate) mod wire;
 }

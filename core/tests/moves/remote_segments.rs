@@ -113,6 +113,21 @@ fn every_read_completes_with_a_cache_that_is_smaller_than_a_block() {
 }
 
 #[test]
+fn abandoned_read_yields_a_full_cache_and_a_slow_reader_still_completes() {
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    assert_eq!(size(&fixture.fetch(0, 0)), 0);
+    assert!(size(&fixture.fetch(8, 500)) > 0, "the claim would last for 1,500 ms");
+    let is_served = (0..10).any(|_| {
+        for _ in 0..10 {
+            fixture.fetch(8, 0);
+            fixture.pass(50);
+        }
+        size(&fixture.fetch(0, 0)) > 0
+    });
+    assert!(is_served);
+}
+
+#[test]
 fn seek_downloads_nothing_ahead_and_a_sequential_reader_does() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
     let before = fixture.metrics(1).store;

@@ -124,6 +124,10 @@ impl Fixture {
         }
     }
 
+    fn has_purge(&self) -> bool {
+        !format!("{:?}", self.image()).contains("purges: {}")
+    }
+
     fn objects_of_t(&self) -> usize {
         self.cluster.store.objects.keys().filter(|name| name.contains("/t/")).count()
     }
@@ -183,8 +187,36 @@ fn disabling_and_deleting_purge_the_objects() {
     assert_eq!(fixture.list_offset(11, 0, 0).offset, local_start.0);
     let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, topics: Vec::new() };
     fixture.cluster.request(NodeId(1), 5, request);
-    fixture.until("the purge has ended", |it| format!("{:?}", it.image()).contains("purges: {}"));
+    fixture.until("the purge has ended", |it| !it.has_purge());
     assert_eq!(fixture.objects_of_t(), 0);
+}
+
+#[test]
+fn purge_ends_if_the_topic_was_disabled_before_its_first_upload() {
+    let mut fixture = Fixture::empty(1, |cluster| {
+        with_store(cluster);
+        cluster.options.store.as_mut().unwrap().sweep_every = Duration::from_secs(1);
+    });
+    fixture.create("t", &[&[1]]);
+    assert_eq!(fixture.alter("t", &[ENABLE]), Ok(()));
+    fixture.until("the log start offset is stored", |it| it.objects_of_t() == 1);
+    assert_eq!(fixture.alter("t", &DISABLE), Ok(()));
+    fixture.pass(6_000);
+    assert_eq!((fixture.has_purge(), fixture.objects_of_t()), (false, 0));
+}
+
+#[test]
+fn purge_waits_for_late_uploads_after_a_failed_deletion() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Delete { .. });
+    assert_eq!(fixture.alter("t", &DISABLE), Ok(()));
+    fixture.until("a deletion is in flight", |it| !it.cluster.store.held.is_empty());
+    fixture.cluster.store.objects.retain(|name, _| !name.contains("/t/"));
+    fixture.cluster.store.held.iter_mut().for_each(|it| it.2 = StoreCommand::Get { name: "none".into(), range: None });
+    fixture.cluster.release_store_commands();
+    fixture.pass(3_000);
+    assert!(fixture.has_purge());
+    fixture.until("the purge has ended", |it| !it.has_purge());
 }
 
 #[test]

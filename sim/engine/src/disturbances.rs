@@ -29,6 +29,8 @@ pub(crate) enum Disturbance {
     ObjectGone(NodeId),
     /// Some broker has an object store of its own.
     OwnStore,
+    /// Some broker downloads records. With a cache of a few blocks, readers take turns batch by batch.
+    Download,
     /// A broker that serves the user lacks one of its rights, or its password.
     Revoked(&'static str),
     /// The same for a user that has begun to write. Records in flight may then overtake a denied one.

@@ -2,7 +2,8 @@
 //!
 //! A read is attempted again and again until the cache has what it needs. In between, a *claim* keeps its entries from
 //! being evicted, so downloads are not wasted however many reads compete. While the cache is full of claimed entries,
-//! further claims wait in line. The first in line may exceed the limit, so some read always completes.
+//! further claims wait in line. The first in line may exceed the limit, so some read always completes. A read that does
+//! not collect its entries yields them to the line, and gets twice the time if it returns.
 //!
 //! Entries are named by content, so they are never outdated.
 
@@ -57,7 +58,7 @@ struct Entry {
     last_use: u64,
 }
 
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct Claim {
     /// The position in line.
     number: u64,
@@ -65,6 +66,10 @@ struct Claim {
     expires: Instant,
     /// The number of consecutive reads that led to this one.
     streak: u32,
+    /// The reviews since the last attempt at which all entries were loaded.
+    idle_reviews: u64,
+    /// How often it has yielded its entries.
+    yields: u32,
 }
 
 #[derive(Default, Debug)]
@@ -103,9 +108,9 @@ impl Cache {
     /// Starts or continues a read, whose claim lasts until `expires`. Returns its streak.
     pub(super) fn attempt(&mut self, reader: Reader, expires: Instant) -> u32 {
         self.clock += 1;
-        let claim = Claim { number: self.clock, keys: Vec::new(), expires, streak: 0 };
-        let claim = self.claims.entry(reader).or_insert(claim);
+        let claim = self.claims.entry(reader).or_insert(Claim { number: self.clock, ..Claim::default() });
         claim.expires = expires;
+        claim.idle_reviews = 0;
         claim.streak
     }
 
@@ -294,10 +299,23 @@ impl Cache {
         self.failed.retain(|_, until| *until > now);
     }
 
-    /// Ends the claims of the reads that were abandoned.
-    pub(super) fn expire(&mut self, now: Instant) {
-        let expired = self.claims.iter().filter(|(_, claim)| claim.expires <= now).map(|(reader, _)| *reader);
-        expired.collect::<Vec<_>>().into_iter().for_each(|reader| self.revoke(reader));
+    /// Ends the claims of the reads that were abandoned, and empties the idle ones while others wait.
+    pub(super) fn review(&mut self, now: Instant) {
+        let mut ended = Vec::new();
+        for (reader, claim) in &mut self.claims {
+            let is_loaded = |key: &Key| matches!(self.entries[key].state, State::Loaded(_));
+            claim.idle_reviews += u64::from(!claim.keys.is_empty() && claim.keys.iter().all(is_loaded));
+            let Claim { number, expires, yields, .. } = *claim;
+            if expires <= now {
+                ended.push((*reader, None));
+            } else if !self.line.is_empty() && claim.idle_reviews > 2_u64.saturating_pow(yields) {
+                ended.push((*reader, Some(Claim { number, expires, yields: yields + 1, ..Claim::default() })));
+            }
+        }
+        for (reader, emptied) in ended {
+            self.revoke(reader);
+            self.claims.extend(emptied.map(|claim| (reader, claim)));
+        }
     }
 
     /// Asserts that the totals are right, and that only the overdraft exceeds the limit.

@@ -138,7 +138,7 @@ impl Tiering {
         let is_store_usable = self.is_store_usable();
         if cx.now >= self.next_review && self.unreviewed.is_empty() {
             self.next_review = cx.now + settings.review_every;
-            self.cache.expire(cx.now);
+            self.cache.review(cx.now);
             plan::review_purges(&mut self.tasks, is_store_usable, cx);
             if let Some(image) = cx.replicas.image() {
                 let topics = image.tiering().topics().filter_map(|id| image.topic(id));

@@ -145,9 +145,13 @@ impl<'a> Led<'a> {
 
 /// Starts the work that is due on a partition. Without `is_store_usable`, it only ends a generation.
 pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: bool, cx: &mut Cx<'_>) {
-    let Some(led) = Led::of(group, cx) else { return };
     let upload = TaskId::Upload(group);
     let verification = TaskId::Verification(group);
+    let all = [upload, verification, TaskId::Sweep(group)];
+    let Some(led) = Led::of(group, cx) else {
+        // A partition that is disabled before its first upload has no list, whose end would stop its tasks.
+        return all.into_iter().for_each(|id| tasks.end(id));
+    };
     if led.has_ended || led.config.copy_disabled {
         tasks.end(upload);
         tasks.end(verification);
@@ -157,7 +161,7 @@ pub(super) fn review(tasks: &mut Tasks, group: RaftGroupId, is_store_usable: boo
         cx.out.event(Event::Sometimes(coverage::GENERATION_ENDED));
         return propose(group, end, cx);
     }
-    for id in [upload, verification, TaskId::Sweep(group)] {
+    for id in all {
         if tasks.get(id).is_some_and(|task| task.generation != led.generation) {
             tasks.end(id);
         }

@@ -45,8 +45,8 @@ pub(super) struct Sweep {
     has_failed: bool,
     failed_marks: u32,
     has_found_objects: bool,
-    /// The number of finished passes.
-    passes: u32,
+    /// Whether the previous pass was free of failures, if there was one.
+    previous_succeeded: Option<bool>,
 }
 
 impl Sweep {
@@ -60,13 +60,13 @@ impl Sweep {
             has_failed: false,
             failed_marks: 0,
             has_found_objects: false,
-            passes: 0,
+            previous_succeeded: None,
         }
     }
 
     /// Returns whether a pass has finished, and the next has not begun.
     pub(super) fn is_resting(&self) -> bool {
-        self.passes > 0 && self.in_flight == 0 && self.stage == Self::new(self.scope).stage
+        self.previous_succeeded.is_some() && self.in_flight == 0 && self.stage == Self::new(self.scope).stage
     }
 
     pub(super) fn next(&mut self, prefix: &str) -> Option<(usize, Step)> {
@@ -87,11 +87,13 @@ impl Sweep {
     }
 
     fn finish(&mut self) -> Step {
-        let ended = std::mem::replace(self, Self { passes: self.passes.saturating_add(1), ..Self::new(self.scope) });
+        let next = Self { previous_succeeded: Some(!self.has_failed), ..Self::new(self.scope) };
+        let ended = std::mem::replace(self, next);
         if ended.has_failed {
             return Step::Repeat;
         }
-        Step::Rest { stayed_empty: ended.passes > 0 && !ended.has_found_objects }
+        // Only a pass that succeeds is followed by the whole delay.
+        Step::Rest { stayed_empty: ended.previous_succeeded == Some(true) && !ended.has_found_objects }
     }
 
     pub(super) fn resume(&mut self, part: usize, done: Done, prefix: &str, mutants: Mutants) -> Result<Step, Failure> {

@@ -102,6 +102,14 @@ fn alter(world: &mut World, cluster: usize, topic: &str, name: &str, value: &str
 }
 
 #[test]
+fn configs_of_the_tiers_are_neither_copied_nor_reset() {
+    let mut world = mirrored("");
+    alter(&mut world, TARGET, "source.t", "local.retention.ms", "5000");
+    alter(&mut world, SOURCE, "t", "remote.log.delete.on.disable", "true");
+    assert_eq!(overrides(&mut world), ["local.retention.ms=5000", "retention.ms=-1", "segment.ms=777777"]);
+}
+
+#[test]
 fn retention_follows_the_source_but_a_longer_one_of_the_target_stays() {
     let mut world = mirrored("");
     alter(&mut world, SOURCE, "t", "retention.ms", "999999");

@@ -91,7 +91,8 @@ impl Oracle for MinInsyncOracle {
             };
             let keeps_up = |node: &&NodeId| {
                 let (durable, prompt_since) = partition.replicas[*node];
-                let others = [Disturbance::Network, Disturbance::FullDisk(**node)];
+                // A move does not promote a learner whose broker cannot use the object store.
+                let others = [Disturbance::Network, Disturbance::FullDisk(**node), Disturbance::StoreFailure(**node)];
                 let causes = Disturbance::of_broker(**node).into_iter().chain(others);
                 prompt_since <= since
                     && !partition.is_behind(durable, cx.now)

@@ -20,6 +20,8 @@ pub(crate) struct SharedScaling {
     pub(crate) unsettled: Option<String>,
     /// When the operator gave up two brokers, until it has recovered their partition or one of them returns.
     pub(crate) given_up_at: Option<u64>,
+    /// Until this time, a request to recover that partition may still take effect.
+    pub(crate) recovering_until: u64,
     /// The contents of the files in which brokers have set records aside.
     pub(crate) set_aside: std::collections::BTreeSet<bytes::Bytes>,
     /// The offset below which the recovered partition lists objects that its replaced leader has deleted.

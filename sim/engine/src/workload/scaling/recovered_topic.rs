@@ -69,6 +69,7 @@ struct Writer {
 
 impl Writer {
     fn recover(&mut self, is_dry_run: bool, given_up_at: u64, cx: &mut WorkloadContext<'_>) {
+        cx.shared.scaling.recovering_until = cx.now + 3 * SECOND;
         let election = Election::Unclean { is_dry_run, may_be_empty: false };
         let operation = PartitionOperation::Elect(election, Some(vec![(RECOVERED_TOPIC.to_owned(), 0)]));
         self.pending.begin(Call::Recover { is_dry_run, given_up_at }, Operation::Partitions(Box::new(operation)), cx);

@@ -211,7 +211,8 @@ impl ScalingRun {
             cluster.rt.queue.push(cluster.rt.now + down, SimEvent::Boot { broker_index, incarnation });
         } else if self.is_due(self.spec.losses) {
             let outlook = cluster.machines.outlook_without(broker_index);
-            let is_settled = self.absent.is_empty() && cluster.machines[broker_index].member;
+            let is_recovering = cluster.rt.now < cluster.clients.shared.scaling.recovering_until;
+            let is_settled = self.absent.is_empty() && cluster.machines[broker_index].member && !is_recovering;
             if outlook < Outlook::LosesRecords && is_settled && !cluster.clients.shared.has_few_replicas() {
                 self.lose_disk(cluster, broker_index, down);
             }

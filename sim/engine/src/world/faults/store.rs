@@ -196,6 +196,9 @@ impl Store {
             *bytes = self.damage(name, bytes);
             rt.disturbances.add(Disturbance::StoreFailure(node), at);
         }
+        if matches!(&command, StoreCommand::Get { name, .. } if name.ends_with(".chunk")) {
+            rt.disturbances.add(Disturbance::Download, at);
+        }
         if is_for_own_store {
             rt.disturbances.add(Disturbance::StoreFailure(node), at);
         } else if result == Err(StoreError::Missing) {

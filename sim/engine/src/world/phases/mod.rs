@@ -151,7 +151,10 @@ impl Phases {
             self.read_progress = (polled, rt.now);
         }
         let is_catching_up = clients.all.iter().any(|client| client.program.is_catching_up(rt.now));
-        (rt.now < self.read_progress.1 + SECOND || is_catching_up) && rt.now < deadline + 4 * READ_TIMEOUT
+        let since = rt.now.saturating_sub(rt.scenario.settle);
+        let has_downloaded = || rt.disturbances.excuse(Rule::Stuck, [Disturbance::Download], since);
+        rt.now < deadline + 4 * READ_TIMEOUT
+            && (rt.now < self.read_progress.1 + SECOND || is_catching_up || has_downloaded())
     }
 }
 
