@@ -156,7 +156,7 @@ fn every_metric_in_the_alert_rules_and_the_manual_exists() {
     let declared = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let of_workers = tidelog_worker::metrics::METRICS.iter().map(|metric| metric.name);
     let declared: BTreeSet<&str> = declared.chain(of_workers).collect();
-    for file in ["deploy/prometheus/alerts.yml", "../docs/operate/operations.md"] {
+    for file in ["deploy/prometheus/alerts.yml", "../docs/operate/monitoring.md"] {
         let text = std::fs::read_to_string(format!("{}/{file}", env!("CARGO_MANIFEST_DIR"))).expect("the file exists");
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let used: BTreeSet<&str> = words.filter(|word| word.starts_with("tidelog_")).collect();

@@ -1,5 +1,5 @@
 # Prometheus alert rules for tidelog. List this file under `rule_files`, and scrape each cluster as one job whose name
-# starts with "tidelog". docs/operate/operations.md explains what to do about each alert.
+# starts with "tidelog". docs/operate/monitoring.md explains what to do about each alert.
 groups:
   - name: tidelog-availability
     rules:

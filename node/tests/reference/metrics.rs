@@ -18,7 +18,7 @@ fn metrics_page_is_current() {
         "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
          default in a single-node cluster. These routes have no authentication, unless the port requires \
          [client certificates](../operate/tls.md#http-ports). \
-         [Operations](../operate/operations.md#what-to-alert-on) lists what to alert on.",
+         [Monitoring](../operate/monitoring.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");
 

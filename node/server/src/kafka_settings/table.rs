@@ -200,7 +200,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "log.scrub.max.bytes.per.second",
         default: Described("`5242880`"),
-        doc: "The most bytes per second that the [scrub](../operate/operations.md#the-scrub) reads to find damaged \
+        doc: "The most bytes per second that the [scrub](../operate/repair.md#the-scrub) reads to find damaged \
               files. Kafka has no such setting.",
         parser: Parser::BrokerInteger {
             min: 65_536,
