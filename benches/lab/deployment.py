@@ -1,4 +1,4 @@
-"""Runs rolling-deployment.toml in the lab, and with librdkafka on three real nodes. docs/test/lab.md has the method."""
+"""Runs rolling-deployment.toml in the lab, and with librdkafka on three real nodes. See docs/internals/simulator.md."""
 
 import argparse
 import csv

@@ -1,4 +1,4 @@
-"""Runs failover.toml in the lab and on three real nodes, and prints both results. docs/test/lab.md gives the method."""
+"""Runs failover.toml in the lab and on three real nodes, and prints both results. See docs/internals/simulator.md."""
 
 import argparse
 import csv
