@@ -8,7 +8,8 @@ use super::decode::decode;
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
-    FetchPartition, FetchRequest, FetchResponse, FetchTopic, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+    FetchPartition, FetchRequest, FetchResponse, FetchTopic, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsTopic, PartitionData,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
@@ -48,7 +49,7 @@ pub(super) fn to_body(request: &ReadRequest) -> RequestBody {
                 ..FetchPartition::default()
             });
             FetchRequest {
-                // A scan fetches only offsets that exist, so the broker waits only for its disk or for memory.
+                // A scan fetches only offsets that exist, so the broker waits only for memory or for its storage.
                 max_wait_ms: 500,
                 min_bytes: 1,
                 max_bytes: FETCH_BYTES_MAX,
@@ -107,12 +108,30 @@ pub(super) fn interpret(request: &ReadRequest, body: &ResponseBody) -> AdminRepl
             AdminReply::Done(Outcome::PartitionOffsets { offsets: offsets.collect() })
         }
         (ReadRequest::Watermarks { .. }, ResponseBody::Fetch(response)) => AdminReply::Done(watermarks(response)),
+        (ReadRequest::Fetch(fetch), ResponseBody::Fetch(response)) if is_loading(fetch, response) => {
+            let message = "the broker has not loaded the records yet; its object store may be slow".to_owned();
+            AdminReply::Retry { error: ErrorCode::RequestTimedOut, message, maybe_applied: false }
+        }
         (ReadRequest::Fetch(fetch), ResponseBody::Fetch(response)) => {
             classify_error(response.error_code, None, &fetch.topic, true)
                 .unwrap_or_else(|| AdminReply::Done(Outcome::ScanFetched { response: chunks(fetch, response) }))
         }
         _ => incomplete_response(),
     }
+}
+
+/// Returns whether a response has neither records nor errors, although the requested offsets exist.
+fn is_loading(fetch: &ScanFetch, response: &FetchResponse) -> bool {
+    let all = || response.responses.iter().flat_map(|topic| &topic.partitions);
+    let exists = |&(partition, from, _): &(i32, i64, i32)| {
+        let end = |data: &PartitionData| match fetch.level {
+            IsolationLevel::ReadCommitted => data.last_stable_offset,
+            _ => data.high_watermark,
+        };
+        all().any(|data| data.partition_index == partition && from < end(data))
+    };
+    all().all(|data| data.error_code == 0 && data.records.iter().all(|it| it.0.iter().all(bytes::Bytes::is_empty)))
+        && fetch.partitions.iter().any(exists)
 }
 
 fn check(code: i16) -> Result<(), Failure> {

@@ -1,6 +1,8 @@
 //! The uploads, reads and deletions of remote segments, on whole brokers.
 
 use bytes::Bytes;
+use tidelog_core::client::OffsetSpec;
+use tidelog_core::client::scan::{Scan, Selection};
 use tidelog_core::id::{NodeId, Offset};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::{AbortedTransaction, PartitionData};
@@ -40,6 +42,19 @@ fn slow_store_delays_only_the_remote_records() {
     assert!(size(&fixture.fetch(RECORDS as i64, 0)) > 0);
     fixture.cluster.release_store_commands();
     assert!(size(&fixture.fetch(0, 100)) > 0);
+}
+
+#[test]
+fn scan_keeps_waiting_for_a_slow_store() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.cluster.store.holds = |_, _| true;
+    let mut client = fixture.client();
+    let mut scan = Scan::new(Selection::new("t", OffsetSpec::Earliest));
+    while let Some(operation) = scan.next_operation() {
+        scan.on_result(client.run(&mut fixture.cluster, operation)).unwrap();
+    }
+    let failures: Vec<_> = scan.failures().collect();
+    assert!(format!("{failures:?}").contains("its object store may be slow"), "{failures:?}");
 }
 
 #[test]

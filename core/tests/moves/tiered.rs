@@ -304,9 +304,11 @@ fn list_offsets_returns_the_bounds_of_the_tiers() {
 
 #[test]
 fn list_offsets_waits_for_the_store_as_long_as_the_request_says() {
-    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| {
+        cluster.options.store.as_mut().unwrap().review_every = Duration::from_millis(100);
+    });
     fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Get { .. });
-    for (timeout_ms, expected_ms) in [(300, 300), (5_000, 5_000), (0, 2_000)] {
+    for (timeout_ms, expected_ms) in [(300, 300), (5_000, 5_000), (0, 3_000)] {
         let start = fixture.cluster.now.mono;
         assert_eq!(fixture.list_offset(10, 0, timeout_ms).error_code, ErrorCode::RequestTimedOut.code());
         assert_eq!(fixture.cluster.now.mono.since(start).as_millis() / 100, expected_ms / 100);

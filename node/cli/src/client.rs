@@ -221,8 +221,8 @@ fn without_subject<'a>(action: &str, message: &'a str) -> &'a str {
     }
 }
 
-const FULL_DISK_HINT: &str =
-    "; if the broker's log reports a full disk, delete topics or records, or lower a retention";
+const STORAGE_HINT: &str = "; see whether `tidelog cluster status` reports a failing object store; if the broker's log reports a full disk, \
+     delete topics or records, or lower a retention";
 
 /// Formats a failed operation for the user, with a hint where there is one. `action` completes "could not ...".
 pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
@@ -244,7 +244,7 @@ pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
             )
         }
         Failure::Unknown { why } => {
-            let storage = if why.contains("KAFKA_STORAGE_ERROR") { FULL_DISK_HINT } else { "" };
+            let storage = if why.contains("KAFKA_STORAGE_ERROR") { STORAGE_HINT } else { "" };
             format!(
                 "the request to {action} may or may not have succeeded ({why}){storage}; check the result before you retry"
             )
@@ -257,7 +257,7 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
     match error {
         // The message has the cause and the next step.
         _ if message.contains(Unreachable::PREFIX) || message.contains("not Kafka's protocol") => "",
-        _ if error == ErrorCode::KafkaStorageError || message.contains("KAFKA_STORAGE_ERROR") => FULL_DISK_HINT,
+        _ if error == ErrorCode::KafkaStorageError || message.contains("KAFKA_STORAGE_ERROR") => STORAGE_HINT,
         ErrorCode::UnknownTopicOrPartition if action.starts_with("delete") => {
             "; list the topics with `tidelog topic list`"
         }

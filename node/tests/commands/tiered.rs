@@ -231,6 +231,10 @@ fn lost_objects_are_reported_and_a_repeated_restore_continues() {
     fails(&mut restore("--verify"), "cannot read offsets 4 to 4 of ");
     fs::remove_file(last).expect("delete the object");
     assert!(exits(0, &mut restore("--verify")).1.contains("chunks up to offset 4 without a summary"));
+    let (previous, bytes) = store.segment(4, "summary").remove(0);
+    fs::remove_file(&previous).expect("delete the object");
+    fails(&mut restore("--verify"), "the summaries of these 2 segments");
+    fs::write(previous, bytes).expect("put the object back");
 
     node.run("topic create wide --partitions 2", "");
     fails(&mut restore("wide"), "exists with 2 partition(s), not 1");

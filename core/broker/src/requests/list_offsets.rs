@@ -34,6 +34,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// The review intervals for which a request without a timeout waits for the object store: 30 s, as in Kafka.
+const STORE_WAIT_REVIEWS: u64 = 30;
 /// The work of one partition's read barrier and lookup.
 const PART_UNITS: usize = 8;
 
@@ -207,6 +209,8 @@ impl OffsetLookups {
         let mut lookup = OffsetLookup::new(cx, caller, false, committed, requested);
         if timeout_ms > 0 {
             lookup.store_deadline = cx.deadline(timeout_ms);
+        } else if let Some(store) = cx.options.store {
+            lookup.store_deadline = lookup.store_deadline.max(cx.now.mono + store.reviews(STORE_WAIT_REVIEWS));
         }
         self.start(cx, key, lookup);
     }

@@ -87,7 +87,7 @@ impl Client {
 
     pub(super) fn report_failure(&mut self, name: &str, reason: &str, now: Instant, out: &mut Effects) {
         self.traffic.errors += 1;
-        self.traffic.last_error = Some((now, reason.to_owned()));
+        self.traffic.last_error = Some((now, format!("{reason} ({name})")));
         if now >= self.next_warning {
             self.next_warning = now + WARN_EVERY;
             out.event(Event::Note(format!("a request to the object store for {name} failed: {reason}")));

@@ -76,7 +76,7 @@ impl KafkaSettings {
         }
         let number = |key: &str, min| self.parsed(key, |value| integer(value, min, i64::MAX).map(i64::unsigned_abs));
         let mut settings = StoreSettings::default();
-        settings.cache_bytes = number(REMOTE_CACHE_BYTES, MIB)?.unwrap_or(settings.cache_bytes);
+        settings.cache_bytes = number(REMOTE_CACHE_BYTES, 8 * MIB)?.unwrap_or(settings.cache_bytes);
         let rates = [number(COPY_RATE, 1)?, number(&format!("{prefix}upload.rate.limit.bytes.per.second"), 1)?];
         // Kafka's default is the largest number.
         let limit = |rate: Option<u64>| rate.filter(|rate| *rate < i64::MAX.unsigned_abs());

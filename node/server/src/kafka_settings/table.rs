@@ -235,7 +235,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: REMOTE_CACHE_BYTES,
         default: Literal("268435456"),
-        doc: "The memory for data that was downloaded from the store. At least 1048576. Kafka has no such setting.",
+        doc: "The memory for data that was downloaded from the store. At least 8388608. Kafka has no such setting.",
         parser: Parser::None,
     },
     Setting {

@@ -56,9 +56,9 @@ pub(super) struct Late {
 }
 
 /// Returns how long a request may take when no earlier request delays it, in microseconds. `request_timeout` is the
-/// broker's limit for work that needs other brokers.
+/// broker's limit for work that needs other brokers, and `store_timeout` that for its object store.
 #[expect(clippy::too_many_lines, reason = "one arm for each request")]
-pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
+pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u64) -> u64 {
     let millis = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
     match &request.body {
         RequestBody::Produce(produce) => millis(produce.timeout_ms),
@@ -79,8 +79,9 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         RequestBody::ElectLeaders(elect) => millis(elect.timeout_ms.max(1_000)),
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
-        RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
-        RequestBody::ListOffsetsV10(list) => millis(list.timeout_ms).max(request_timeout),
+        RequestBody::ListOffsets(_) => request_timeout.max(store_timeout),
+        RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
+        RequestBody::ListOffsetsV10(list) => millis(list.timeout_ms).max(request_timeout).max(store_timeout),
         RequestBody::InitProducerId(init) if init.transactional_id.is_none() => request_timeout,
         // These wait for the other members to join and for the group leader's assignment.
         RequestBody::JoinGroup(join) => {

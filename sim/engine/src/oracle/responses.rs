@@ -15,6 +15,7 @@ pub(super) struct ResponsesOracle {
     deadlines: Deadlines,
     /// The brokers' limit for work that needs other brokers, in microseconds.
     request_timeout: u64,
+    store_timeout: u64,
     /// The requests that were pending when the final reads finished.
     pending_after_reads: Vec<RequestKey>,
 }
@@ -35,6 +36,7 @@ impl Oracle for ResponsesOracle {
         Self {
             checker: Responses::new(),
             deadlines: Deadlines::default(),
+            store_timeout: scenario.variations.tiering.map_or(0, |spec| 30 * spec.review_every),
             request_timeout: scenario.settings().request_timeout.0,
             pending_after_reads: Vec::new(),
         }
@@ -51,7 +53,7 @@ impl Oracle for ResponsesOracle {
         let Received { conn, id, request, .. } = *received;
         let expects_response = deadlines::expects_response(request);
         self.checker.request(cx.node, conn, id, expects_response);
-        let allowed = deadlines::allowed(request, self.request_timeout);
+        let allowed = deadlines::allowed(request, self.request_timeout, self.store_timeout);
         if expects_response {
             self.deadlines.received(cx.now, (cx.node, conn), id, request.header.api_key, allowed);
         } else {

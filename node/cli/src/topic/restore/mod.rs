@@ -112,7 +112,7 @@ fn process(
     topic: &StoredTopic,
     failures: &mut Failures,
 ) -> Result<(), CommandError> {
-    let (count, partitions) = bucket.partitions(topic, &args.partitions)?;
+    let (count, partitions) = bucket.partitions(topic, &args.partitions, failures)?;
     let chosen = check_choices(args, count, &partitions)?;
     // Every leader writes at least the object that shows its log start offset.
     let is_absent = |index: &i32| !partitions.contains_key(index);

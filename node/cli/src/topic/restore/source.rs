@@ -1,7 +1,7 @@
 //! Finds the topics and partitions in an object store. All calls block.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use bytes::Bytes;
 use tidelog_core::id::{Index, Offset};
 use tidelog_core::remote::restore::{Cause, Histories, History, Loss};
 use tidelog_core::store::StoreError;
-use tidelog_core::store::names::{self, Kind, Object};
+use tidelog_core::store::names::{self, Folder, Kind, Object};
 use tidelog_service::{config_providers, text_file};
 use tidelog_store::{Error, Store, StoreConfig};
 
-use crate::error::CommandError;
+use crate::error::{CommandError, Failures};
 
 /// The pauses before the retries of a failed request.
 const RETRY_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(2)];
@@ -66,8 +66,8 @@ pub(super) struct StoredHistory {
 struct Listing {
     /// The summaries and `start` objects.
     objects: Vec<Object>,
-    /// The highest end of a segment with a chunk.
-    chunks_end: Offset,
+    /// The segments with a chunk.
+    folders: BTreeSet<Folder>,
 }
 
 impl Bucket {
@@ -137,7 +137,12 @@ impl Bucket {
     }
 
     /// Returns a topic's partition count, and the `selected` partitions, or else all.
-    pub(super) fn partitions(&self, topic: &StoredTopic, selected: &[i32]) -> Result<(i32, Partitions), CommandError> {
+    pub(super) fn partitions(
+        &self,
+        topic: &StoredTopic,
+        selected: &[i32],
+        failures: &mut Failures,
+    ) -> Result<(i32, Partitions), CommandError> {
         let topic_prefix = format!("{topic}/");
         // After an offline recovery of the controller, the partitions of a topic can differ in their generation.
         let mut listings: BTreeMap<(i32, Reverse<Index>), Listing> = BTreeMap::new();
@@ -145,7 +150,7 @@ impl Bucket {
             let Some((generation, index, object)) = names::parse_in_topic(name) else { return };
             let listing = listings.entry((index, Reverse(generation))).or_default();
             match object.kind {
-                Kind::Chunk(_) => listing.chunks_end = listing.chunks_end.max(object.folder.offset),
+                Kind::Chunk(_) => _ = listing.folders.insert(object.folder),
                 Kind::Summary(_) | Kind::Start => listing.objects.push(object),
             }
         })?;
@@ -153,16 +158,9 @@ impl Bucket {
         let mut count = last.saturating_add(1);
         listings.retain(|(index, _), _| selected.is_empty() || selected.contains(index));
         let mut partitions = Partitions::new();
-        for ((index, Reverse(generation)), Listing { mut objects, chunks_end }) in listings {
-            // A store cannot show whether the last summary is lost or was never written, so this is no failure.
-            if objects.iter().all(|object| object.folder.offset < chunks_end) {
-                tidelog_service::warn!(
-                    "{}-{index} has chunks up to offset {} without a summary, which are left out: their upload had not \
-                     finished, or the summary is lost",
-                    topic.name,
-                    chunks_end.0.saturating_sub(1)
-                );
-            }
+        for ((index, Reverse(generation)), listing) in listings {
+            failures.report(listing.check_end(&format!("{}-{index}", topic.name)))?;
+            let mut objects = listing.objects;
             let prefix = names::partition_prefix(&topic_prefix, generation, index);
             let found = Histories::find(objects.iter().copied(), &|object| self.get(&prefix, object));
             let found = found.map_err(|error| self.error(error))?;
@@ -178,6 +176,23 @@ impl Bucket {
             partitions.entry(index).or_default().extend(found.histories.into_iter().map(stored));
         }
         Ok((count, partitions))
+    }
+}
+
+impl Listing {
+    /// Reports the chunks after the last summary. A leader uploads one segment at a time, so one may be unfinished.
+    fn check_end(&self, partition: &str) -> Result<(), CommandError> {
+        let end = self.objects.iter().map(|object| object.folder.offset).max();
+        let beyond: Vec<&Folder> = self.folders.iter().filter(|folder| Some(folder.offset) > end).collect();
+        let Some((last, earlier)) = beyond.split_last() else { return Ok(()) };
+        let last_offset = last.offset.0.saturating_sub(1);
+        let problem =
+            format!("{partition} has chunks up to offset {last_offset} without a summary, which are left out");
+        if earlier.iter().any(|folder| folder.recoveries == last.recoveries) {
+            return Err(format!("{problem}: put the summaries of these {} segments back", beyond.len()).into());
+        }
+        tidelog_service::warn!("{problem}: their upload had not finished, or the summary is lost");
+        Ok(())
     }
 }
 
