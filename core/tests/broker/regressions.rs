@@ -304,6 +304,22 @@ fn no_epoch_has_no_end() {
     assert_eq!((answer.leader_epoch, answer.end_offset), (-1, -1));
 }
 
+#[test]
+fn fetch_returns_nothing_beyond_the_epoch_end_that_follows_it() {
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
+    assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    cluster.pass(Duration::from_secs(1));
+    cluster.answers.clear();
+    cluster.send(ONE, conn, 12, &crate::support::requests::fetch("t", 0, 60_000));
+    assert_eq!(cluster.answers.len(), 0);
+    let partitions = vec![OffsetForLeaderPartition { partition: 0, current_leader_epoch: -1, leader_epoch: 1 }];
+    let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions }];
+    cluster.send(ONE, conn, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }.into());
+    assert_eq!(cluster.answers.len(), 2, "the fetch no longer waits for records");
+}
+
 /// A broker that starts on a full disk has no file for its journal; once there is room it goes on by itself.
 #[test]
 fn a_broker_that_starts_on_a_full_disk_waits_for_space() {

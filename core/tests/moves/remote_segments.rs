@@ -143,6 +143,20 @@ fn abandoned_read_yields_a_full_cache_and_a_slow_reader_still_completes() {
 }
 
 #[test]
+fn read_outlasts_its_claim_on_a_download_that_exceeds_the_cache() {
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Get { .. });
+    let conn = fixture.cluster.connect_to(ONE);
+    fixture.cluster.answers.clear();
+    fixture.cluster.send(ONE, conn, 12, &requests::fetch("t", 0, 60_000));
+    fixture.pass(3_000);
+    assert_eq!(fixture.cluster.answers.len(), 0);
+    fixture.cluster.release_store_commands();
+    fixture.pass(500);
+    assert_eq!(fixture.cluster.answers.len(), 1);
+}
+
+#[test]
 fn seek_downloads_nothing_ahead_and_a_sequential_reader_does() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
     let before = fixture.metrics(1).store;

@@ -68,6 +68,11 @@ impl Inspection<'_> {
         self.image()?.tiering().topic(topic)?.generation
     }
 
+    /// Returns whether a topic is or was tiered.
+    pub fn was_tiered(self, topic: TopicId) -> bool {
+        self.image().is_some_and(|image| image.tiering().topic(topic).is_some())
+    }
+
     /// Returns the topics whose objects are to be deleted, each with the first generation that stays.
     pub fn purges(self) -> BTreeMap<TopicId, Index> {
         let purges = self.image().into_iter().flat_map(|image| image.tiering().purges());

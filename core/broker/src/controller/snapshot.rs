@@ -118,13 +118,12 @@ impl Image {
     /// # Errors
     /// If the bytes are malformed or use a newer format.
     pub fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, SnapshotError> {
-        let length = bytes.len();
-        let snapshot = Snapshot::decode(bytes).map_err(|error| SnapshotError::Malformed(error.to_string()))?;
+        let snapshot = Snapshot::decode(bytes.clone()).map_err(|error| SnapshotError::Malformed(error.to_string()))?;
         if snapshot.version == 0 || snapshot.version > newest.formats().image {
             return Err(SnapshotError::Version(snapshot.version));
         }
         // Protobuf skips unknown fields silently, so detect them by length.
-        if snapshot.encoded_len() < length || snapshot.level > newest.0 {
+        if snapshot.encoded_len() < bytes.len() || snapshot.level > newest.0 {
             return Err(SnapshotError::Field("field (unknown to this broker)"));
         }
         if snapshot.version < 2 && snapshot.topics.iter().any(|topic| topic.former_deleted.is_some()) {

@@ -200,6 +200,18 @@ impl Fetches {
         }
     }
 
+    /// Makes a connection's fetch respond with what it has, because OffsetForLeaderEpoch follows it. Kafka serves them
+    /// in order. librdkafka takes fetched records beyond the epoch's end for a truncation, and skips earlier ones.
+    pub(super) fn stop_waiting(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
+        for key in self.requests.readers_of(conn) {
+            let Some(fetch) = self.requests.get_mut(key) else { continue };
+            fetch.deadline = cx.now.mono;
+            if fetch.waiting {
+                self.finish(cx, key);
+            }
+        }
+    }
+
     /// Takes what share groups use of the memory budget, and returns what fetches use.
     pub(super) fn exchange_memory_use(&mut self, others: u64) -> u64 {
         self.memory.exchange_use(others)

@@ -442,7 +442,10 @@ impl Requests {
                 let request = ListOffsetsRequest { replica_id, isolation_level, topics };
                 handlers.offsets.list(cx, key, caller, request, timeout_ms);
             }
-            RequestBody::OffsetForLeaderEpoch(request) => handlers.offsets.epoch_ends(cx, key, caller, request),
+            RequestBody::OffsetForLeaderEpoch(request) => {
+                handlers.fetches.stop_waiting(cx, caller.conn);
+                handlers.offsets.epoch_ends(cx, key, caller, request);
+            }
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
             RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),

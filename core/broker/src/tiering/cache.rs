@@ -95,6 +95,8 @@ pub(super) struct Cache {
     clock: u64,
     /// The partitions whose reads should be attempted again.
     pub(super) woken: BTreeSet<RaftGroupId>,
+    /// Those for the next tick.
+    postponed: BTreeSet<RaftGroupId>,
 }
 
 impl Cache {
@@ -215,7 +217,9 @@ impl Cache {
             && self.claimed_bytes > self.limit
             && let Some((&newest, _)) = self.claims.iter().max_by_key(|(_, claim)| claim.number)
         {
-            self.revoke(newest);
+            self.release(newest);
+            // An entry stays during its download, so an immediate attempt would claim it again, without end.
+            self.postponed.insert(newest.group);
         }
         loop {
             let overdrawn = self.overdraft.filter(|owner| self.line.contains_key(&self.claims[owner].number));
@@ -296,6 +300,7 @@ impl Cache {
 
     pub(super) fn tick(&mut self, now: Instant) {
         self.queue.extend(self.retries.drain(..));
+        self.woken.append(&mut self.postponed);
         self.failed.retain(|_, until| *until > now);
     }
 

@@ -229,5 +229,5 @@ fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Opti
 
 /// The leader of a tiered partition rolls a segment that has passed the local retention.
 fn is_tiered(broker: &tidelog_core::broker::Broker, group: RaftGroupId) -> bool {
-    broker.inspect().partition(group).is_some_and(|(topic, ..)| broker.inspect().generation(topic).is_some())
+    broker.inspect().partition(group).is_some_and(|(topic, ..)| broker.inspect().was_tiered(topic))
 }

@@ -43,7 +43,8 @@ pub(crate) fn restart_if_repaired(cluster: &mut Cluster, broker_index: u32, left
                 .iter()
                 .all(|group| group.damage.is_none())
     });
-    if !repaired {
+    // A held read may still return the damage of a segment that has been dropped since.
+    if !repaired || rt.now <= host.held_until {
         return rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::RepairRestart { broker_index, left });
     }
     let mut rng = Rng::stream(rt.scenario.seed, &[streams::RESTART_AFTER_REPAIR, host.incarnation]);

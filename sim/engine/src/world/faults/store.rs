@@ -302,7 +302,10 @@ impl Store {
     /// Keeps the store away until the brokers are ready and every partition has accepted a write.
     fn poll_final_outage(&self, cluster: &mut Cluster) {
         let Cluster { rt, machines, clients, .. } = cluster;
-        let Phase::Settling { quiet_from, .. } = rt.phase else { return };
+        let Phase::Settling { quiet_from, .. } = rt.phase else {
+            // The clients have finished since the last poll.
+            return machines.hosts.iter_mut().for_each(|host| host.store_cut_until = 0);
+        };
         if !self.spec.final_outage {
             return;
         }
