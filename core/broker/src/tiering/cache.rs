@@ -215,11 +215,12 @@ impl Cache {
         // Other reads can have claimed the entries of an overdraft that has ended.
         while self.overdraft.is_none()
             && self.claimed_bytes > self.limit
-            && let Some((&newest, _)) = self.claims.iter().max_by_key(|(_, claim)| claim.number)
+            && let Some((&newest, claim)) = self.claims.iter().max_by_key(|(_, claim)| claim.number)
         {
-            self.release(newest);
             // An entry stays during its download, so an immediate attempt would claim it again, without end.
-            self.postponed.insert(newest.group);
+            let must_wait = claim.keys.iter().any(|key| matches!(self.entries[key].state, State::Downloading));
+            self.release(newest);
+            if must_wait { &mut self.postponed } else { &mut self.woken }.insert(newest.group);
         }
         loop {
             let overdrawn = self.overdraft.filter(|owner| self.line.contains_key(&self.claims[owner].number));
