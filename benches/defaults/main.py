@@ -1,4 +1,4 @@
-"""Compares tidelog builds and Apache Kafka under default client settings. docs/test/benchmarks.md gives the method."""
+"""Compares tidelog builds and Apache Kafka under default client settings. benches/README.md gives the method."""
 
 import argparse
 import contextlib

@@ -1,4 +1,4 @@
-"""Measures a large group that forms, in tidelog and in Apache Kafka. docs/test/benchmarks.md gives the method."""
+"""Measures a large group that forms, in tidelog and in Apache Kafka. benches/README.md gives the method."""
 
 import argparse
 import asyncio

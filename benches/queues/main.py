@@ -2,7 +2,7 @@
 
     python3 benches/queues/main.py target/release/tidelog --kafka DIR
 
-docs/test/benchmarks.md describes the method. Only one cluster runs at a time.
+benches/README.md describes the method. Only one cluster runs at a time.
 """
 
 import argparse

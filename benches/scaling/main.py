@@ -1,4 +1,4 @@
-"""Measures moves and a drain, in tidelog and in Apache Kafka. docs/test/benchmarks.md gives the method."""
+"""Measures moves and a drain, in tidelog and in Apache Kafka. benches/README.md gives the method."""
 
 import argparse
 import contextlib

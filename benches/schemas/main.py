@@ -1,4 +1,4 @@
-"""Measures the schema registry, the Avro converter and the REST proxy. docs/test/benchmarks.md gives the method.
+"""Measures the schema registry, the Avro converter and the REST proxy. benches/README.md gives the method.
 
 The variable TIDELOG names the executable, which is target/release/tidelog by default.
 """

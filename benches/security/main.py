@@ -1,4 +1,4 @@
-"""Measures the cost of TLS, SCRAM, ACLs and failed logins. docs/test/benchmarks.md gives the method."""
+"""Measures the cost of TLS, SCRAM, ACLs and failed logins. benches/README.md gives the method."""
 
 import argparse
 import collections

@@ -1,4 +1,4 @@
-"""Compares streaming SQL with one thread of Kafka Streams. docs/test/benchmarks.md gives the method.
+"""Compares streaming SQL with one thread of Kafka Streams. benches/README.md gives the method.
 
 The variable TIDELOG names the executable, which is target/release/tidelog by default.
 """

@@ -1,4 +1,4 @@
-"""Compares the storage of tidelog builds and Apache Kafka on one disk. docs/test/benchmarks.md gives the method."""
+"""Compares the storage of tidelog builds and Apache Kafka on one disk. benches/README.md gives the method."""
 
 import argparse
 import contextlib

@@ -1,4 +1,4 @@
-"""Measures tiered storage, in tidelog and in Apache Kafka. docs/test/benchmarks.md gives the method."""
+"""Measures tiered storage, in tidelog and in Apache Kafka. benches/README.md gives the method."""
 
 import argparse
 import statistics

@@ -1,6 +1,6 @@
 //! Measures transactions, and with `--kafka` repeats every measurement with Apache Kafka.
 //!
-//! `docs/test/benchmarks.md` describes the four parts. Only one cluster runs at a time.
+//! `benches/README.md` describes the four parts. Only one cluster runs at a time.
 //!
 //! ```text
 //! cargo build --release --bin tidelog
