@@ -192,6 +192,19 @@ fn disabling_and_deleting_purge_the_objects() {
 }
 
 #[test]
+fn deleting_a_topic_extends_the_purge_of_its_earlier_generation() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    assert_eq!(fixture.alter("t", &DISABLE), Ok(()));
+    assert_eq!(fixture.alter("t", &[ENABLE]), Ok(()));
+    fixture.until_remote(1);
+    assert!(fixture.has_purge() && fixture.objects_of_t() > 0);
+    let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, topics: Vec::new() };
+    fixture.cluster.request(NodeId(1), 5, request);
+    fixture.until("the purge has ended", |it| !it.has_purge());
+    assert_eq!(fixture.objects_of_t(), 0);
+}
+
+#[test]
 fn purge_ends_if_the_topic_was_disabled_before_its_first_upload() {
     let mut fixture = Fixture::empty(1, |cluster| {
         with_store(cluster);

@@ -12,8 +12,7 @@ use crate::random::streams;
 
 /// The share of long runs that have tiered storage.
 const LONG_RUNS_PER_MILLE: u64 = 200;
-/// A long run writes far more than a focused one, so its blocks and its rates are this many times larger. Its cache
-/// also has this many times more blocks.
+/// A long run writes far more than a focused one, so its blocks and its rates are this many times larger.
 const LONG_RUN_SCALE: u64 = 4;
 
 /// The brokers' settings for tiered storage, the faults of the store, and the operator's changes. Times are in
@@ -122,7 +121,9 @@ impl Scenario {
         let scale = if self.is_focused() { 1 } else { LONG_RUN_SCALE };
         let pace = self.paced(9 * SECOND);
         let block_bytes = scale * [300, 1_024, 1_024, 4_096][rng.below(4) as usize];
-        let cache_bytes = scale * block_bytes * [1, 4, 16, 64][rng.below(4) as usize];
+        // With space for one batch at a time, the readers of a long run would need minutes.
+        let cache_blocks = if self.is_focused() { [1, 4, 16, 64] } else { [16, 16, 64, 256] };
+        let cache_bytes = block_bytes * cache_blocks[rng.below(4) as usize];
         let page_len = [2, 5, 1_000][rng.below(3) as usize];
         // Both limits lie below the lowest retention of any workload.
         let local_retention_ms = rng.per_mille(600).then(|| rng.between(0, 600));

@@ -45,6 +45,8 @@ pub(super) struct TieringOracle {
     objects: Objects,
     /// For each topic id, the first generation that has not ended, and since when on the fastest clock.
     ended: BTreeMap<String, (Index, u64)>,
+    /// The highest generation of each topic in any image.
+    generations: BTreeMap<TopicId, Index>,
     /// The marker that the cluster has adopted.
     marker: Option<String>,
     clock: FastestClock,
@@ -118,13 +120,20 @@ impl TieringOracle {
         let Some(image) = broker.image() else { return };
         let purges = broker.purges();
         for (topic, below) in &purges {
-            let ended = self.ended.entry(topic.to_string()).or_insert((*below, self.clock.now()));
-            if *below > ended.0 {
-                *ended = (*below, self.clock.now());
+            // Deleting a topic ends all its generations, whichever the purge names.
+            let deleted = if image.topic(*topic).is_none() { self.generations.get(topic) } else { None };
+            let below = deleted.map_or(*below, |last| Index(last.0 + 1).max(*below));
+            let ended = self.ended.entry(topic.to_string()).or_insert((below, self.clock.now()));
+            if below > ended.0 {
+                *ended = (below, self.clock.now());
             }
         }
         for topic in image.topics().values() {
             let generation = broker.generation(topic.id);
+            if let Some(generation) = generation {
+                let highest = self.generations.entry(topic.id).or_default();
+                *highest = generation.max(*highest);
+            }
             let is_compacted = topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
             let problem = match (generation, purges.get(&topic.id)) {
                 (Some(_), _) if is_compacted || topic.kind != TopicKind::Records => {
