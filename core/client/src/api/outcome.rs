@@ -76,11 +76,6 @@ pub enum Outcome {
         /// The partitions, in no particular order.
         partitions: Vec<PartitionSize>,
     },
-    /// The tiers of a broker's replicas of tiered partitions.
-    Tiers {
-        /// The replicas, in no particular order.
-        partitions: Vec<super::PartitionTiers>,
-    },
     /// The cluster metadata.
     Cluster {
         /// The cluster id, if the broker reported one.
@@ -319,5 +314,10 @@ pub enum Outcome {
     ApiVersions {
         /// The key of each API, with its oldest and its newest version.
         versions: Vec<(i16, i16, i16)>,
+    },
+    /// The tiers of a broker's replicas of tiered partitions.
+    Tiers {
+        /// The replicas, in no particular order.
+        partitions: Vec<super::PartitionTiers>,
     },
 }
