@@ -121,8 +121,9 @@ impl Scenario {
         let scale = if self.is_focused() { 1 } else { LONG_RUN_SCALE };
         let pace = self.paced(9 * SECOND);
         let block_bytes = scale * [300, 1_024, 1_024, 4_096][rng.below(4) as usize];
-        // With space for one batch at a time, the readers of a long run would need minutes.
-        let cache_blocks = if self.is_focused() { [1, 4, 16, 64] } else { [16, 16, 64, 256] };
+        // With space for one batch at a time, SQL's many readers and those of a long run would need minutes.
+        let reads_little = self.is_focused() && !shape.has(Feature::Sql, false);
+        let cache_blocks = if reads_little { [1, 4, 16, 64] } else { [16, 16, 64, 256] };
         let cache_bytes = block_bytes * cache_blocks[rng.below(4) as usize];
         let page_len = [2, 5, 1_000][rng.below(3) as usize];
         // Both limits lie below the lowest retention of any workload.
