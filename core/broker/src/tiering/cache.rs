@@ -331,7 +331,8 @@ impl Cache {
         let overdrawn: u64 = self.overdraft.iter().flat_map(|it| &self.claims[it].keys).map(|key| key.len).sum();
         assert!(self.claimed_bytes <= self.limit + overdrawn, "only one read exceeds the cache's limit");
         assert!(self.bytes <= self.limit || self.evictable.is_empty(), "a cache above its limit evicts");
-        let is_downloading = held().any(|(_, entry)| matches!(entry.state, State::Downloading));
-        assert!(self.line.is_empty() || self.overdraft.is_some() || is_downloading, "some read can complete");
+        let downloads = held().filter(|(_, entry)| matches!(entry.state, State::Downloading)).count();
+        assert_eq!(downloads, self.downloads, "each slot in use belongs to a download");
+        assert!(self.line.is_empty() || self.overdraft.is_some() || downloads > 0, "some read can complete");
     }
 }
