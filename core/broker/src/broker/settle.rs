@@ -266,13 +266,17 @@ impl Broker {
         }
     }
 
-    /// Fails all pending segment reads of a Raft group.
+    /// Fails all pending segment reads and searches of a Raft group.
     fn fail_reads(&mut self, group: RaftGroupId, out: &mut Effects) {
         let reads: Vec<_> = self.reads.keys().filter(|(of, _)| *of == group).copied().collect();
         for read in reads {
             if let Some(waiter) = self.reads.remove(&read) {
                 self.resume(waiter, requests::Outcome::PartitionGone, out);
             }
+        }
+        // A search that outlasted its replica could continue in the empty log of a new one, and find nothing.
+        for (waiter, _) in self.searches.remove(&group).unwrap_or_default() {
+            self.resume(waiter, requests::Outcome::PartitionGone, out);
         }
     }
 
