@@ -215,6 +215,15 @@ fn plain_value_takes_the_branch_that_keeps_it() {
 }
 
 #[test]
+fn key_named_null_is_the_null_branch_only_if_no_other_branch_fits() {
+    for (values, expected) in [(r#"["null","int"]"#, r#"{"map":{"null":null}}"#), (r#""int""#, "null")] {
+        let schema = parse(Avro, &format!(r#"["null",{{"type":"map","values":{values}}}]"#));
+        let data = encode(&schema, r#"{"null":null}"#).unwrap();
+        assert_eq!(decode(&schema, &data, JsonStyle::Standard).unwrap(), expected);
+    }
+}
+
+#[test]
 fn decimals_and_times_keep_their_meaning_in_another_schema() {
     let time = |base: &str, name: &str| format!(r#"{{"type":"{base}","logicalType":"{name}"}}"#);
     let micros = r#"{"type":"long","connect.name":"io.debezium.time.MicroTimestamp"}"#.to_owned();

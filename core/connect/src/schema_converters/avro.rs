@@ -315,19 +315,24 @@ impl<'a> Mapper<'a> {
         let is_general = self.options.generalizes_sum_types;
         let name = if is_general { format!("connect_union_{}", self.unions) } else { names::UNION.to_owned() };
         self.unions += 1;
+        let mut labels: BTreeSet<&str> = branches.iter().map(|branch| self.model.get(*branch).kind.label()).collect();
         let mut short_names = BTreeSet::new();
         let mut fields = Vec::new();
         let mut encodings = Vec::new();
         for (index, branch) in branches.iter().enumerate() {
-            let kind = &self.model.get(*branch).kind;
-            if let Avro::Null = kind {
+            let own = self.model.get(*branch);
+            if let Avro::Null = own.kind {
                 encodings.push(Encoding::Null);
                 continue;
             }
-            let short = kind.name().map_or(kind.keyword(), |name| name.split().1);
+            let label = match name_without_number(own) {
+                Some(name) if labels.insert(name) => name,
+                _ => own.kind.label(),
+            };
+            let short = label.rsplit_once('.').map_or(label, |(_, short)| short);
             let name = match short {
                 _ if is_general => format!("connect_union_field_{index}"),
-                _ if self.options.is_enhanced || !short_names.insert(short) => kind.label().to_owned(),
+                _ if self.options.is_enhanced || !short_names.insert(short) => label.to_owned(),
                 _ => short.to_owned(),
             };
             let mapped = self.shared(*branch, Usage { is_optional: true, ..Usage::at(extent, index) });
@@ -368,6 +373,13 @@ impl<'a> Mapper<'a> {
             schema.name = name.filter(|name| !name.starts_with(names::UNNAMED)).map(str::to_owned);
         }
     }
+}
+
+/// Returns the original name of a record that a source has numbered, as it does for each level of a recursive type.
+fn name_without_number(own: &Type) -> Option<&str> {
+    let Avro::Record(record) = &own.kind else { return None };
+    let name = own.attribute("connect.name")?.as_str()?;
+    record.name.full_name.strip_prefix(name)?.parse::<usize>().is_ok().then_some(name)
 }
 
 fn bytes(own: &Type) -> Schema {

@@ -71,7 +71,9 @@ fn recursive_avro_value_is_read_as_nested_structs() {
         let record = fixture.schemas[0].1.encode_json(SchemaId::Id(0), None, &value).unwrap();
         let read = fixture.read(&record).unwrap();
         assert_eq!(envelope(&read)["payload"], *expected);
-        assert_eq!(fixture.write(&read).unwrap()[5..], record[5..]);
+        let copy = fixture.write(&read).unwrap();
+        assert_eq!(copy[5..], record[5..]);
+        assert_eq!(envelope(&fixture.read(&copy).unwrap())["payload"], *expected);
     }
 }
 

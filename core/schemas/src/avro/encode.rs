@@ -202,6 +202,8 @@ impl Encoder<'_> {
             }
             _ => {}
         }
+        // Avro's JSON does not wrap a null, so a map or a record with that key comes first.
+        let wrapped_null = candidates.pop_if(|(index, _)| matches!(schema.kind(branches[*index]), Kind::Null));
         let wrapped = candidates.len();
         if !self.budget.spend(branches.len() / 8) {
             return Err(ValueError::too_large());
@@ -209,6 +211,7 @@ impl Encoder<'_> {
         let fit = |index: usize| fit_of(schema.get(branches[index]), value);
         candidates.extend((0..branches.len()).filter(|index| fit(*index).is_some()).map(|index| (index, value)));
         candidates[wrapped..].sort_by_key(|(index, _)| fit(*index));
+        candidates.extend(wrapped_null);
         let start = self.out.len();
         let mut first_error = None;
         for (attempt, (index, value)) in candidates.into_iter().enumerate() {
