@@ -171,6 +171,7 @@ def test_protobuf_that_protoc_refuses_has_confluents_text(registry: Registry) ->
         "message M { reserved 1 to 3; int32 id = 2; int32 ID = 4; }",
         'import "../unused.proto"; message M { int32 a = 1 [default = 5]; }',
         "message M {} extend M { int32 more = 7; }",
+        'import "google/type/date.proto"; import "google/type/date.proto"; message M { int32 a = 1 [packed = true]; }',
     ]
     texts = [f'syntax = "proto3"; {body}' for body in bodies]
     for number, theirs in enumerate(execute("java", registry.url, [{"print": text} for text in texts])):

@@ -46,6 +46,7 @@ WAYS_OUT: dict[str, tuple[Callable[[Topic], list[Any]], str]] = {
 LENIENCIES = (
     r"first enum value must be zero|was not found or had errors|uses reserved number|[Oo]ption"
     r"|(?s:^ *enum .*(is already defined|if you ignore case))|Enum value in map must define 0"
+    r"|enum values are siblings of their type|was listed twice|only be specified for repeated primitive"
 )
 
 
