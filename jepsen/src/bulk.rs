@@ -61,12 +61,13 @@ impl Counters {
         self.discarded += now.discarded - before.discarded;
     }
 
-    /// Returns the reasons, if any, why a run of this length is vacuous.
-    fn vacuous(self, time: Duration) -> Vec<String> {
+    /// Returns the reasons, if any, why a run of this length is vacuous. A tiered topic keeps no batches between
+    /// those of the filler topic, so the brokers remove whole files.
+    fn vacuous(self, time: Duration, is_tiered: bool) -> Vec<String> {
         let checks = [
             (self.written == 0, "no broker wrote to a bulk file"),
             (time >= LONG_RUN && self.read == 0, "no broker read through an extent map"),
-            (time >= LONG_RUN && self.discarded == 0, "no broker punched a hole into a bulk file"),
+            (time >= LONG_RUN && !is_tiered && self.discarded == 0, "no broker punched a hole into a bulk file"),
         ];
         checks.into_iter().filter(|(failed, _)| *failed).map(|(_, reason)| reason.to_owned()).collect()
     }
@@ -165,13 +166,13 @@ impl Bulk {
     }
 
     /// Prints the counters, and makes the run vacuous if it did not use bulk files.
-    pub(crate) fn report(&self, report: &mut Report) {
+    pub(crate) fn report(&self, is_tiered: bool, report: &mut Report) {
         let total = self.lock().total;
         let [written, read, discarded] = [total.written, total.read, total.discarded].map(|bytes| bytes as f64 / 1e6);
         out::print(format_args!(
             "bulk files: {written:.1} MB written, {read:.1} MB read through extent maps, {discarded:.1} MB discarded"
         ));
-        report.vacuous.extend(total.vacuous(report.time));
+        report.vacuous.extend(total.vacuous(report.time, is_tiered));
     }
 }
 
@@ -203,10 +204,11 @@ mod tests {
     #[test]
     fn every_run_needs_writes_and_a_long_run_also_needs_reads_and_holes() {
         let short = Duration::from_secs(45);
-        assert_eq!(counters(0, 0, 0).vacuous(short), ["no broker wrote to a bulk file"]);
-        assert!(counters(1, 0, 0).vacuous(short).is_empty());
-        assert_eq!(counters(1, 0, 1).vacuous(LONG_RUN), ["no broker read through an extent map"]);
-        assert_eq!(counters(1, 1, 0).vacuous(LONG_RUN), ["no broker punched a hole into a bulk file"]);
-        assert!(counters(1, 1, 1).vacuous(LONG_RUN).is_empty());
+        assert_eq!(counters(0, 0, 0).vacuous(short, false), ["no broker wrote to a bulk file"]);
+        assert!(counters(1, 0, 0).vacuous(short, false).is_empty());
+        assert_eq!(counters(1, 0, 1).vacuous(LONG_RUN, false), ["no broker read through an extent map"]);
+        assert_eq!(counters(1, 1, 0).vacuous(LONG_RUN, false), ["no broker punched a hole into a bulk file"]);
+        assert!(counters(1, 1, 1).vacuous(LONG_RUN, false).is_empty());
+        assert!(counters(1, 1, 0).vacuous(LONG_RUN, true).is_empty());
     }
 }

@@ -125,7 +125,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     }
     let mut report = check_history(options, directory, &context, &faults.nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
-    workloads.report(&mut report);
+    workloads.report(options, &mut report);
     faults.report(&mut report);
     Ok(report)
 }
@@ -184,11 +184,11 @@ impl Workloads {
         members.chain(table).chain(transactions).filter_map(Result::transpose).collect()
     }
 
-    fn report(&self, report: &mut Report) {
+    fn report(&self, options: &Options, report: &mut Report) {
         self.members.iter().for_each(|members| report.add_members(members.tally()));
         self.table.iter().for_each(|table| report.add_table(table.tally()));
         self.transactions.iter().for_each(|transactions| transactions.report(report));
-        self.bulk.iter().for_each(|bulk| bulk.report(report));
+        self.bulk.iter().for_each(|bulk| bulk.report(options.tiered, report));
     }
 }
 

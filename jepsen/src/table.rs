@@ -24,6 +24,10 @@ const KEYS: u64 = 300;
 /// The topic's `delete.retention.ms`. Only a read that finishes within this time must see every tombstone.
 const DELETE_RETENTION: Duration = Duration::from_secs(15);
 const TICK: Duration = Duration::from_millis(20);
+/// librdkafka reports the end of a partition only after an empty fetch. So the producer pauses for longer than a fetch
+/// waits, after this many ticks.
+const TICKS_PER_PAUSE: u32 = 200;
+const PAUSE: Duration = Duration::from_millis(600);
 const POLL: Duration = Duration::from_millis(300);
 /// The id of the only reader.
 const READER: u64 = 0;
@@ -120,8 +124,8 @@ impl Table {
         let table = self.clone();
         let reporter = std::thread::Builder::new().spawn(move || table.handle_reports(lines)).map_err(failed)?;
         let mut due = 0.0;
-        while !context.stopping() {
-            std::thread::sleep(TICK);
+        for tick in (1..=TICKS_PER_PAUSE).cycle().take_while(|_| !context.stopping()) {
+            std::thread::sleep(if tick == TICKS_PER_PAUSE { PAUSE } else { TICK });
             due += context.rate as f64 * TICK.as_secs_f64();
             let records: Vec<Value> = (0..due as u64).map(|_| self.record(&mut rng)).collect();
             due = due.fract();
