@@ -22,6 +22,7 @@ pub type Get<'a> = &'a dyn Fn(Object) -> Result<Bytes, StoreError>;
 
 /// Offsets that cannot be restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Loss {
     /// The offsets.
     pub offsets: Range<Offset>,
@@ -31,6 +32,7 @@ pub struct Loss {
 
 /// The reason for a [`Loss`].
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Cause {
     /// No summary covers the offsets.
     Gap,
@@ -96,6 +98,7 @@ pub struct History {
 
 /// The histories of a partition in one generation.
 #[derive(Clone, Default, Debug)]
+#[non_exhaustive]
 pub struct Histories {
     /// Those with the most forced recoveries come first, and then the longest. Each has records that the ones before it
     /// lack. There is none if nothing was uploaded, or everything has expired.
@@ -261,6 +264,7 @@ impl Piece {
 
 /// The committed records of one batch. There is at least one.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Committed {
     /// The batch's codec.
     pub compression: Compression,

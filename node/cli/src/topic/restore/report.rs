@@ -39,7 +39,7 @@ impl Report<'_> {
     /// Prints the result, and reports each loss as a failure.
     pub(super) fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError> {
         let Self { topic, partition, .. } = self;
-        let lost = tally.losses.iter().map(|Loss { offsets, cause }| {
+        let lost = tally.losses.iter().map(|Loss { offsets, cause, .. }| {
             json!({"start": offsets.start.0, "end": offsets.end.0, "cause": cause.to_string()})
         });
         let value = json!({
@@ -56,7 +56,7 @@ impl Report<'_> {
             "lost": lost.collect::<Vec<_>>(),
         });
         print_result(self.json, &value, &self.line(tally))?;
-        for Loss { offsets, cause } in &tally.losses {
+        for Loss { offsets, cause, .. } in &tally.losses {
             let last = offsets.end.0 - 1;
             let message =
                 format!("cannot read offsets {} to {last} of partition {partition} of {topic}: {cause}", offsets.start);

@@ -206,7 +206,7 @@ impl Writer<'_> {
         Ok(Tally { restored: Some((self.next.max(self.earlier), self.earlier)), losses, verified: None })
     }
 
-    async fn produce(&mut self, Committed { compression, records }: Committed) -> Result<(), CommandError> {
+    async fn produce(&mut self, Committed { compression, records, .. }: Committed) -> Result<(), CommandError> {
         self.driver.set_compressor(Compressor::new(compression));
         for batch::Record { key, value, headers, timestamp, .. } in records {
             let mut record = Record { key, value, headers, timestamp: Some(timestamp) };
