@@ -14,6 +14,8 @@ use crate::peer::LINKS_MAX;
 
 /// More shares would leave too few files for clients at the lowest limit.
 const REST_SHARES_MAX_AT_LOW_LIMIT: usize = 3;
+/// More shares than this divide the files of this many.
+const WHOLE_REST_SHARES_MAX: usize = 6;
 
 /// The most file descriptors that a node uses for each purpose.
 ///
@@ -32,6 +34,8 @@ pub(crate) struct FdBudget {
     pub(crate) health: usize,
     /// The console's connections, inbound and outbound.
     pub(crate) console: usize,
+    /// One share of the REST APIs.
+    pub(crate) share: usize,
     /// Cached handles of data files.
     pub(crate) data: usize,
 }
@@ -76,13 +80,17 @@ impl FdBudget {
         let peers = file_share(allowed, PEER_CONNECTIONS_MAX);
         let health = file_share(allowed, HEALTH_CONNECTIONS_MAX);
         let console = file_share(allowed, CONSOLE_CONNECTIONS_MAX);
-        let share = file_share(allowed, REST_CONNECTIONS_MAX);
+        let divided = allowed * WHOLE_REST_SHARES_MAX / rest_shares.max(WHOLE_REST_SHARES_MAX);
+        let share = file_share(divided, REST_CONNECTIONS_MAX);
         let rest = rest_shares * share;
         let left = allowed - peers - health - FILES_OTHER_MAX - peers.min(LINKS_MAX);
-        // Under a low limit, the console and one REST API take from the cache of data files. Others take from the clients.
-        let clients = CONNECTIONS_MAX.min(left - (left / 2).min(FILES_OPEN_MAX + console) - rest.saturating_sub(share));
-        let data = FILES_OPEN_MAX.min(left - clients - console - rest);
-        Ok(Self { allowed, wanted, clients, peers, health, console, data })
+        // Under a low limit, the console and one REST API take from the cache of data files. Others take from the
+        // clients, which keep at least as many as that cache.
+        let taken = (left / 2).min(FILES_OPEN_MAX + console) + rest.saturating_sub(share);
+        let free = left - console - rest;
+        let clients = CONNECTIONS_MAX.min(left.saturating_sub(taken).max(free / 2));
+        let data = FILES_OPEN_MAX.min(free - clients);
+        Ok(Self { allowed, wanted, clients, peers, health, console, share, data })
     }
 }
 
@@ -126,14 +134,14 @@ mod tests {
             assert!((all - data + shared.data + rest) as u64 <= allowed, "{allowed}: {shared:?}");
             assert!(shared.clients == clients && shared.data >= 48, "{allowed}: {shared:?}");
 
-            // A Connect worker and a schema registry have one share each, and a REST proxy has four.
-            for shares in [2, 6] {
+            // A Connect worker and a schema registry have one share each. A REST proxy and a SQL server have four.
+            for shares in 2..=10 {
                 let Ok(many) = FdBudget::of(allowed, shares) else {
-                    assert!(shares == 6 && allowed < 512, "{allowed}");
+                    assert!(shares > 3 && allowed < 512, "{allowed}");
                     continue;
                 };
-                let used = all - data - clients + many.data + many.clients + shares * rest;
-                assert!(used as u64 <= allowed && many.data >= 48 && many.clients >= 16, "{allowed}: {many:?}");
+                let used = all - data - clients + many.data + many.clients + shares * many.share;
+                assert!(used as u64 <= allowed && many.data >= 48 && many.clients >= 48, "{allowed}: {many:?}");
             }
         }
     }

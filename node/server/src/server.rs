@@ -19,7 +19,7 @@ use tidelog_core::halt::Halt;
 use tidelog_service::caller::Access;
 use tidelog_service::http::Handler;
 use tidelog_service::metrics::Exporter;
-use tidelog_service::net::raise_file_limit;
+use tidelog_service::net::{limit_rest_share, raise_file_limit};
 use tidelog_service::{info, warn};
 use tidelog_store::{Store, StoreConfig};
 use tokio::runtime::{self, Runtime};
@@ -285,7 +285,9 @@ fn start_machine<M: Machine>(
 fn claim_files(rest_shares: usize, has_store: bool) -> Result<FdBudget, StartError> {
     let store_files = if has_store { tidelog_store::CALLS_MAX } else { 0 };
     let allowed = raise_file_limit(FdBudget::wanted(rest_shares) + store_files);
-    FdBudget::beside_store(allowed as u64, rest_shares, store_files)
+    let budget = FdBudget::beside_store(allowed as u64, rest_shares, store_files)?;
+    limit_rest_share(budget.share);
+    Ok(budget)
 }
 
 fn apply_node_defaults(broker: &mut broker::Options, directory: &DataDir) {

@@ -6,8 +6,11 @@ mod pending_logins;
 mod port_slots;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::limits::REST_CONNECTIONS_MAX;
 
 pub use acceptor::Acceptor;
 pub use pending::Pending;
@@ -39,6 +42,19 @@ pub fn raise_file_limit(wanted: usize) -> usize {
 /// Returns the share of an open file limit for a use other than Kafka clients and data files, up to `maximum`.
 pub fn file_share(file_limit: usize, maximum: usize) -> usize {
     (file_limit / 16).clamp(1, maximum)
+}
+
+/// Like the limit on open files, this belongs to the process.
+static REST_SHARE_MAX: AtomicUsize = AtomicUsize::new(REST_CONNECTIONS_MAX);
+
+/// Returns the number of files in one share of a REST API.
+pub fn rest_share() -> usize {
+    file_share(file_limit(), REST_SHARE_MAX.load(Ordering::Relaxed))
+}
+
+/// Limits [`rest_share`] for the services that start later, to what a node's budget leaves for them.
+pub fn limit_rest_share(files: usize) {
+    REST_SHARE_MAX.store(files.max(1), Ordering::Relaxed);
 }
 
 /// Returns the address under which this machine reaches a listener, which may be bound to a wildcard address.

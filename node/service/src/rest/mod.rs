@@ -15,7 +15,7 @@ pub use self::metrics::{ServiceMetrics, Snapshot, Source, metric};
 use crate::caller::{Access, Identity};
 use crate::http::{Guard, Handler, HttpServer};
 use crate::limits::REST_CONNECTIONS_MAX;
-use crate::net::{Acceptor, file_limit, file_share, raise_file_limit};
+use crate::net::{Acceptor, raise_file_limit, rest_share};
 use crate::tls::{HttpHandshaker, ServerTls};
 
 /// The limits of `tidelog-schemas` bound the recursion. This leaves room for an unoptimized build.
@@ -77,7 +77,7 @@ pub struct Running<S: 'static> {
 
 impl Endpoint {
     /// Runs a service on a thread of its own, so that an expensive request cannot hold up a broker in the same process.
-    /// `name` is its name in the audit log, and `shares` is its number of [shares](file_share) of a node's open files.
+    /// `name` is its name in the audit log, and `shares` is its number of [shares](rest_share) of a node's open files.
     /// The result completes if the thread panics.
     pub fn spawn<F: Future<Output = ()>>(
         self,
@@ -94,7 +94,7 @@ impl Endpoint {
             tokio::net::TcpListener::from_std(listener)?
         };
         let files = match node {
-            Some(_) => shares * file_share(file_limit(), REST_CONNECTIONS_MAX),
+            Some(_) => shares * rest_share(),
             None => {
                 let wanted = SEPARATE_FILES_FACTOR * shares * REST_CONNECTIONS_MAX;
                 wanted.min(raise_file_limit(2 * wanted) / 2)

@@ -4,7 +4,6 @@ use std::io;
 use std::net::{TcpListener as Bound, ToSocketAddrs as _};
 use std::sync::Arc;
 
-use rustix::process::{Resource, getrlimit};
 use tidelog_connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
 use tidelog_service::caller::Access;
 use tidelog_service::http::{BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
@@ -15,9 +14,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::audit::change_of;
 use super::loggers;
 use super::plugin::Checker;
-use crate::limits::REST_CONNECTIONS_MAX;
 use crate::metrics::WorkerScraper;
-use crate::net::{Acceptor, file_share};
+use crate::net::{Acceptor, rest_share};
 use crate::tls::{HttpHandshaker, ServerTls};
 
 /// Marks a response that may be out of date.
@@ -52,11 +50,10 @@ pub(super) struct Api {
 impl Api {
     /// Serves requests until the task is aborted.
     pub(super) async fn serve(self, bound: Bound, tls: Option<ServerTls>) {
-        let file_limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
         let api = Arc::new(self);
         let server = HttpServer {
             handshaker: HttpHandshaker::new(tls),
-            connections_max: file_share(file_limit.unwrap_or(usize::MAX), REST_CONNECTIONS_MAX),
+            connections_max: rest_share(),
             is_probe: None,
             handler: Box::new(move |request| Box::pin(Arc::clone(&api).respond(request))),
             log_failure: |peer, error| debug!(%peer, %error, "a connection to the REST API ended"),
