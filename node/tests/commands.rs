@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Runs a command that must exit with `status`, and returns its stdout and stderr.
     fn exits(&self, status: i32, line: &str, stdin: &str) -> (String, String) {
-        let output = self.run(&line.split(' ').collect::<Vec<_>>(), stdin);
+        let output = self.run(&words(line).iter().map(String::as_str).collect::<Vec<_>>(), stdin);
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
         assert_eq!(output.status.code(), Some(status), "{line}: {stderr}");
         (stdout, stderr)
@@ -79,6 +79,16 @@ impl Cluster {
         assert_eq!(text.lines().count(), 1, "{text}");
         text.strip_prefix("tidelog: ").expect("who says it").trim_end().to_owned()
     }
+}
+
+/// Splits a command line at its spaces, except for those in a [`word`].
+fn words(line: &str) -> Vec<String> {
+    line.split(' ').map(|word| word.replace('\0', " ")).collect()
+}
+
+/// Returns a path as one word of a command line.
+fn word(path: &std::path::Path) -> String {
+    path.display().to_string().replace(' ', "\0")
 }
 
 impl Drop for Cluster {

@@ -282,9 +282,9 @@ fn run_that_tests_less_than_its_file_says_so() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn failure_page_has_the_checks_message_and_the_log_of_a_failing_process() {
-    let fail = "echo no such module; printf x >> $TIDELOG_LAB_DIR/starts; exit 1";
+    let fail = "echo no such module; printf x >> \"$TIDELOG_LAB_DIR/starts\"; exit 1";
     let file = format!("process.worker.command = ['bash', '-c', '''{CONNECT}; {fail}''']");
-    let restarted = format!("{CONNECT}; until grep -qs xx $TIDELOG_LAB_DIR/starts; do sleep 0.05; done");
+    let restarted = format!("{CONNECT}; until grep -qs xx \"$TIDELOG_LAB_DIR/starts\"; do sleep 0.05; done");
     let scratch = Scratch::new();
     let (code, text) =
         serve_script(&scratch, &file, &format!("{restarted}; echo '<3> orders are missing' >&2; exit 1"));

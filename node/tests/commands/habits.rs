@@ -119,7 +119,7 @@ fn check_seek(cluster: &Cluster) {
 fn check_files(cluster: &Cluster) {
     let scratch = Scratch::new();
     std::fs::write(scratch.join("lines"), "a\r\nb\n").expect("the directory is writable");
-    let file = scratch.join("lines").display().to_string();
+    let file = super::word(&scratch.join("lines"));
     cluster.prints(&format!("produce -t other -l {file}"));
     assert!(cluster.exits(0, &format!("produce other {file}"), "").1.contains("pass --lines"));
     cluster.exits(2, &format!("produce -t other {file} missing"), "");

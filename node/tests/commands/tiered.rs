@@ -10,13 +10,14 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tidelog_testkit::{Command, Process, Scratch, Signal, exchange, free_address, wait_until};
 
+use super::{word, words};
 use crate::common::{await_address, tidelog};
 
 const TIERED: &str = "-c remote.storage.enable=true -c retention.ms=-1";
 
 fn command(line: &str) -> Command {
     let mut command = tidelog();
-    command.args(line.split(' '));
+    command.args(words(line));
     command
 }
 
@@ -79,7 +80,7 @@ impl Store {
 
     /// Returns the words of `topic restore` with these flags.
     fn restore(&self, flags: &str) -> String {
-        format!("topic restore --store {} {flags}", self.0.join("server.properties").display()).trim_end().to_owned()
+        format!("topic restore --store {} {flags}", word(&self.0.join("server.properties"))).trim_end().to_owned()
     }
 
     /// Returns the flag that selects the only topic.
@@ -302,7 +303,7 @@ fn restore_names_the_mistake_in_its_input() {
     fails(&mut restore(""), "names no store");
     fs::remove_file(&settings).expect("delete the settings");
     fails(&mut restore(""), "server.properties");
-    assert_eq!(exits(0, &mut command(&format!("topic restore --store {}", store.folder().display()))).0, listed);
+    assert_eq!(exits(0, &mut command(&format!("topic restore --store {}", word(&store.folder())))).0, listed);
 }
 
 #[test]
@@ -349,7 +350,7 @@ fn dropping_the_config_does_not_delete_remote_records_by_accident() {
     let file = store.0.join("t.properties");
     let apply = |configs: &str| {
         fs::write(&file, format!("topic=t\n{configs}")).expect("write the file");
-        node.command(&format!("apply --file {}", file.display()))
+        node.command(&format!("apply --file {}", word(&file)))
     };
     exits(0, &mut apply("remote.storage.enable=true"));
     assert!(exits(0, &mut apply("")).1.contains("keeps remote.storage.enable=true"));

@@ -199,15 +199,16 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
-    use clap::Parser as _;
+    use clap::{Args as _, FromArgMatches as _};
     use tidelog_server::options::Options;
 
     use super::*;
 
     #[test]
     fn sql_url_without_a_value_is_the_default_url() {
-        let cli = crate::Cli::parse_from(["tidelog", "apply", "-f", "a.sql", "--sql-url"]);
-        let crate::Command::Apply(args) = cli.command else { panic!("the command is apply") };
+        let command = crate::ApplyArgs::augment_args(clap::Command::new("apply"));
+        let matches = command.get_matches_from(["apply", "-f", "a.sql", "--sql-url"]);
+        let args = crate::ApplyArgs::from_arg_matches(&matches).expect("the flags are valid");
         assert_eq!(args.sql_url.as_deref(), Some(Service::SQL.default_url));
     }
 
