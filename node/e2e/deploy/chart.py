@@ -24,7 +24,9 @@ from .processes import DEPLOY, expect_failure
 
 CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
-PREVIOUS_RELEASE = "2329cae"
+PREVIOUS_RELEASE = "51ca411"
+#: Its chart sends HTTP requests to unready pods.
+RELEASE_0_3 = "2329cae"
 #: Its chart has no value `founders`.
 RELEASE_0_2 = "7605460"
 REST_SERVICES = {"schemaRegistry": {"enabled": True}, "restProxy": {"enabled": True}}
@@ -224,9 +226,9 @@ def check_rollback_without_ready_brokers() -> None:
 
 
 def check_rest_services_skip_unready_pods() -> None:
-    """Upgrades a release of the previous chart, whose URLs must stay the same."""
+    """Upgrades a release of the chart of 0.3.0, whose URLs must stay the same."""
     values = "--set=schemaRegistry.enabled=true,restProxy.enabled=true"
-    run("helm", "install", "rest", *chart_at(PREVIOUS_RELEASE), values)
+    run("helm", "install", "rest", *chart_at(RELEASE_0_3), values)
     urls = rest_urls("rest", "http")
     run("helm", "upgrade", "rest", *CHART, "--reuse-values")
     assert rest_urls("rest", "http") == urls
