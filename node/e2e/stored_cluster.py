@@ -8,6 +8,7 @@ round ends up in checkpoints, and the second stays in the journals.
 import json
 from collections.abc import Callable
 from pathlib import Path
+from time import sleep
 from typing import Any
 
 from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
@@ -41,6 +42,15 @@ CATALOG = f"""
     CREATE STREAM named WITH (VALUE_FORMAT='PROTOBUF', LOAD_TABLE_FIRST=true) AS
         SELECT readings.meter, person->name AS name, watts FROM readings JOIN meters ON readings.meter = meters.meter;
     CREATE STREAM copies AS SELECT * FROM readings;
+"""
+# Needs release 0.4.0 or later.
+FOREIGN_KEY_JOIN = f"""
+    SET 'auto.offset.reset'='earliest';
+    CREATE TABLE sites (site STRING PRIMARY KEY, meter STRING)
+        WITH (KAFKA_TOPIC='sites', VALUE_FORMAT='JSON', PARTITIONS=1);
+    INSERT INTO sites (ROWTIME, site, meter) VALUES ({TIMESTAMP}, 'home', 'm');
+    CREATE TABLE owners WITH (IDLE_TIMEOUT='5 SECONDS') AS
+        SELECT site, person->age AS age FROM sites JOIN meters ON sites.meter = meters.meter;
 """
 
 
@@ -255,6 +265,8 @@ class ClusterWriter:
             return all(path.stat().st_blocks < 4096 for path in Path().glob("*/data/segment-*"))
 
         wait_until(is_removed, "the removal of the padding", retry_on=(FileNotFoundError,))
+        # An idle broker shrinks its journal, for which it writes more checkpoints.
+        sleep(30)
 
     def remember_state(self) -> None:
         def members(status: Any) -> Any:
@@ -294,6 +306,10 @@ class ClusterWriter:
         self.cli("partition balancer off")
         wait_until(lambda: http_request("GET", f"http://{self.sql.address}/readyz")[0] == 200, retry_on=(OSError,))
         self.sql.run(CATALOG)
+        if self.cli("cluster status")[0]["feature_level"] >= 13:
+            self.sql.run(FOREIGN_KEY_JOIN)
+            self.sql.await_rows("SELECT age FROM owners;", [[36]])
+            self.expected["tidelog sql -e SELECT site FROM owners;"] = [{"SITE": "home"}]
         self.change_members()
         for n in 1, 2:
             self.write_configs(n)

@@ -32,6 +32,7 @@ AUTHORIZER = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
 ]
+TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1"}
 
 
 class Record(NamedTuple):
@@ -71,6 +72,8 @@ class Writer:
         self.has_transactions = attempt(binary, "txn", "--help").returncode == 0
         # Release 0.3.0 also writes the small batches of a busy partition to bulk files.
         self.has_busy_partitions = attempt(binary, "partition", "--help").returncode == 0
+        # Release 0.4.0 added tiered storage, for which a single node has a folder in its data directory.
+        self.has_tiers = attempt(binary, "topic", "restore", "--help").returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
@@ -81,6 +84,8 @@ class Writer:
     def start_broker(self, *settings: str) -> None:
         if self.has_transactions:
             settings = (*settings, *AUTHORIZER, "transaction.state.log.num.partitions=2")
+        if self.has_tiers:
+            settings = (*settings, "remote.log.storage.system.enable=true")
         self.broker.flags = tuple(f"--config={setting}" for setting in settings if self.full_featured)
         self.broker.start()
 
@@ -240,7 +245,30 @@ class Writer:
     def write_transactions(self, run: int) -> None:
         for offset, outcome in enumerate(["committed", "aborted", "open"], 10 * run):
             self.transact(f"{outcome}-{run}", outcome, offset)
+            if self.has_tiers and (outcome, run) == ("aborted", 1):
+                self.await_local_deletion("ledger")
         self.produce("ledger", sample_records(2))
+
+    def await_local_deletion(self, topic: str) -> None:
+        """Waits until only the object store has the records of partition 0."""
+        last = self.topics[topic]["records"][-1]["offset"]
+
+        def is_remote() -> bool:
+            tiers = self.json_lines(f"topic describe {topic}")[0]["partitions"][0]["tiers"]
+            return tiers is not None and tiers["local_start"] > last
+
+        wait_until(is_remote, f"the local deletion of {topic}")
+
+    def write_tiered_topics(self, run: int) -> None:
+        """Gives `tiered-RUN` a remote segment of each codec, and cuts the first. Deletes another tiered topic."""
+        topic = f"tiered-{run}"
+        for name, codecs in (topic, CODECS), ("purged", ["none"]):
+            self.create(name, configs=TIERED)
+            for codec in codecs:
+                self.produce(name, sample_records(20), codec)
+                self.await_local_deletion(name)
+        self.delete_records(topic, 3)
+        self.delete("purged")
 
     def write_bulk_files(self, topic: str, batch_bytes: int, count: int) -> None:
         """A broker uses bulk files only after enough large batches, so this writes `count` until they arrive there."""
@@ -323,6 +351,8 @@ class Writer:
         self.write_bulk_files(f"bulk-{run}", 140_000, 40)
         if self.has_busy_partitions:
             self.write_bulk_files(f"busy-{run}", 50_000, 400)
+        if self.has_tiers:
+            self.write_tiered_topics(run)
         self.write_transactions(run)
 
     def force_checkpoints(self) -> None:
@@ -360,7 +390,7 @@ class Writer:
             del self.groups["deleted"]
             self.run_connectors()
         if self.has_transactions:
-            self.create("ledger")
+            self.create("ledger", configs=TIERED if self.has_tiers else None)
             self.run("topic", "create", "connect-lines", "--config=retention.ms=-1")
             self.use_newer_features(1)
         self.force_checkpoints()
@@ -368,7 +398,8 @@ class Writer:
         assert len(list(Path("data").glob("state-*"))) >= 10, "too few checkpoints: write more padding"
 
     def second_run(self) -> None:
-        self.start_broker()
+        # Local retention runs at this interval.
+        self.start_broker(*(["log.retention.check.interval.ms=200"] if self.has_tiers else []))
         if self.full_featured:
             self.run("topic", "alter", "orders", "--partitions=3", "--config=max.message.bytes=300000")
             self.topics["orders"]["partitions"] = 3

@@ -97,6 +97,13 @@ impl Cluster {
         await_output(node, "tidelog sql -e SELECT total, parts FROM usage;", &windows.collect());
         await_records(node, "BILLS", (1..next).map(|hour| json!({"TOTAL": 11 * hour})));
         await_records(node, "NAMED", readings(next).map(|watts| json!({"NAME": "Ada", "WATTS": watts})));
+
+        // A change of the right table reaches the result only if the foreign-key join has kept its state.
+        if self.expected.steps.keys().any(|step| step.contains("FROM owners")) {
+            let row = format!("{}, 'm', STRUCT(name := 'Ada', age := {hour})", self.expected.timestamp + hour);
+            node.json(&format!("sql -e INSERT INTO meters (ROWTIME, meter, person) VALUES ({row});"));
+            await_output(node, "tidelog sql -e SELECT site, age FROM owners;", &json!([{"SITE": "home", "AGE": hour}]));
+        }
     }
 
     fn finish_moves(&self, node: &BrokerProcess) {
@@ -139,12 +146,11 @@ fn continue_groups(node: &BrokerProcess, round: u32) {
 }
 
 /// Verifies the stored state and continues it, raises the feature level, kills all nodes, and does the same again.
-#[test]
-fn cluster_of_2329cae_is_complete() {
-    let (directory, expected) = unpack("2329cae-cluster");
+fn verify_cluster(release: &str, feature_level: u32) {
+    let (directory, expected) = unpack(&format!("{release}-cluster"));
     let cluster = Cluster { directory, expected, peers: [(); 5].map(|()| free_address()) };
     let nodes = cluster.start();
-    assert_eq!(nodes[0].json("cluster status")[0]["feature_level"], 11);
+    assert_eq!(nodes[0].json("cluster status")[0]["feature_level"], feature_level);
     cluster.verify_steps(&nodes[0], "");
     continue_groups(&nodes[0], 1);
     cluster.continue_queries(&nodes[0], 2);
@@ -167,4 +173,14 @@ fn cluster_of_2329cae_is_complete() {
     let id = await_output(&node, register, &json!([{}]))[0]["id"].as_i64();
     assert!(id > Some(cluster.expected.last_schema_id), "the schema id {id:?} was reused");
     cluster.spawn(2).await_log("removed");
+}
+
+#[test]
+fn cluster_of_51ca411_is_complete() {
+    verify_cluster("51ca411", 13);
+}
+
+#[test]
+fn cluster_of_2329cae_is_complete() {
+    verify_cluster("2329cae", 11);
 }

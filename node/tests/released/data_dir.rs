@@ -11,7 +11,7 @@ use tidelog_core::kafka::messages::{DescribeProducersRequest, InitProducerIdRequ
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_testkit::{Scratch, eventually, free_address};
 
-use super::process::{AUTHORIZER_FLAGS, BrokerProcess, unpack};
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, unpack};
 use crate::common::Client;
 
 /// Committed offsets must not expire as the archives age. Retention and compaction run often, so that they get the
@@ -250,10 +250,10 @@ fn verify_logins(directory: &Scratch, flags: &str) {
 }
 
 /// Verifies the archive of a release from 0.2.0 on.
-fn verify_with_security(release: &str) {
-    verify_producers(release, AUTHORIZER_FLAGS);
+fn verify_with_security(release: &str, flags: &str) {
+    verify_producers(release, flags);
     let (directory, mut expected) = unpack(release);
-    let flags = format!("{BROKER_FLAGS} {AUTHORIZER_FLAGS}");
+    let flags = format!("{BROKER_FLAGS} {flags}");
     verify_across_restart(&directory, &mut expected, &flags);
     verify_standalone_worker(&directory, &flags);
     verify_distributed_worker(&directory, &flags);
@@ -261,13 +261,39 @@ fn verify_with_security(release: &str) {
 }
 
 #[test]
+fn data_of_51ca411_is_complete() {
+    verify_with_security("51ca411", &format!("{AUTHORIZER_FLAGS} {TIERED_FLAG}"));
+}
+
+#[test]
+fn new_cluster_restores_a_topic_from_the_objects_of_51ca411() {
+    let (directory, expected) = unpack::<Expected>("51ca411");
+    fs::rename(directory.join("data/remote"), directory.join("store")).expect("the archive has this folder");
+    fs::remove_dir_all(directory.join("data")).expect("the directory is writable");
+    let broker = BrokerProcess::spawn(directory.path(), "").ready();
+    broker.json("topic restore --store=store --verify");
+    for name in ["tiered-1", "tiered-2"] {
+        broker.json(&format!("topic restore --store=store --from={}/{name} {name}", expected.cluster));
+        let restored = broker.json(&format!("consume {name} --from-beginning --exit-at-end"));
+        let stored = &expected.topics[name].records;
+        assert!(restored.len() >= stored.len(), "{name} has {} records", restored.len());
+        // Offsets start at 0, and the store can still have records that were deleted.
+        for (record, expected) in restored.iter().rev().zip(stored.iter().rev()) {
+            for field in ["key", "value", "headers", "timestamp"] {
+                assert_eq!(record[field], expected[field], "{field} of {name} at {}", expected["offset"]);
+            }
+        }
+    }
+}
+
+#[test]
 fn data_of_2329cae_is_complete() {
-    verify_with_security("2329cae");
+    verify_with_security("2329cae", AUTHORIZER_FLAGS);
 }
 
 #[test]
 fn data_of_7605460_is_complete() {
-    verify_with_security("7605460");
+    verify_with_security("7605460", AUTHORIZER_FLAGS);
 }
 
 #[test]

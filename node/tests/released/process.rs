@@ -20,6 +20,9 @@ pub(super) fn binary() -> String {
 pub(super) const AUTHORIZER_FLAGS: &str = "--config=super.users=User:ANONYMOUS \
     --config=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
+/// Gives a single node an object store in its data directory.
+pub(super) const TIERED_FLAG: &str = "--config=remote.log.storage.system.enable=true";
+
 /// Unpacks an archive of `node/e2e/write_data_dir.py`, and reads its `expected.json`.
 pub(super) fn unpack<T: DeserializeOwned>(name: &str) -> (Scratch, T) {
     let scratch = Scratch::new();
