@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::Value;
 use tidelog_testkit::{Scratch, eventually, free_address};
 
-use super::process::{AUTHORIZER_FLAGS, BrokerProcess, binary};
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, binary};
 use super::snapshot::{assert_flags, assert_version, check_keys, content_lines, steps};
 
 /// The input files of the steps.
@@ -72,6 +72,25 @@ fn released_json_keys_and_routes_exist() {
 #[test]
 fn released_json_keys_and_routes_of_services_exist() {
     assert_outputs("--schema-registry --rest-proxy --sql", include_str!("outputs-services.txt"));
+}
+
+#[test]
+fn released_json_keys_and_metrics_of_tiered_storage_exist() {
+    let flags = format!("{TIERED_FLAG} --config=log.retention.check.interval.ms=100");
+    assert_outputs(&flags, include_str!("outputs-tiered.txt"));
+}
+
+#[test]
+fn released_json_keys_and_variables_of_test_broker_exist() {
+    let output = tidelog_testkit::Command::new(binary()).args(["--log=off", "test-broker", "--", "env"]).output();
+    let variables = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let line = stderr.lines().find(|line| line.starts_with('{')).unwrap_or_default();
+    let keys = ["bootstrap_servers", "schema_registry_url", "rest_proxy_url", "connect_url", "sql_url", "console_url"];
+    assert_eq!(check_keys(line, &keys), Ok(()), "{stderr}");
+    for name in keys.map(str::to_uppercase) {
+        assert!(variables.lines().any(|line| line.starts_with(&format!("{name}="))), "{name} is not set");
+    }
 }
 
 #[test]
