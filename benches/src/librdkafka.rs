@@ -20,8 +20,6 @@ pub struct Done {
     pub bytes: u64,
     /// Elapsed time.
     pub took: Duration,
-    /// CPU time of all its threads.
-    pub cpu: Duration,
 }
 
 impl Python {
@@ -58,64 +56,6 @@ impl Python {
     /// Fails if the client process fails.
     pub fn delete(&self, bootstrap: &str, topic: &str) -> io::Result<()> {
         self.run(&["delete", bootstrap, topic])
-    }
-
-    /// Connects a producer that will run for `seconds` or until it has sent `bytes`, whichever comes first.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client process fails.
-    pub fn producer(
-        &self,
-        bootstrap: &str,
-        topic: &str,
-        partitions: u32,
-        seconds: f64,
-        bytes: u64,
-    ) -> io::Result<Client> {
-        let (seconds, bytes) = (seconds.to_string(), bytes.to_string());
-        self.start(&["produce", bootstrap, topic, &partitions.to_string(), &seconds, &bytes])
-    }
-
-    /// Connects a consumer that will read the topic up to its current end.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client process fails.
-    pub fn consumer(&self, bootstrap: &str, topic: &str, partitions: u32) -> io::Result<Client> {
-        self.start(&["consume", bootstrap, topic, &partitions.to_string()])
-    }
-
-    /// Connects a consumer that will read new records until it has the byte count given to [`Client::stop_after`].
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client process fails.
-    pub fn follower(&self, bootstrap: &str, topic: &str, partitions: u32) -> io::Result<Client> {
-        self.start(&["follow", bootstrap, topic, &partitions.to_string()])
-    }
-
-    /// Produces and consumes `rate` records per second for `seconds`. Returns the median and 99th percentile of the
-    /// producer-to-consumer delay in milliseconds.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client process fails.
-    pub fn delay(
-        &self,
-        bootstrap: &str,
-        topic: &str,
-        partitions: u32,
-        seconds: f64,
-        rate: u32,
-    ) -> io::Result<(f64, f64)> {
-        let (partitions, seconds, rate) = (partitions.to_string(), seconds.to_string(), rate.to_string());
-        let mut client = self.start(&["delay", bootstrap, topic, &partitions, &seconds, &rate])?;
-        client.begin()?;
-        client.done()?;
-        let line = client.line()?;
-        let delays = line.split_once(' ').and_then(|(median, p99)| Some((median.parse().ok()?, p99.parse().ok()?)));
-        delays.ok_or_else(|| io::Error::other(format!("unexpected output from the client: {line:?}")))
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -171,43 +111,14 @@ impl Client {
     ///
     /// Fails if the client process fails.
     pub fn go(mut self) -> io::Result<Done> {
-        self.begin()?;
-        self.done()
-    }
-
-    /// Starts the workload without waiting.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the process has exited.
-    pub fn begin(&mut self) -> io::Result<()> {
-        self.stdin.write_all(b"go\n")
-    }
-
-    /// Sets the number of bytes after which a [`Python::follower`] stops.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the process has exited.
-    pub fn stop_after(&mut self, bytes: u64) -> io::Result<()> {
-        writeln!(self.stdin, "{bytes}")
-    }
-
-    /// Waits for the workload to finish.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client process fails.
-    pub fn done(&mut self) -> io::Result<Done> {
+        self.stdin.write_all(b"go\n")?;
         let line = self.line()?;
         let mut fields = line.split(' ');
         let mut field = || fields.next().unwrap_or_default();
-        let (bytes, took, cpu) = (field().parse(), field().parse(), field().parse());
-        let (Ok(bytes), Ok(took), Ok(cpu)) = (bytes, took, cpu) else {
+        let (Ok(bytes), Ok(seconds)) = (field().parse(), field().parse()) else {
             return Err(io::Error::other(format!("unexpected output from the client: {line:?}")));
         };
-        let span = |seconds| Duration::try_from_secs_f64(seconds).map_err(io::Error::other);
-        Ok(Done { bytes, took: span(took)?, cpu: span(cpu)? })
+        Ok(Done { bytes, took: Duration::try_from_secs_f64(seconds).map_err(io::Error::other)? })
     }
 
     fn line(&mut self) -> io::Result<String> {

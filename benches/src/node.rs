@@ -333,11 +333,6 @@ impl Node {
         self.process.child.id()
     }
 
-    /// Returns when the process was started.
-    pub fn started(&self) -> Instant {
-        self.started
-    }
-
     /// Returns the current and peak resident memory in MiB.
     ///
     /// # Errors
@@ -356,39 +351,14 @@ impl Node {
         cpu(self.process.child.id())
     }
 
-    /// Returns the bytes that the node has written to the disk or dirtied in the page cache.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `/proc` cannot be read or parsed.
-    pub fn written(&self) -> io::Result<u64> {
-        let io = fs::read_to_string(format!("/proc/{}/io", self.process.child.id()))?;
-        let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
-        written.ok_or_else(|| io::Error::other("cannot parse write_bytes in /proc/PID/io"))
-    }
-
-    /// Kills the node with SIGKILL.
-    ///
-    /// # Errors
-    ///
-    /// Fails on an I/O error.
-    pub fn kill(mut self) -> io::Result<()> {
-        self.process.kill()
-    }
-
-    /// Sends SIGTERM and returns how long the node took to exit.
+    /// Sends SIGTERM, and waits for the exit.
     ///
     /// # Errors
     ///
     /// Fails on an I/O error or an unsuccessful exit status.
-    pub fn stop(mut self) -> io::Result<Duration> {
-        let started = Instant::now();
+    pub fn stop(mut self) -> io::Result<()> {
         kill_process(Pid::from_child(&self.process.child), Signal::TERM)?;
         let status = self.process.child.wait()?;
-        if status.success() {
-            Ok(started.elapsed())
-        } else {
-            Err(io::Error::other(format!("the node exited with {status}")))
-        }
+        if status.success() { Ok(()) } else { Err(io::Error::other(format!("the node exited with {status}"))) }
     }
 }

@@ -15,17 +15,8 @@ use crate::requests;
 /// The position of the correlation id in a frame, after the length, API key and version.
 const CORRELATION_ID: Range<usize> = 8..12;
 
-/// The measurements of [`produce`].
-#[derive(Debug, Default)]
-pub struct Steady {
-    /// The time from the scheduled send to the response.
-    pub latencies: Spans,
-    /// The time from the scheduled send to the actual send, caused by timers, the scheduler or a full socket.
-    pub late: Spans,
-}
-
 /// Sends `frames` round-robin at `rate` per second, starting at `begin`, while `more` returns true for the next
-/// request's index. Then waits for all responses.
+/// request's index. Returns the time from each scheduled send to its response.
 ///
 /// # Errors
 ///
@@ -36,7 +27,7 @@ pub fn produce(
     begin: Instant,
     rate: u32,
     mut more: impl FnMut(u32) -> bool,
-) -> io::Result<Steady> {
+) -> io::Result<Spans> {
     let mut reader = client.split()?;
     let (sent, due) = mpsc::channel();
     let responses = thread::spawn(move || -> io::Result<Spans> {
@@ -49,7 +40,6 @@ pub fn produce(
         }
         Ok(spans)
     });
-    let mut late = Spans::default();
     for nth in (0..).take_while(|&nth| more(nth)) {
         let due = begin + Duration::from_secs(1) * nth / rate;
         thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -60,11 +50,9 @@ pub fn produce(
             break;
         }
         client.send(&frame)?;
-        late.add(due.elapsed());
     }
     drop(sent);
-    let latencies = responses.join().map_err(|_| io::Error::other("the reader panicked"))??;
-    Ok(Steady { latencies, late })
+    responses.join().map_err(|_| io::Error::other("the reader panicked"))?
 }
 
 fn produce_header() -> tidelog_core::kafka::RequestHeader {

@@ -128,7 +128,7 @@ class Producer:
 
 
 class LibrdkafkaProducer:
-    """The producer of the `end_to_end` benchmark, which sends 1 KiB records with librdkafka's default batching."""
+    """The producer of src/client.py, which sends 1 KiB records with librdkafka's default batching."""
 
     def __init__(self, topic: Topic, size: float) -> None:
         script = Path(__file__).parent.parent / "src/client.py"

@@ -249,9 +249,9 @@ fn beside(node: &Node, args: &Args) -> Result<(), Box<dyn Error>> {
         });
         let steady = steady.map_err(|_| "the writer panicked")??;
         let (span, _) = compacted?;
-        let count = steady.late.count() as u32;
+        let count = steady.count() as u32;
         let alone = steady::produce(&mut writer, &frames, Instant::now(), rate, |nth| nth < count)?;
-        let (busy, alone) = (steady.latencies.summary(), alone.latencies.summary());
+        let (busy, alone) = (steady.summary(), alone.summary());
         println!(
             "{:.0} MB/s compacted, {before} MiB before, {} MiB peak; produce p50 {} ms, p99 {} ms; without \
                  compaction {} ms, {} ms",

@@ -75,7 +75,7 @@ impl<'a> Clients<'a> {
     fn run(&self, library: &Library, cluster: &Cluster, work: &str, parameter: u32, repeat: u32) -> io::Result<f64> {
         let topic = format!("{work}-{}-{parameter}-{repeat}", library.name());
         let more = [self.args.seconds, self.args.seconds, parameter];
-        let Done { bytes, took, .. } = self.start(library, cluster, work, &topic, more)?.go()?;
+        let Done { bytes, took } = self.start(library, cluster, work, &topic, more)?.go()?;
         self.python.delete(&cluster.bootstrap(), &topic)?;
         Ok(bytes as f64 / took.as_secs_f64())
     }
