@@ -64,7 +64,8 @@ impl System {
             return Err(io::Error::other(format!("cannot prepare Kafka from {}", jars.display())));
         };
         let mut command = Command::new(program);
-        command.args(arguments.lines());
+        // With the test jar of kafka-storage, log4j writes to a folder in the working directory.
+        command.args(arguments.lines()).current_dir(data);
         Ok(command)
     }
 

@@ -77,7 +77,7 @@ impl<'a> Cluster<'a> {
             let file = self.dir().join(format!("worker-{}.properties", address.port()));
             fs::write(&file, worker_settings(self.broker.address(), address, exactly_once))?;
             let mut command = system.worker("Distributed")?;
-            command.arg(&file);
+            command.arg(&file).current_dir(self.dir());
             self.workers.push(Worker { process: Process::start(command, Some(&file.with_extension("log")))?, address });
         }
         Ok(())
