@@ -7,8 +7,7 @@
 //!
 //! Each measurement starts a node with one connector, so a source and a sink never wait for each other. A source copies
 //! a file to a topic. The node then restarts with the sink of the same kind, which copies that topic to a file. The
-//! Python source is `line_source.py`, which gives every record an offset. The other files in this
-//! directory are links to the examples, so that they are also part of the packaged crate.
+//! Python source is `line_source.py`, which gives every record an offset.
 
 use std::error::Error;
 use std::fs;
@@ -31,12 +30,12 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const LINE_BYTES: u64 = 100;
 const TOPIC: &str = "lines";
-const PYTHON_SDK: &str = include_str!("tidelog_connect.py");
+const PYTHON_SDK: &str = include_str!("../../../../node/sdk/python/tidelog_connect.py");
 const PLUGIN_FILES: [(&str, &str); 7] = [
-    ("file-source/plugin.json", include_str!("file-source.json")),
-    ("file-sink/plugin.json", include_str!("file-sink.json")),
-    ("directory-sink/plugin.json", include_str!("directory-sink/plugin.json")),
-    ("directory-sink/connector.py", include_str!("directory-sink/connector.py")),
+    ("file-source/plugin.json", include_str!("../../../../node/plugins/file-source/plugin.json")),
+    ("file-sink/plugin.json", include_str!("../../../../node/plugins/file-sink/plugin.json")),
+    ("directory-sink/plugin.json", include_str!("../../../../node/plugins/directory-sink/plugin.json")),
+    ("directory-sink/connector.py", include_str!("../../../../node/plugins/directory-sink/connector.py")),
     ("directory-sink/tidelog_connect.py", PYTHON_SDK),
     ("line-source/connector.py", include_str!("line_source.py")),
     ("line-source/tidelog_connect.py", PYTHON_SDK),

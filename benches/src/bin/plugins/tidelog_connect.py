@@ -1,1 +1,0 @@
-../../../../node/sdk/python/tidelog_connect.py
