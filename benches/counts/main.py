@@ -8,14 +8,16 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import measure
-from arguments import pair, run_and_exit, within
-from client import Producer, Topic
-from cluster import Cluster, System
 from harness.report import print_table
-from protocol import KIB, Batch, BenchmarkError
-from usage import produce_requests
-from valgrind import CALLGRIND, DHAT, ValgrindCluster
+
+from benches.common import BenchmarkError, measure
+from benches.common.arguments import pair, within
+from benches.common.client import Producer, Topic
+from benches.common.cluster import Cluster, System
+from benches.common.protocol import KIB, Batch
+from benches.common.usage import produce_requests
+
+from .valgrind import CALLGRIND, DHAT, ValgrindCluster
 
 BATCH_KIB = 16
 #: The title of each count, and the name and the size of its unit per GB.
@@ -103,8 +105,7 @@ def device(system: System, directory: Path, options: argparse.Namespace) -> Coun
 RUNS = {it.__name__: it for it in (callgrind, dhat, device)}
 
 
-def argument_parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add = parser.add_argument
     add("builds", nargs="+", type=pair, metavar="NAME=EXECUTABLE", help="compare the first build with the second")
     add("--config", type=pair, action="append", default=[], metavar="NAME=KEY=VALUE", help="set a broker setting")
@@ -115,7 +116,7 @@ def argument_parser() -> argparse.ArgumentParser:
     add("--only", nargs="+", choices=RUNS, default=list(RUNS), help="do only these runs")
     add("--keep", type=Path, metavar="DIR", help="copy the files of callgrind and DHAT to this directory")
     add("--dir", type=Path, default=tempfile.gettempdir(), help="keep the data here, on the disk to measure")
-    return parser
+    return parser.parse_args()
 
 
 def all_systems(options: argparse.Namespace) -> list[System]:
@@ -134,8 +135,8 @@ def all_systems(options: argparse.Namespace) -> list[System]:
     return [System(name, "tidelog", Path(path).absolute(), settings(name)) for name, path in options.builds]
 
 
-def main() -> int:
-    options = argument_parser().parse_args()
+def main(parser: argparse.ArgumentParser) -> int:
+    options = parse_arguments(parser)
     systems = all_systems(options)
     if set(options.only) != {"device"} and not (shutil.which("valgrind") and shutil.which("vgdb")):
         raise BenchmarkError("valgrind or its vgdb is not on the PATH; install valgrind, or pass --only device")
@@ -153,7 +154,3 @@ def main() -> int:
     print_table("Per Produce request", per_request, ratio)
     print_table("Per GB", per_gb, ratio)
     return 0
-
-
-if __name__ == "__main__":
-    run_and_exit(main)

@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import harness
-from cluster import Cluster, System
-from protocol import BenchmarkError
-from usage import DRIVER_THREAD
+
+from benches.common import BenchmarkError
+from benches.common.cluster import Cluster, System
+from benches.common.usage import DRIVER_THREAD
 
 CALLGRIND = ("--tool=callgrind", "--callgrind-out-file=callgrind", "--instr-atstart=no", "--collect-systime=yes",
              "--separate-threads=yes", "--separate-recs=1", "--compress-strings=no", "--dump-line=no")

@@ -6,10 +6,10 @@ import socket
 import struct
 import time
 
-from client import Topic
-from measure import Figures
-from protocol import KIB, NO_PRODUCER_ID, TIMEOUT, Batch, BenchmarkError, check, produce_request
-from usage import Usage
+from benches.common import BenchmarkError, Figures
+from benches.common.client import Topic
+from benches.common.protocol import KIB, NO_PRODUCER_ID, TIMEOUT, Batch, check, produce_request
+from benches.common.usage import Usage
 
 #: A response for one partition has this many bytes besides the topic's name, and its error code is here.
 RESPONSE_BYTES, ERROR_CODE = 44, slice(-22, -20)

@@ -3,10 +3,11 @@
 import time
 
 import harness
-from client import Topic
-from java_clients import JVM, TIMEOUT, JavaClients, bootstrap
-from measure import Figures
-from protocol import BenchmarkError
+
+from benches.common import BenchmarkError, Figures
+from benches.common.client import Topic
+
+from .java_clients import JVM, TIMEOUT, JavaClients, bootstrap
 
 FOLLOWED_PARTITIONS = 1000
 RECORDS_PER_SECOND = 100

@@ -7,10 +7,11 @@ import re
 from pathlib import Path
 
 import harness
-from client import Topic
-from measure import Figures
-from protocol import KIB, BenchmarkError
-from usage import Usage
+
+from benches.common import BenchmarkError, Figures
+from benches.common.client import Topic
+from benches.common.protocol import KIB
+from benches.common.usage import Usage
 
 #: The heap and the collector are those of kafka-producer-perf-test.sh. The locale decides the format of its numbers.
 JVM = ("-Xmx512M", "-XX:+UseG1GC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Duser.language=en")

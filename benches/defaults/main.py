@@ -12,15 +12,16 @@ import time
 from pathlib import Path
 
 import harness
-from arguments import pair, run_and_exit, within
-from client import delete_topics
-from cluster import Cluster, System
-from java_clients import JavaClients
-from measure import Figures
-from protocol import BenchmarkError
-from report import SINK, Results, number
-from sections import GROUPS, Section, settle_jit, warm_up
-from tables import KAFKA, tables
+
+from benches.common import BenchmarkError, Figures
+from benches.common.arguments import pair, within
+from benches.common.client import delete_topics
+from benches.common.cluster import NULL_SINK, Cluster, System
+from benches.common.report import SINK, Results, number
+
+from .java_clients import JavaClients
+from .sections import GROUPS, Section, settle_jit, warm_up
+from .tables import KAFKA, tables
 
 SECTIONS = [name for group in GROUPS.values() for name in group]
 #: The names of the systems that each selected section measures.
@@ -31,8 +32,7 @@ def partition_counts(text: str) -> list[float]:
     return [within(1, 1000)(it) for it in text.split(",")]
 
 
-def argument_parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add = parser.add_argument
     add("builds", nargs="+", type=pair, metavar="NAME=EXECUTABLE", help="measure these tidelog builds")
     add("--baseline", default="old", metavar="NAME", help="compare the other builds with this one, if it is there")
@@ -55,7 +55,7 @@ def argument_parser() -> argparse.ArgumentParser:
         help="measure `latency` at this rate; otherwise at half of Kafka's highest rate in `three`")
     add("--dir", type=Path, default=tempfile.gettempdir(), help="keep the data here, on the disk to measure")
     add("--json", type=Path, metavar="FILE", help="rewrite this file with all results after each measurement")
-    return parser
+    return parser.parse_args()
 
 
 def all_systems(options: argparse.Namespace) -> list[System]:
@@ -71,7 +71,7 @@ def all_systems(options: argparse.Namespace) -> list[System]:
         systems.append(System(KAFKA, "kafka", options.kafka, settings(KAFKA)))
     if missing := [it for it in [*(system.path for system in systems), options.java] if it and not it.exists()]:
         raise BenchmarkError(f"{missing[0]} does not exist")
-    return [*systems, System(SINK, "sink", Path(__file__).absolute().with_name("sink.py"))]
+    return [*systems, NULL_SINK]
 
 
 def make_plan(options: argparse.Namespace, names: list[str]) -> Plan:
@@ -149,8 +149,8 @@ class Run:
                 self.report("\n".join([self.results["failures"][-1], *logs]))
 
 
-def main() -> int:
-    options = argument_parser().parse_args()
+def main(parser: argparse.ArgumentParser) -> int:
+    options = parse_arguments(parser)
     systems = all_systems(options)
     plan = make_plan(options, [it.name for it in systems])
     # The brokers inherit the limit.
@@ -162,7 +162,3 @@ def main() -> int:
             run.run_group(brokers)
     print("\n" + tables(run.results, options.baseline))
     return 1 if run.results["failures"] else 0
-
-
-if __name__ == "__main__":
-    run_and_exit(main)

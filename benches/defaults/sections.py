@@ -6,16 +6,17 @@ import functools
 import statistics
 from collections.abc import Callable, Iterator
 
-import measure
-from client import Topic, delete_topics
-from cluster import Cluster
-from connections import single_records
-from follow import FOLLOWED_PARTITIONS, follow_topic
-from java_clients import JavaClients
-from measure import Figures, Load
-from report import Results, number, select
-from tables import KAFKA
-from usage import wait_until_idle
+from benches.common import Figures, measure
+from benches.common.client import Topic, delete_topics
+from benches.common.cluster import Cluster
+from benches.common.measure import Load
+from benches.common.report import Results, number, select
+from benches.common.usage import wait_until_idle
+
+from .connections import single_records
+from .follow import FOLLOWED_PARTITIONS, follow_topic
+from .java_clients import JavaClients
+from .tables import KAFKA
 
 #: The partitions of every load that does not vary them.
 PARTITIONS = 6

@@ -2,7 +2,7 @@
 
 import itertools
 
-from report import SINK, Results, cell, markdown, ratio, select
+from benches.common.report import SINK, Results, cell, markdown, ratio, select
 
 KAFKA = "Kafka"
 TITLES = {"one": "One broker", "connections": "Single records", "replay": "Replay", "three": "Three brokers",

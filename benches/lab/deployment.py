@@ -11,7 +11,8 @@ from typing import Any
 
 from confluent_kafka import Consumer, TopicPartition
 from harness import ROOT, Cluster, run, scratch_directory, wait_until
-from main import Results, spread
+
+from .failover import Results, spread
 
 EXPERIMENT = ROOT / "sim/experiments/rolling-deployment.toml"
 #: The settings of the experiment. Times are in seconds.
@@ -113,8 +114,8 @@ def run_real_nodes(runs: int) -> list[list[Results]]:
         return [[group.result() for group in point] for point in groups]
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, epilog="The variable TIDELOG names the node's program.")
+def main(parser: argparse.ArgumentParser) -> int:
+    parser.epilog = "The variable TIDELOG names the node's program."
     parser.add_argument("--simulator", default=str(ROOT / "target/release/tidelog-sim"), help="the simulator's program")
     parser.add_argument("--runs", type=int, default=10, help="the seeds, and the real groups, for each protocol")
     args = parser.parse_args()
@@ -124,7 +125,4 @@ def main() -> None:
     for name, *both in zip(CONFIGS, simulated, real, strict=True):
         for measure in MEASURES:
             print(f"| {name} | `{measure}` | {' | '.join(spread(results, measure) for results in both)} |")
-
-
-if __name__ == "__main__":
-    main()
+    return 0

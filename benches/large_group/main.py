@@ -14,11 +14,14 @@ from collections.abc import Iterator
 from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 
-from client import Topic
-from cluster import Cluster, System
 from harness.report import positive, print_table
-from members import Group
-from protocol import TIMEOUT, BenchmarkError, Connection, check, retry, string
+
+from benches.common import BenchmarkError
+from benches.common.client import Topic
+from benches.common.cluster import Cluster, System
+from benches.common.protocol import TIMEOUT, Connection, check, retry, string
+
+from .members import Group
 
 FIND_COORDINATOR = 10
 PROBE_INTERVAL = 0.005
@@ -79,8 +82,7 @@ def measure(system: System, directory: Path, options: argparse.Namespace) -> Ite
             raise
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def main(parser: argparse.ArgumentParser) -> int:
     add = parser.add_argument
     add("tidelog", type=Path, help="the executable to measure")
     add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
@@ -108,7 +110,3 @@ def main() -> int:
                 columns[system.name][row] = max(values) if row == WAIT else statistics.median(values)
     print_table("Measurement", columns, ("tidelog", "Kafka") if options.kafka else None)
     return 0 if all(columns.values()) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -5,7 +5,8 @@ import struct
 import time
 import uuid
 
-from protocol import BenchmarkError, Reader, check, string
+from benches.common import BenchmarkError
+from benches.common.protocol import Reader, check, string
 
 CONSUMER_GROUP_HEARTBEAT = 68
 REBALANCE_TIMEOUT_MS = 300_000

@@ -1,9 +1,4 @@
-"""Measure how fast the members of a share group acknowledge the records of one partition.
-
-    python3 benches/queues/main.py target/release/tidelog --kafka DIR
-
-benches/README.md describes the method. Only one cluster runs at a time.
-"""
+"""Measures how fast a share group acknowledges the records of one partition. benches/README.md gives the method."""
 
 import argparse
 import re
@@ -26,15 +21,14 @@ def positive(text: str) -> int:
     return number
 
 
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     parser.add_argument("binary", type=Path, help="benchmark this tidelog executable")
     parser.add_argument("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from the jars in DIR")
-    parser.add_argument("--brokers", type=positive, nargs="+", default=[1, 3], help="cluster sizes (default: 1 3)")
-    parser.add_argument("--members", type=positive, default=100, help="share consumers (default: 100)")
-    parser.add_argument("--records", type=positive, default=300_000, help="records per round (default: 300000)")
-    parser.add_argument("--bytes", type=positive, default=100, help="size of a record's value (default: 100)")
-    parser.add_argument("--rounds", type=positive, default=3, help="rounds after the warm-up (default: 3)")
+    parser.add_argument("--brokers", type=positive, nargs="+", default=[1, 3], help="measure clusters of these sizes")
+    parser.add_argument("--members", type=positive, default=100, help="run this many share consumers")
+    parser.add_argument("--records", type=positive, default=300_000, help="write this many records in a round")
+    parser.add_argument("--bytes", type=positive, default=100, help="send values of this size")
+    parser.add_argument("--rounds", type=positive, default=3, help="measure this many rounds after the warm-up")
     parser.add_argument("--dir", type=Path, help="create the data directories here, on the disk to measure")
     return parser.parse_args()
 
@@ -71,13 +65,10 @@ def compare(arguments: argparse.Namespace, size: int) -> str:
     return f"{row}{spread(theirs):>34}{statistics.median(ours) / statistics.median(theirs):>8.2f}"
 
 
-def main() -> None:
-    arguments = parse_arguments()
+def main(parser: argparse.ArgumentParser) -> int:
+    arguments = parse_arguments(parser)
     print(f"Acknowledged records per second with {arguments.members} members, median (min-max)")
     print(f"{'brokers':<8}{'tidelog':>34}{'Kafka':>34}{'ratio':>8}", flush=True)
     for size in arguments.brokers:
         print(compare(arguments, size), flush=True)
-
-
-if __name__ == "__main__":
-    main()
+    return 0

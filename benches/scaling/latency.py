@@ -7,9 +7,11 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from client import Topic
 from confluent_kafka import KafkaError, Producer
-from protocol import KIB, TIMEOUT, BenchmarkError
+
+from benches.common import BenchmarkError
+from benches.common.client import Topic
+from benches.common.protocol import KIB, TIMEOUT
 
 
 class SteadyProducer:

@@ -9,14 +9,16 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import disk
-from admin import await_assignment, reassign, throttle
-from client import Producer, Topic
-from cluster import Cluster, System
 from confluent_kafka import KafkaException
 from harness.report import positive, print_table
-from latency import SteadyProducer
-from protocol import KIB, MIB, Assignment, Batch, BenchmarkError
+
+from benches.common import BenchmarkError, disk
+from benches.common.admin import await_assignment, reassign, throttle
+from benches.common.client import Producer, Topic
+from benches.common.cluster import Cluster, System
+from benches.common.protocol import KIB, MIB, Assignment, Batch
+
+from .latency import SteadyProducer
 
 BROKERS = 4
 MOVED_PARTITIONS = 6
@@ -134,8 +136,7 @@ def build(text: str) -> System:
     return System(name, "tidelog", Path(path).absolute())
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def main(parser: argparse.ArgumentParser) -> int:
     add = parser.add_argument
     add("builds", nargs="+", type=build, metavar="[NAME=]EXECUTABLE", help="measure these tidelog builds")
     add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
@@ -170,7 +171,3 @@ def main() -> int:
     medians = {name: {row: statistics.median(it) for row, it in rows.items()} for name, rows in columns.items()}
     print_table("Measurement", medians, (names[0], names[-1]) if len(names) > 1 else None)
     return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())

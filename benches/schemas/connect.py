@@ -10,7 +10,9 @@ from collections.abc import Callable
 from confluent_kafka import Consumer, TopicPartition
 from harness import TIMEOUT, Broker, Settings, Worker, free_address
 from harness.report import print_table
-from rounds import Figures, medians
+
+from benches.common import Figures
+from benches.common.rounds import medians
 
 _topic_numbers = itertools.count()
 

@@ -6,17 +6,15 @@ The variable TIDELOG names the executable, which is target/release/tidelog by de
 import argparse
 import sys
 
-import connect
-import proxy
-import registry
 from confluent_kafka import KafkaException
 from harness.report import positive
+
+from . import connect, proxy, registry
 
 SECTIONS = {"registry": registry.run, "connect": connect.run, "proxy": proxy.run}
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def main(parser: argparse.ArgumentParser) -> int:
     add = parser.add_argument
     add("--only", choices=SECTIONS, help="run one section")
     add("--rounds", type=positive(int), default=3, help="repeat each measurement this often, and print the medians")
@@ -35,7 +33,3 @@ def main() -> int:
             print(f"The section `{name}` failed: {error}", file=sys.stderr)
             status = 1
     return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())

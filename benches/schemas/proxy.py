@@ -9,11 +9,14 @@ import os
 import time
 from collections.abc import Callable
 
-import load
 from confluent_kafka import KafkaError, Producer
 from harness import TIMEOUT, Broker, Proxy
 from harness.report import print_table
-from rounds import Figures, medians
+
+from benches.common import Figures
+from benches.common.rounds import medians
+
+from . import load
 
 BATCH_RECORDS, RECORD_BYTES = 100, 1024
 #: The number of partitions, and of HTTP connections.

@@ -9,10 +9,13 @@ import random
 import time
 from collections.abc import Iterator
 
-import load
 from harness import TIMEOUT, Broker, free_port, http_request, wait_until
 from harness.report import print_table
-from rounds import Figures, medians
+
+from benches.common import Figures
+from benches.common.rounds import medians
+
+from . import load
 
 LOOKUP_CONNECTIONS = 16
 #: The number of random ids that a lookup round cycles through.

@@ -13,7 +13,6 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from brokers import PREFIX, USER, Broker, Launcher
 from confluent_kafka import (
     Consumer,
     KafkaError,
@@ -23,12 +22,15 @@ from confluent_kafka import (
 )
 from harness import TIMEOUT, run
 
+from benches.common import Figures
+
+from .brokers import PREFIX, USER, Broker, Launcher
+
 PARTITIONS = 4
 #: The number of established clients, and the records that each sends per second.
 CLIENTS, CLIENT_RATE = 4, 100
 #: How long logins fail before latency is measured, in seconds.
 WARM_UP = 0.5
-Figures = dict[str, float]
 
 
 def raise_error(error: KafkaError | None, _message: object = None) -> None:
@@ -177,8 +179,7 @@ def positive(text: str) -> int:
     return int(text)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def main(parser: argparse.ArgumentParser) -> int:
     parser.add_argument("tidelog", help="the executable to measure")
     parser.add_argument("--before", help="also measure this older executable in plaintext")
     parser.add_argument("--kafka", metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
@@ -206,7 +207,4 @@ def main() -> None:
             print_header("Broker", "Failed logins", "Rejected per second", "Median, ms", "p99, ms", "p99 / none")
             for broker in secure:
                 logins(broker, generator, options)
-
-
-if __name__ == "__main__":
-    main()
+    return 0

@@ -13,11 +13,14 @@ import time
 from collections.abc import Callable, Iterator
 
 from confluent_kafka import KafkaException, Producer, TopicPartition
-from engines import CACHE_BYTES, QUERIES, Streams, Tidelog
 from harness import TIMEOUT, Broker, Server
 from harness.report import positive, print_table
-from load import NOTE_BYTES, Load, Results, bid
-from rounds import Figures, medians
+
+from benches.common import Figures
+from benches.common.rounds import medians
+
+from .engines import CACHE_BYTES, QUERIES, Streams, Tidelog
+from .load import NOTE_BYTES, Load, Results, bid
 
 Engine = Callable[[str, str], Server]
 
@@ -93,9 +96,8 @@ def latency(engine: Engine, options: argparse.Namespace) -> Figures:
     return {"median in ms": percentiles[49], "p99 in ms": percentiles[98]}
 
 
-def main() -> int:
+def main(parser: argparse.ArgumentParser) -> int:
     sections = [*QUERIES, "latency"]
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     add = parser.add_argument
     add("--only", choices=sections, nargs="+", default=sections, metavar="SECTION", help="run only these sections")
     add("--engine", choices=ENGINES, help="measure only this engine")
@@ -129,7 +131,3 @@ def main() -> int:
         }
         print_table(f"Geometric mean of {len(small)} queries", means, ratio)
     return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())

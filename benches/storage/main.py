@@ -11,17 +11,16 @@ import tempfile
 import time
 from pathlib import Path
 
-import disk
-from arguments import pair, run_and_exit, within
-from cluster import System
-from measure import Figures
-from protocol import BenchmarkError
-from report import DISK, SINK, Results, number, tables
-from sections import SECTIONS, Section
+from benches.common import BenchmarkError, Figures, disk
+from benches.common.arguments import pair, within
+from benches.common.cluster import System
+from benches.common.report import DISK, SINK, Results, number
+
+from .report import tables
+from .sections import SECTIONS, Section
 
 
-def argument_parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add = parser.add_argument
     add("builds", nargs="+", type=pair, metavar="NAME=EXECUTABLE", help="compare the first build with the others")
     add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from these jars, under the name Kafka")
@@ -50,7 +49,7 @@ def argument_parser() -> argparse.ArgumentParser:
     add("--producers", type=within(1, 64), default=1, help="run this many producers")
     add("--consumer", action="store_true", help="read during the writes; needs --brokers 1")
     add("--librdkafka", action="store_true", help="use one librdkafka producer, and ignore the last four options")
-    return parser
+    return parser.parse_args()
 
 
 def plan(options: argparse.Namespace) -> dict[str, list[System]]:
@@ -106,8 +105,8 @@ def run(options: argparse.Namespace, sections: dict[str, list[System]], director
     return results
 
 
-def main() -> int:
-    options = argument_parser().parse_args()
+def main(parser: argparse.ArgumentParser) -> int:
+    options = parse_arguments(parser)
     sections = plan(options)
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidelog-storage-", dir=options.dir)))
@@ -116,7 +115,3 @@ def main() -> int:
         results = run(options, sections, directory)
     print(tables(results))
     return 1 if results["failures"] else 0
-
-
-if __name__ == "__main__":
-    run_and_exit(main)

@@ -2,11 +2,10 @@
 
 import argparse
 import json
-import statistics
 from pathlib import Path
-from typing import TypedDict
 
-DISK, SINK = "Raw disk", "Null sink"
+from benches.common.report import COUNTS, DISK, SINK, Results, cell, markdown, ratio, select
+
 TITLES = {"one": "One broker", "three": "Three brokers on one disk", "replay": "Replay of 100 partitions",
           "latency": "Latency, idle cost and restart", "scale": "A growing partition", "custom": "Custom load"}
 METRICS = {
@@ -32,58 +31,6 @@ METRICS = {
     "seek_offset": "Cold seek by offset, ms",
     "seek_time": "Cold seek by time, ms",
 }
-#: These metrics are summed over the rounds. All others show their median.
-COUNTS = ("snapshots", "elections", "retries")
-
-
-class Sample(TypedDict):
-    section: str
-    case: str
-    system: str
-    figures: dict[str, float]
-
-
-class Results(TypedDict):
-    machine: str
-    systems: list[str]
-    samples: list[Sample]
-    failures: list[str]
-
-
-#: The values of all rounds, by system.
-Row = dict[str, list[float]]
-
-
-def select(results: Results, section: str, metric: str) -> dict[str, Row]:
-    rows: dict[str, Row] = {}
-    for it in results["samples"]:
-        if it["section"] == section and metric in it["figures"]:
-            rows.setdefault(it["case"], {}).setdefault(it["system"], []).append(it["figures"][metric])
-    return rows
-
-
-def number(value: float) -> str:
-    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
-
-
-def cell(values: list[float] | None, metric: str, ranges: bool) -> str:
-    if not values:
-        return ""
-    if metric in COUNTS:
-        return f"{sum(values):.0f}"
-    spread = f" ({number(min(values))} to {number(max(values))})" if ranges and len(values) > 1 else ""
-    return number(statistics.median(values)) + spread
-
-
-def ratio(values: list[float] | None, baseline: list[float] | None) -> str:
-    if not values or not baseline or not statistics.median(baseline):
-        return ""
-    return number(statistics.median(values) / statistics.median(baseline))
-
-
-def markdown(header: list[str], rows: list[list[str]]) -> str:
-    lines = ["| " + " | ".join(it.replace("|", r"\|") for it in row) + " |" for row in [header, *rows]]
-    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
 def comparison(results: Results, section: str, metric: str, ranges: bool) -> str:
@@ -121,8 +68,7 @@ def tables(results: Results, metrics: list[str] | None = None, ranges: bool = Tr
     return "\n\n".join(filter(None, parts))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+def main(parser: argparse.ArgumentParser) -> int:
     parser.add_argument("json", type=Path, nargs="+", help="read these results; a later file replaces whole sections")
     parser.add_argument("--metrics", nargs="+", choices=METRICS, help="print only these tables")
     parser.add_argument("--ranges", action="store_true", help="print the range beside each median")
@@ -137,7 +83,4 @@ def main() -> None:
         print(tables(results, options.metrics, options.ranges))
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise SystemExit(f"Cannot report the results: {type(error).__name__}: {error}") from error
-
-
-if __name__ == "__main__":
-    main()
+    return 0

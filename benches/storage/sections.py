@@ -7,12 +7,11 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import disk
-import measure
-from client import Topic, delete_topics, produce_latencies
-from cluster import Cluster, System
-from measure import Figures, Load
-from report import DISK, SINK
+from benches.common import Figures, disk, measure
+from benches.common.client import Topic, delete_topics, produce_latencies
+from benches.common.cluster import NULL_SINK, Cluster, System
+from benches.common.measure import Load
+from benches.common.report import DISK, SINK
 
 RESTARTS, LATENCY_SLICES, IDLE_PERIODS, REPLAYED_PARTITIONS, SEEKS, READ_RANGES = 3, 3, 3, 7, 21, 10
 #: The default of five minutes would outlast the load. `--config` overrides this.
@@ -34,7 +33,7 @@ class Section:
         return float(self.options.gb) * 1e9
 
     def start(self, brokers: int) -> None:
-        for system in [*self.systems, System(SINK, "sink", Path(__file__).with_name("sink.py"))]:
+        for system in [*self.systems, NULL_SINK]:
             cluster = Cluster(system, self.directory, 1 if system.kind == "sink" else brokers)
             self.stack.callback(cluster.close)
             cluster.start()

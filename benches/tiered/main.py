@@ -9,13 +9,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import harness
-from admin import await_assignment, reassign
-from client import Producer, Topic
-from cluster import System
 from confluent_kafka import KafkaException
 from harness.report import positive, print_table
-from protocol import KIB, MIB, TIMEOUT, Batch, BenchmarkError, batches, retry
-from tiers import (
+
+from benches.common import BenchmarkError
+from benches.common.admin import await_assignment, reassign
+from benches.common.client import Producer, Topic
+from benches.common.cluster import System
+from benches.common.protocol import KIB, MIB, TIMEOUT, Batch, batches, retry
+
+from .tiers import (
     ALL_REMOTE,
     EARLIEST_LOCAL,
     LATEST_TIERED,
@@ -219,8 +222,7 @@ SECTIONS = {"produce": produce, "upload": upload, "read": read, "read-many": rea
             "move": move}
 
 
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add = parser.add_argument
     add("tidelog", type=Path, help="the executable to measure")
     add("--previous", type=Path, metavar="FILE", help="also run the section `produce` with this older executable")
@@ -250,8 +252,8 @@ def parse_arguments() -> argparse.Namespace:
     return options
 
 
-def main() -> int:
-    options = parse_arguments()
+def main(parser: argparse.ArgumentParser) -> int:
+    options = parse_arguments(parser)
     harness.Broker.is_measured = not options.smoke
     systems = [System("tidelog", "tidelog", options.tidelog.absolute())]
     systems += [System(PREVIOUS, "tidelog", options.previous.absolute())] if options.previous else []
@@ -274,7 +276,3 @@ def main() -> int:
         columns = {name: {row: statistics.median(it) for row, it in rows.items()} for name, rows in values.items()}
         print_table("Measurement", columns, ("tidelog", "Kafka") if options.kafka else None)
     return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())

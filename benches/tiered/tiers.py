@@ -14,12 +14,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from admin import NO_TAGS, compact, read_compact
-from client import Topic
-from cluster import Cluster, System
 from confluent_kafka import admin
 from harness import Server, Settings, as_text
-from protocol import LIST_OFFSETS, MIB, TIMEOUT, BenchmarkError, Connection, check, retry, string
+
+from benches.common import BenchmarkError
+from benches.common.admin import NO_TAGS, compact, read_compact
+from benches.common.client import Topic
+from benches.common.cluster import Cluster, System
+from benches.common.protocol import LIST_OFFSETS, MIB, TIMEOUT, Connection, check, retry, string
 
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 #: As many as a tidelog broker runs.

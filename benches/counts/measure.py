@@ -1,1 +1,0 @@
-../storage/measure.py

@@ -1,1 +1,0 @@
-../storage/report.py

@@ -1,1 +1,0 @@
-../storage/disk.py

@@ -1,1 +1,0 @@
-../schemas/rounds.py
