@@ -2,41 +2,25 @@
 
 import struct
 import time
+from collections.abc import Mapping
 from typing import Any
 
 from confluent_kafka import admin
+from harness import Settings, as_text
 
 from . import BenchmarkError
 from .client import Topic
-from .protocol import TIMEOUT, Assignment, Reader, check, retry, string
+from .cluster import Cluster
+from .protocol import NO_TAGS, TIMEOUT, Assignment, Reader, check, compact_length, compact_string, retry, string
 
 ALTER_PARTITION_REASSIGNMENTS = 45
 SIDES = ("leader", "follower")
 #: How long the moves of one measurement may take, in seconds.
 MOVE_TIMEOUT = 600
-NO_TAGS = b"\0"
-
-
-def compact(length: int) -> bytes:
-    """Encodes the length of a string or an array in a flexible version."""
-    rest, encoded = length + 1, bytearray()
-    while rest > 127:
-        encoded.append(rest & 127 | 128)
-        rest >>= 7
-    return bytes([*encoded, rest])
-
-
-def read_compact(response: Reader) -> int:
-    """Reads such a length, which is -1 for null."""
-    number = shift = 0
-    while (byte := response.number(">B")) > 127:
-        number |= (byte & 127) << shift
-        shift += 7
-    return (number | byte << shift) - 1
 
 
 def check_result(response: Reader) -> None:
-    code, message = response.number(">h"), response.take(read_compact(response))
+    code, message = response.number(">h"), response.take(response.compact_length())
     if code and message:
         raise BenchmarkError(f"the reassignment was refused: {str(message, 'utf-8')}")
     check(code)
@@ -44,20 +28,22 @@ def check_result(response: Reader) -> None:
 
 def reassign(topic: Topic, assignment: Assignment) -> None:
     """Starts the moves of all partitions with one request."""
-    partitions = b"".join(struct.pack(">i", partition) + compact(len(it)) + struct.pack(f">{len(it)}i", *it) + NO_TAGS
-                          for partition, it in enumerate(assignment))
+    partitions = b"".join(
+        struct.pack(">i", partition) + compact_length(len(it)) + struct.pack(f">{len(it)}i", *it) + NO_TAGS
+        for partition, it in enumerate(assignment)
+    )
     with topic.cluster.connect() as connection:
         connection.write_frame(
             struct.pack(">hhi", ALTER_PARTITION_REASSIGNMENTS, 0, 0) + string("bench") + NO_TAGS,
-            struct.pack(">i", TIMEOUT * 1000) + compact(1) + compact(len(topic.name)) + topic.name.encode(),
-            compact(len(assignment)) + partitions + NO_TAGS + NO_TAGS,
+            struct.pack(">i", TIMEOUT * 1000) + compact_length(1) + compact_string(topic.name),
+            compact_length(len(assignment)) + partitions + NO_TAGS + NO_TAGS,
         )
         response = connection.read_frame()
         response.take(9)  # The header and the throttle time.
         check_result(response)
-        read_compact(response)
-        response.take(read_compact(response))  # The topic.
-        for _ in range(read_compact(response)):
+        response.compact_length()
+        response.take(response.compact_length())  # The topic.
+        for _ in range(response.compact_length()):
             response.take(4)
             check_result(response)
             response.take(len(NO_TAGS))
@@ -77,15 +63,22 @@ def await_assignment(topic: Topic, assignment: Assignment) -> float:
             time.sleep(0.1)
 
 
-def throttle(topic: Topic, rate: int | None) -> None:
-    """Limits the bytes per second that each broker sends and receives for moves, or removes that limit."""
+def alter_configs(cluster: Cluster, resources: Mapping[tuple[str, str], Settings], operation: str = "SET") -> None:
+    """Changes the configs of each resource, which is a type such as TOPIC and a name."""
     api: Any = admin  # The package does not export these classes to type checkers.
-    operation = api.AlterConfigOpType.SET if rate else api.AlterConfigOpType.DELETE
-    client = admin.AdminClient({"bootstrap.servers": topic.cluster.brokers[0].address, "log_level": 0})
-    changes = [("TOPIC", topic.name, "replicas", "*")]
-    changes += [("BROKER", str(broker.node_id), "rate", str(rate)) for broker in topic.cluster.brokers]
-    for kind, name, key, value in changes:
-        entries = [api.ConfigEntry(f"{side}.replication.throttled.{key}", value, incremental_operation=operation)
-                   for side in SIDES]
+    client = admin.AdminClient({"bootstrap.servers": cluster.brokers[0].address, "log_level": 0})
+    for (kind, name), configs in resources.items():
+        entries = [api.ConfigEntry(key, value, incremental_operation=api.AlterConfigOpType[operation])
+                   for key, value in as_text(configs).items()]
         resource = api.ConfigResource(kind, name, incremental_configs=entries)
         client.incremental_alter_configs([resource])[resource].result(TIMEOUT)
+
+
+def throttle(topic: Topic, rate: int | None) -> None:
+    """Limits the bytes per second that each broker sends and receives for moves, or removes that limit."""
+    def both_sides(key: str, value: object) -> Settings:
+        return {f"{side}.replication.throttled.{key}": value for side in SIDES}
+
+    resources = {("TOPIC", topic.name): both_sides("replicas", "*")}
+    resources |= {("BROKER", str(broker.node_id)): both_sides("rate", rate) for broker in topic.cluster.brokers}
+    alter_configs(topic.cluster, resources, "SET" if rate else "DELETE")

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import os
 import re
+import resource
 import shutil
 import sys
 import tempfile
@@ -19,7 +20,7 @@ from harness.kafka import BROKER_JVM
 
 from . import BenchmarkError, disk
 from .protocol import MIB, TIMEOUT, Connection, RetriableError, retry
-from .report import SINK
+from .report import DISK, KAFKA, SINK
 
 #: The log line of a follower that starts a snapshot transfer, in current and in early versions.
 SNAPSHOT_STARTED = re.compile(r"(?:is copying a snapshot of|copies) .* from broker \d+, up to entry")
@@ -163,3 +164,42 @@ class Cluster:
             else:
                 return synced
         raise BenchmarkError(f"{self.system.name} is still writing {TIMEOUT} s after the last acknowledgement")
+
+
+@contextlib.contextmanager
+def running(system: System, parent: Path, size: int = 1) -> Iterator[Cluster]:
+    """Starts a cluster for the block, and prints the ends of its logs if the block fails."""
+    with contextlib.closing(Cluster(system, parent, size)) as cluster:
+        try:
+            cluster.start()
+            yield cluster
+        except Exception:
+            print(*(broker.log_tail() for broker in cluster.brokers), sep="\n", file=sys.stderr)
+            raise
+
+
+def raise_open_file_limit() -> None:
+    """The brokers inherit the limit. Kafka keeps files open for every partition."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+
+
+def named_systems(builds: Sequence[tuple[str, str]], configs: Sequence[tuple[str, str]] = (),
+                  kafka: Path | None = None, writeback_bytes: int = 0) -> list[System]:
+    """Validates the NAME=EXECUTABLE and NAME=KEY=VALUE pairs of a command line. Kafka is the last system."""
+    def settings(name: str) -> tuple[str, ...]:
+        return tuple(setting for system, setting in configs if system == name)
+
+    systems = [System(name, "tidelog", Path(path).absolute(), settings(name)) for name, path in builds]
+    if kafka:
+        systems.append(System(KAFKA, "kafka", kafka, settings(KAFKA), writeback_bytes))
+    names = [it.name for it in systems]
+    if len({*names, DISK, SINK}) < len(names) + 2:
+        raise BenchmarkError(f"the names {names} must differ from each other, and from {DISK!r} and {SINK!r}")
+    if missing := [it.path for it in systems if not it.path.exists()]:
+        raise BenchmarkError(f"{missing[0]} does not exist")
+    if unknown := set(dict(configs)) - set(names):
+        raise BenchmarkError(f"unknown system {unknown.pop()!r}; choose from {', '.join(names)}")
+    if invalid := [setting for _, setting in configs if "=" not in setting]:
+        raise BenchmarkError(f"the setting {invalid[0]!r} has no value; write --config NAME=KEY=VALUE")
+    return systems

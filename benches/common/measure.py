@@ -114,6 +114,11 @@ def produce(topic: Topic, load: Load, size: float) -> Figures:
     return figures
 
 
+def older_offsets(topic: Topic) -> range:
+    """tidelog would serve the newest records from its own memory, even after a restart."""
+    return range(topic.records // len(topic.partitions) * 4 // 5)
+
+
 def cold_read(topic: Topic, partitions: Sequence[int], ranges: list[range]) -> Figures:
     """Reads ranges of 1 KiB records, each from all these partitions at once."""
     cluster = topic.cluster

@@ -27,6 +27,7 @@ BATCH_HEADER_BYTES = 61
 IOV_MAX = 1024
 #: The id of a producer without idempotence.
 NO_PRODUCER_ID = -1
+NO_TAGS = b"\0"
 T = TypeVar("T")
 #: The brokers of each partition, with the preferred leader first.
 Assignment = Sequence[Sequence[int]]
@@ -60,12 +61,21 @@ def array(items: list[bytes]) -> bytes:
     return struct.pack(">i", len(items)) + b"".join(items)
 
 
+def unsigned_varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + unsigned_varint(number >> 7)
+
+
 def varint(number: int) -> bytes:
-    rest, encoded = number << 1 ^ number >> 63, bytearray()
-    while rest > 127:
-        encoded.append(rest & 127 | 128)
-        rest >>= 7
-    return bytes([*encoded, rest])
+    return unsigned_varint(number << 1 ^ number >> 63)
+
+
+def compact_length(length: int) -> bytes:
+    """Encodes the length of a string or an array in a flexible version."""
+    return unsigned_varint(length + 1)
+
+
+def compact_string(text: str) -> bytes:
+    return compact_length(len(text.encode())) + text.encode()
 
 
 class Batch:
@@ -138,6 +148,14 @@ class Reader:
 
     def string(self) -> str:
         return str(self.take(self.number(">h")), "utf-8")
+
+    def compact_length(self) -> int:
+        """Reads the length of a string or an array in a flexible version, which is -1 for null."""
+        number = shift = 0
+        while (byte := self.number(">B")) > 127:
+            number |= (byte & 127) << shift
+            shift += 7
+        return (number | byte << shift) - 1
 
     def topic(self) -> str:
         """Reads the start of an array with one topic."""

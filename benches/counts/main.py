@@ -13,7 +13,7 @@ from harness.report import print_table
 from benches.common import BenchmarkError, measure
 from benches.common.arguments import pair, within
 from benches.common.client import Producer, Topic
-from benches.common.cluster import Cluster, System
+from benches.common.cluster import Cluster, System, named_systems
 from benches.common.protocol import KIB, Batch
 from benches.common.usage import produce_requests
 
@@ -119,25 +119,9 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     return parser.parse_args()
 
 
-def all_systems(options: argparse.Namespace) -> list[System]:
-    def settings(name: str) -> tuple[str, ...]:
-        return tuple(setting for system, setting in options.config if system == name)
-
-    names = [name for name, _ in options.builds]
-    if len(set(names)) < len(names):
-        raise BenchmarkError(f"the names {names} must differ from each other")
-    if unknown := set(dict(options.config)) - set(names):
-        raise BenchmarkError(f"unknown build {unknown.pop()!r}; choose from {', '.join(names)}")
-    if invalid := [setting for _, setting in options.config if "=" not in setting]:
-        raise BenchmarkError(f"the setting {invalid[0]!r} has no value; write --config NAME=KEY=VALUE")
-    if missing := [path for _, path in options.builds if not Path(path).exists()]:
-        raise BenchmarkError(f"{missing[0]} does not exist")
-    return [System(name, "tidelog", Path(path).absolute(), settings(name)) for name, path in options.builds]
-
-
 def main(parser: argparse.ArgumentParser) -> int:
     options = parse_arguments(parser)
-    systems = all_systems(options)
+    systems = named_systems(options.builds, options.config)
     if set(options.only) != {"device"} and not (shutil.which("valgrind") and shutil.which("vgdb")):
         raise BenchmarkError("valgrind or its vgdb is not on the PATH; install valgrind, or pass --only device")
     per_request: dict[str, dict[str, float]] = {it.name: {} for it in systems}

@@ -2,26 +2,22 @@
 
 import argparse
 import contextlib
-import json
-import os
-import platform
-import resource
 import subprocess
+import sys
 import tempfile
-import time
 from pathlib import Path
 
 import harness
 
-from benches.common import BenchmarkError, Figures
+from benches.common import BenchmarkError
 from benches.common.arguments import pair, within
 from benches.common.client import delete_topics
-from benches.common.cluster import NULL_SINK, Cluster, System
-from benches.common.report import SINK, Results, number
+from benches.common.cluster import NULL_SINK, Cluster, System, named_systems, raise_open_file_limit
+from benches.common.report import KAFKA, SINK, Recorder
 
 from .java_clients import JavaClients
 from .sections import GROUPS, Section, settle_jit, warm_up
-from .tables import KAFKA, tables
+from .tables import tables
 
 SECTIONS = [name for group in GROUPS.values() for name in group]
 #: The names of the systems that each selected section measures.
@@ -59,19 +55,11 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
 
 
 def all_systems(options: argparse.Namespace) -> list[System]:
-    def settings(name: str) -> tuple[str, ...]:
-        return tuple(setting for system, setting in options.config if system == name)
-
-    if invalid := [setting for _, setting in options.config if "=" not in setting]:
-        raise BenchmarkError(f"the setting {invalid[0]!r} has no value; write --config NAME=KEY=VALUE")
-    systems = [System(name, "tidelog", Path(path).absolute(), settings(name)) for name, path in options.builds]
-    if len({KAFKA, SINK, *(it.name for it in systems)}) != len(systems) + 2:
-        raise BenchmarkError(f"the names of the builds must differ from each other, and from {KAFKA!r} and {SINK!r}")
-    if options.kafka:
-        systems.append(System(KAFKA, "kafka", options.kafka, settings(KAFKA)))
-    if missing := [it for it in [*(system.path for system in systems), options.java] if it and not it.exists()]:
-        raise BenchmarkError(f"{missing[0]} does not exist")
-    return [*systems, NULL_SINK]
+    if KAFKA in dict(options.builds):
+        raise BenchmarkError(f"a build cannot have the name {KAFKA!r}")
+    if options.java and not options.java.exists():
+        raise BenchmarkError(f"{options.java} does not exist")
+    return [*named_systems(options.builds, options.config, options.kafka), NULL_SINK]
 
 
 def make_plan(options: argparse.Namespace, names: list[str]) -> Plan:
@@ -79,8 +67,6 @@ def make_plan(options: argparse.Namespace, names: list[str]) -> Plan:
     only = {section: chosen.split(",") for section, chosen in options.only}
     if unknown := {*selected, *only} - set(SECTIONS):
         raise BenchmarkError(f"unknown section {unknown.pop()!r}; choose from {', '.join(SECTIONS)}")
-    if unknown := set(dict(options.config)) - set(names):
-        raise BenchmarkError(f"unknown system {unknown.pop()!r}; choose from {', '.join(names)}")
     plan = {}
     for section in selected:
         available = [it for it in names if it != SINK or section == "one"]
@@ -92,29 +78,14 @@ def make_plan(options: argparse.Namespace, names: list[str]) -> Plan:
     return plan
 
 
-class Run:
+class Run(Recorder):
     def __init__(self, options: argparse.Namespace, systems: list[System], plan: Plan, directory: Path) -> None:
+        super().__init__([it.name for it in systems], options.json, sys.stdout)
         self.options = options
         self.systems = systems
         self.plan = plan
         self.directory = directory
         self.java = JavaClients(options.java or options.kafka or harness.jars("tools.xml"), directory)
-        self.results: Results = {
-            "machine": f"{os.cpu_count()} cores, Linux {platform.release()}",
-            "systems": [it.name for it in systems],
-            "samples": [],
-            "failures": [],
-        }
-        self.started = time.monotonic()
-
-    def report(self, progress: str) -> None:
-        print(f"{time.monotonic() - self.started:4.0f} s  {progress}", flush=True)
-        if self.options.json:
-            self.options.json.write_text(json.dumps(self.results, indent=1) + "\n")
-
-    def record(self, section: str, case: str, system: str, figures: Figures) -> None:
-        self.results["samples"].append({"section": section, "case": case, "system": system, "figures": figures})
-        self.report(f"{section}: {case}: {system}: " + " ".join(f"{key}={number(it)}" for key, it in figures.items()))
 
     def start(self, clusters: list[Cluster]) -> None:
         topics = []
@@ -144,18 +115,14 @@ class Run:
                     section = Section(name, self.options, self.java, running, clusters, self.results, self.record)
                     GROUPS[brokers][name](section)
             except (AssertionError, BenchmarkError, OSError, subprocess.TimeoutExpired) as error:
-                self.results["failures"].append(f"{step} failed: {error}")
-                logs = [f"Log of {it.system.name}:\n{it.log()[-1500:]}" for it in running]
-                self.report("\n".join([self.results["failures"][-1], *logs]))
+                self.fail(f"{step} failed: {error}", {it.system.name: it.log() for it in running})
 
 
 def main(parser: argparse.ArgumentParser) -> int:
     options = parse_arguments(parser)
     systems = all_systems(options)
     plan = make_plan(options, [it.name for it in systems])
-    # The brokers inherit the limit.
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    raise_open_file_limit()
     with tempfile.TemporaryDirectory(prefix="tidelog-defaults-", dir=options.dir) as directory:
         run = Run(options, systems, plan, Path(directory).absolute())
         for brokers in GROUPS:

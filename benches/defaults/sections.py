@@ -10,13 +10,12 @@ from benches.common import Figures, measure
 from benches.common.client import Topic, delete_topics
 from benches.common.cluster import Cluster
 from benches.common.measure import Load
-from benches.common.report import Results, number, select
+from benches.common.report import KAFKA, Results, number, select
 from benches.common.usage import wait_until_idle
 
 from .connections import single_records
 from .follow import FOLLOWED_PARTITIONS, follow_topic
 from .java_clients import JavaClients
-from .tables import KAFKA
 
 #: The partitions of every load that does not vary them.
 PARTITIONS = 6
@@ -121,9 +120,7 @@ def replay(section: Section) -> None:
         for partition in REPLAYED_PARTITIONS:
             for cluster in section.turns():
                 topic = by_cluster[cluster]
-                # tidelog would serve the newest records from its own memory.
-                offsets = range(topic.records // PARTITIONS * 4 // 5)
-                figures = measure.cold_read(topic, [partition], [offsets])
+                figures = measure.cold_read(topic, [partition], [measure.older_offsets(topic)])
                 section.record(section.name, str(load), cluster.system.name, figures)
     delete_topics([topic for topics in rounds for topic in topics])
 

@@ -2,9 +2,8 @@
 
 import itertools
 
-from benches.common.report import SINK, Results, cell, markdown, ratio, select
+from benches.common.report import KAFKA, SINK, Results, cell, markdown, ratio, select
 
-KAFKA = "Kafka"
 TITLES = {"one": "One broker", "connections": "Single records", "replay": "Replay", "three": "Three brokers",
           "follow": "Mostly idle partitions", "latency": "From producer to consumer"}
 METRICS = {

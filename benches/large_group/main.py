@@ -2,9 +2,7 @@
 
 import argparse
 import asyncio
-import contextlib
 import multiprocessing
-import resource
 import statistics
 import struct
 import sys
@@ -18,8 +16,9 @@ from harness.report import positive, print_table
 
 from benches.common import BenchmarkError
 from benches.common.client import Topic
-from benches.common.cluster import Cluster, System
+from benches.common.cluster import Cluster, System, named_systems, raise_open_file_limit, running
 from benches.common.protocol import TIMEOUT, Connection, check, retry, string
+from benches.common.report import KAFKA
 
 from .members import Group
 
@@ -66,20 +65,15 @@ def form_group(cluster: Cluster, topic: Topic, other: Topic, members: int) -> di
 
 
 def measure(system: System, directory: Path, options: argparse.Namespace) -> Iterator[dict[str, float]]:
-    with contextlib.closing(Cluster(system, directory, 1)) as cluster:
-        try:
-            cluster.start()
-            other = Topic(cluster, 1)
-            topic = Topic(cluster, options.partitions)
-            retry(lambda: find_coordinator(cluster))
-            cluster.finish_writes()
-            # The first group is a warm-up.
-            retry(lambda: form_group(cluster, topic, other, options.members))
-            for _ in range(options.rounds):
-                yield form_group(cluster, topic, other, options.members)
-        except Exception:
-            print(cluster.brokers[0].log_tail(), file=sys.stderr)
-            raise
+    with running(system, directory) as cluster:
+        other = Topic(cluster, 1)
+        topic = Topic(cluster, options.partitions)
+        retry(lambda: find_coordinator(cluster))
+        cluster.finish_writes()
+        # The first group is a warm-up.
+        retry(lambda: form_group(cluster, topic, other, options.members))
+        for _ in range(options.rounds):
+            yield form_group(cluster, topic, other, options.members)
 
 
 def main(parser: argparse.ArgumentParser) -> int:
@@ -91,12 +85,10 @@ def main(parser: argparse.ArgumentParser) -> int:
     add("--partitions", type=positive(int), default=10_000, help="give their topic this many partitions")
     add("--rounds", type=positive(int), default=3, help="form this many groups, one after the other")
     options = parser.parse_args()
-    # The brokers inherit the limit. Kafka keeps files open for every partition.
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    systems = [System("tidelog", "tidelog", options.tidelog.absolute())]
+    raise_open_file_limit()
     # Kafka maps the indexes of every partition into memory.
-    systems += [System("Kafka", "kafka", options.kafka, ("log.index.size.max.bytes=65536",))] if options.kafka else []
+    configs = [(KAFKA, "log.index.size.max.bytes=65536")] if options.kafka else []
+    systems = named_systems([("tidelog", options.tidelog)], configs, options.kafka)
     columns: dict[str, dict[str, float]] = {system.name: {} for system in systems}
     with tempfile.TemporaryDirectory(prefix="tidelog-large-group-", dir=options.dir) as directory:
         for system in systems:
@@ -108,5 +100,5 @@ def main(parser: argparse.ArgumentParser) -> int:
             for row in rounds[0]:
                 values = [figures[row] for figures in rounds]
                 columns[system.name][row] = max(values) if row == WAIT else statistics.median(values)
-    print_table("Measurement", columns, ("tidelog", "Kafka") if options.kafka else None)
+    print_table("Measurement", columns, ("tidelog", KAFKA) if options.kafka else None)
     return 0 if all(columns.values()) else 1

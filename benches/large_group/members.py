@@ -6,28 +6,11 @@ import time
 import uuid
 
 from benches.common import BenchmarkError
-from benches.common.protocol import Reader, check, string
+from benches.common.protocol import NO_TAGS, Reader, check, compact_length, compact_string, string
 
 CONSUMER_GROUP_HEARTBEAT = 68
 REBALANCE_TIMEOUT_MS = 300_000
-NULL = NO_TAGS = b"\0"
-
-
-def unsigned(number: int) -> bytes:
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + unsigned(number >> 7)
-
-
-def compact(text: str) -> bytes:
-    return unsigned(len(text) + 1) + text.encode()
-
-
-def read_length(reader: Reader) -> int:
-    """Reads the length of a compact string or array, which is -1 for null."""
-    value = shift = 0
-    while (byte := reader.number(">B")) > 127:
-        value |= (byte & 127) << shift
-        shift += 7
-    return (value | byte << shift) - 1
+NULL = compact_length(-1)
 
 
 class Group:
@@ -85,13 +68,14 @@ class Member:
     def request(self) -> bytes:
         joins = self.epoch == 0
         header = struct.pack(">hhi", CONSUMER_GROUP_HEARTBEAT, 1, 0) + string("bench") + NO_TAGS
-        identity = compact(self.group.name) + compact(self.id) + struct.pack(">i", self.epoch) + NULL + NULL
+        names = compact_string(self.group.name) + compact_string(self.id)
+        identity = names + struct.pack(">i", self.epoch) + NULL + NULL
         timeout = struct.pack(">i", REBALANCE_TIMEOUT_MS if joins else -1)
-        topics = unsigned(2) + compact(self.group.topic) if joins else NULL
-        owned = NULL if self.has_confirmed else unsigned(1)
+        topics = compact_length(1) + compact_string(self.group.topic) if joins else NULL
+        owned = NULL if self.has_confirmed else compact_length(0)
         if self.owned and not self.has_confirmed:
-            indexes = unsigned(len(self.owned) + 1) + struct.pack(f">{len(self.owned)}i", *self.owned)
-            owned = unsigned(2) + self.topic_id + indexes + NO_TAGS
+            indexes = compact_length(len(self.owned)) + struct.pack(f">{len(self.owned)}i", *self.owned)
+            owned = compact_length(1) + self.topic_id + indexes + NO_TAGS
         body = header + identity + timeout + topics + NULL + NULL + owned + NO_TAGS
         return struct.pack(">i", len(body)) + body
 
@@ -99,14 +83,14 @@ class Member:
         """Returns the seconds until the next heartbeat."""
         check(response.number(">9xh"))
         for _ in "error message", "member id":
-            response.take(read_length(response))
+            response.take(response.compact_length())
         self.epoch, interval_ms, has_assignment = response.fields(">iib")
         assigned = self.owned
         if has_assignment > 0:
             assigned = set()
-            if read_length(response):
+            if response.compact_length():
                 self.topic_id = bytes(response.take(16))
-                assigned = set(response.fields(f">{read_length(response)}i"))
+                assigned = set(response.fields(f">{response.compact_length()}i"))
         self.has_confirmed = assigned == self.owned
         for partition in self.owned - assigned:
             del self.group.owners[partition]

@@ -9,27 +9,25 @@ from pathlib import Path
 
 from harness import Broker, Cluster, Kafka, jars, java, run
 from harness.kafka import BROKER_JVM
+from harness.report import positive
+
+from benches.common.report import spread
 
 CLIENT = Path(__file__).with_name("Members.java")
 CLIENT_JVM = ("-Xms1G", "-Xmx1G", "-XX:+UseParallelGC")
 CLIENT_TIMEOUT = 3600
 
 
-def positive(text: str) -> int:
-    if (number := int(text)) < 1:
-        raise argparse.ArgumentTypeError("must be at least 1")
-    return number
-
-
 def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
-    parser.add_argument("binary", type=Path, help="benchmark this tidelog executable")
-    parser.add_argument("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from the jars in DIR")
-    parser.add_argument("--brokers", type=positive, nargs="+", default=[1, 3], help="measure clusters of these sizes")
-    parser.add_argument("--members", type=positive, default=100, help="run this many share consumers")
-    parser.add_argument("--records", type=positive, default=300_000, help="write this many records in a round")
-    parser.add_argument("--bytes", type=positive, default=100, help="send values of this size")
-    parser.add_argument("--rounds", type=positive, default=3, help="measure this many rounds after the warm-up")
-    parser.add_argument("--dir", type=Path, help="create the data directories here, on the disk to measure")
+    add = parser.add_argument
+    add("binary", type=Path, help="benchmark this tidelog executable")
+    add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from the jars in DIR")
+    add("--brokers", type=positive(int), nargs="+", default=[1, 3], help="measure clusters of these sizes")
+    add("--members", type=positive(int), default=100, help="run this many share consumers")
+    add("--records", type=positive(int), default=300_000, help="write this many records in a round")
+    add("--bytes", type=positive(int), default=100, help="send values of this size")
+    add("--rounds", type=positive(int), default=3, help="measure this many rounds after the warm-up")
+    add("--dir", type=Path, help="create the data directories here, on the disk to measure")
     return parser.parse_args()
 
 
@@ -44,10 +42,6 @@ def measure(arguments: argparse.Namespace, size: int, broker: Callable[[Path], B
         output = run(*command, timeout=CLIENT_TIMEOUT)
         cluster.assert_healthy()
     return [float(rate) for rate in re.findall(r"^rate (\S+)", output, re.MULTILINE)[1:]]
-
-
-def spread(rates: list[float]) -> str:
-    return f"{statistics.median(rates):,.0f} ({min(rates):,.0f}-{max(rates):,.0f})"
 
 
 def compare(arguments: argparse.Namespace, size: int) -> str:
@@ -67,7 +61,7 @@ def compare(arguments: argparse.Namespace, size: int) -> str:
 
 def main(parser: argparse.ArgumentParser) -> int:
     arguments = parse_arguments(parser)
-    print(f"Acknowledged records per second with {arguments.members} members, median (min-max)")
+    print(f"Acknowledged records per second with {arguments.members} members, median (range)")
     print(f"{'brokers':<8}{'tidelog':>34}{'Kafka':>34}{'ratio':>8}", flush=True)
     for size in arguments.brokers:
         print(compare(arguments, size), flush=True)

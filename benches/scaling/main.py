@@ -1,7 +1,6 @@
 """Measures moves and a drain, in tidelog and in Apache Kafka. benches/README.md gives the method."""
 
 import argparse
-import contextlib
 import statistics
 import sys
 import tempfile
@@ -14,8 +13,9 @@ from harness.report import positive, print_table
 
 from benches.common import BenchmarkError, disk
 from benches.common.admin import await_assignment, reassign, throttle
+from benches.common.arguments import pair
 from benches.common.client import Producer, Topic
-from benches.common.cluster import Cluster, System
+from benches.common.cluster import Cluster, System, named_systems, running
 from benches.common.protocol import KIB, MIB, Assignment, Batch
 
 from .latency import SteadyProducer
@@ -121,19 +121,13 @@ SECTIONS = {"moves": moves, "drain": drain}
 
 
 def measure(system: System, directory: Path, options: argparse.Namespace) -> Figures:
-    with contextlib.closing(Cluster(system, directory, BROKERS)) as cluster:
-        try:
-            cluster.start()
-            for name in [options.only] if options.only else SECTIONS:
-                yield from SECTIONS[name](cluster, options)
-        except Exception:
-            print(*(broker.log_tail() for broker in cluster.brokers), sep="\n", file=sys.stderr)
-            raise
+    with running(system, directory, BROKERS) as cluster:
+        for name in [options.only] if options.only else SECTIONS:
+            yield from SECTIONS[name](cluster, options)
 
 
-def build(text: str) -> System:
-    name, path = text.split("=", 1) if "=" in text and not Path(text).exists() else ("tidelog", text)
-    return System(name, "tidelog", Path(path).absolute())
+def build(text: str) -> tuple[str, str]:
+    return pair(text) if "=" in text and not Path(text).exists() else ("tidelog", text)
 
 
 def main(parser: argparse.ArgumentParser) -> int:
@@ -150,13 +144,8 @@ def main(parser: argparse.ArgumentParser) -> int:
     add("--partitions", type=positive(int), default=1000, help="drain this many partitions")
     add("--partition-kib", type=positive(int), default=96, help="write this much to each of them first")
     options = parser.parse_args()
-    systems = list(options.builds)
-    systems += [System("Kafka", "kafka", options.kafka, writeback_bytes=WRITEBACK_BYTES)] if options.kafka else []
-    if missing := [it.path for it in systems if not it.path.exists()]:
-        parser.error(f"{missing[0]} does not exist")
+    systems = named_systems(options.builds, kafka=options.kafka, writeback_bytes=WRITEBACK_BYTES)
     names = [it.name for it in systems]
-    if len(set(names)) < len(names):
-        parser.error(f"the names {names} must differ from each other; write NAME=EXECUTABLE")
     columns: dict[str, dict[str, list[float]]] = {name: {} for name in names}
     started, status = time.monotonic(), 0
     with tempfile.TemporaryDirectory(prefix="tidelog-scaling-", dir=options.dir) as directory:

@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import (
@@ -21,8 +21,10 @@ from confluent_kafka import (
     TopicPartition,
 )
 from harness import TIMEOUT, run
+from harness.report import positive
 
 from benches.common import Figures
+from benches.common.report import markdown, spread
 
 from .brokers import PREFIX, USER, Broker, Launcher
 
@@ -112,17 +114,13 @@ def throughput(brokers: list[Broker], options: argparse.Namespace) -> None:
         first = number % len(brokers)
         for broker in brokers[first:] + brokers[:first]:
             rounds[broker.name].append(throughput_round(broker, options))
-
-    def summary(values: list[float], digits: int) -> str:
-        return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f} to {max(values):.{digits}f})"
-
     pairs = [it for it in (("plaintext", "before"), ("secure", "plaintext"), ("secure", "kafka")) if it[1] in rounds]
-    print_header("Median (range)", *rounds, *(" / ".join(pair) for pair in pairs))
+    rows = []
     for figure in rounds["secure"][0]:
         values = {name: [it[figure] for it in results] for name, results in rounds.items()}
         ratios = [[x / y if y else float("nan") for x, y in zip(values[a], values[b])] for a, b in pairs]
-        cells = [summary(it, 0 if "MB/s" in figure else 2) for it in values.values()]
-        print_row(figure, *cells, *(summary(it, 2) for it in ratios))
+        rows.append([figure, *map(spread, [*values.values(), *ratios])])
+    print(f"\n{markdown(['Median (range)', *rounds, *map(' / '.join, pairs)], rows)}", flush=True)
 
 
 def latencies(producer: Producer, topic: str, start: float, seconds: float) -> list[float]:
@@ -142,7 +140,7 @@ def latencies(producer: Producer, topic: str, start: float, seconds: float) -> l
     return results
 
 
-def logins(broker: Broker, generator: str, options: argparse.Namespace) -> None:
+def logins(broker: Broker, generator: str, options: argparse.Namespace) -> Iterator[list[str]]:
     samples: dict[str, list[float]] = {"none": [], "SASL_SSL": [], "SASL_PLAINTEXT": []}
     rejected = collections.Counter[str]()
     with ThreadPoolExecutor(CLIENTS) as threads, broker.topic(PARTITIONS) as topic:
@@ -159,38 +157,23 @@ def logins(broker: Broker, generator: str, options: argparse.Namespace) -> None:
             samples[listener] += [sample for client in clients for sample in client.result()]
     p99 = {listener: statistics.quantiles(it, n=100)[98] for listener, it in samples.items()}
     for listener, values in samples.items():
-        print_row(broker.name, listener, f"{rejected[listener] / options.rounds / options.seconds:.0f}",
-                  *(f"{it:.2f}" for it in (statistics.median(values), p99[listener], p99[listener] / p99["none"])))
-
-
-def print_row(*cells: str) -> None:
-    print(f"| {' | '.join(cells)} |", flush=True)
-
-
-def print_header(*cells: str) -> None:
-    print()
-    print_row(*cells)
-    print("|---" * len(cells) + "|")
-
-
-def positive(text: str) -> int:
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError("must be at least 1")
-    return int(text)
+        yield [broker.name, listener, f"{rejected[listener] / options.rounds / options.seconds:.0f}",
+               *(f"{it:.2f}" for it in (statistics.median(values), p99[listener], p99[listener] / p99["none"]))]
 
 
 def main(parser: argparse.ArgumentParser) -> int:
-    parser.add_argument("tidelog", help="the executable to measure")
-    parser.add_argument("--before", help="also measure this older executable in plaintext")
-    parser.add_argument("--kafka", metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
-    parser.add_argument("--only", choices=["throughput", "logins"], help="run one part")
-    parser.add_argument("--dir", help="keep the brokers' data under this directory during the run")
-    parser.add_argument("--rounds", type=positive, default=3, help="repeat each measurement this often")
-    parser.add_argument("--seconds", type=positive, default=3, help="produce for this long in each measurement")
-    parser.add_argument("--mb", type=positive, default=500, help="produce at most this much in each measurement")
-    parser.add_argument("--record-bytes", type=positive, default=16384, help="use values of this size for throughput")
-    parser.add_argument("--acls", type=positive, default=10_000, help="create this many ACLs")
-    parser.add_argument("--login-rate", type=positive, default=1000, help="start this many failed logins a second")
+    add = parser.add_argument
+    add("tidelog", help="the executable to measure")
+    add("--before", help="also measure this older executable in plaintext")
+    add("--kafka", metavar="DIR", help="also measure Apache Kafka, from the jars in this directory")
+    add("--only", choices=["throughput", "logins"], help="run one part")
+    add("--dir", help="keep the brokers' data under this directory during the run")
+    add("--rounds", type=positive(int), default=3, help="repeat each measurement this often")
+    add("--seconds", type=positive(int), default=3, help="produce for this long in each measurement")
+    add("--mb", type=positive(int), default=500, help="produce at most this much in each measurement")
+    add("--record-bytes", type=positive(int), default=16384, help="use values of this size for throughput")
+    add("--acls", type=positive(int), default=10_000, help="create this many ACLs")
+    add("--login-rate", type=positive(int), default=1000, help="start this many failed logins a second")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=options.dir) as directory, contextlib.ExitStack() as stack:
         run(options.tidelog, "cert", "--dir", directory, "broker")
@@ -204,7 +187,7 @@ def main(parser: argparse.ArgumentParser) -> int:
             programs = {"before": options.before, "plaintext": options.tidelog}
             throughput([launcher.plaintext(name, it) for name, it in programs.items() if it] + secure, options)
         if options.only != "throughput":
-            print_header("Broker", "Failed logins", "Rejected per second", "Median, ms", "p99, ms", "p99 / none")
-            for broker in secure:
-                logins(broker, generator, options)
+            header = ["Broker", "Failed logins", "Rejected per second", "Median, ms", "p99, ms", "p99 / none"]
+            rows = [row for broker in secure for row in logins(broker, generator, options)]
+            print(f"\n{markdown(header, rows)}")
     return 0

@@ -3,18 +3,14 @@
 import argparse
 import contextlib
 import functools
-import json
-import os
-import platform
 import sys
 import tempfile
-import time
 from pathlib import Path
 
-from benches.common import BenchmarkError, Figures, disk
+from benches.common import BenchmarkError, disk
 from benches.common.arguments import pair, within
-from benches.common.cluster import System
-from benches.common.report import DISK, SINK, Results, number
+from benches.common.cluster import System, named_systems
+from benches.common.report import KAFKA, Recorder, Results
 
 from .report import tables
 from .sections import SECTIONS, Section
@@ -54,21 +50,12 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
 
 def plan(options: argparse.Namespace) -> dict[str, list[System]]:
     """Validates the options, and returns the systems of each selected section."""
-    def settings(name: str) -> tuple[str, ...]:
-        return tuple(setting for system, setting in options.config if system == name)
-
-    systems = [System(name, "tidelog", Path(path).absolute(), settings(name)) for name, path in options.builds]
-    if options.kafka:
-        systems.append(System("Kafka", "kafka", options.kafka, settings("Kafka"), options.writeback_mib << 20))
+    systems = named_systems(options.builds, options.config, options.kafka, options.writeback_mib << 20)
     names, sections = [it.name for it in systems], options.sections.split(",")
     only = {"scale": names[:1]} | {section: chosen.split(",") for section, chosen in options.only}
-    if missing := [it.path for it in systems if not it.path.exists()]:
-        raise BenchmarkError(f"{missing[0]} does not exist")
-    if len({*names, DISK, SINK}) != len(names) + 2:
-        raise BenchmarkError(f"the names {names} must differ from each other, and from {DISK!r} and {SINK!r}")
     if unknown := {*sections, *only} - SECTIONS.keys():
         raise BenchmarkError(f"unknown section {unknown.pop()!r}; choose from {', '.join(SECTIONS)}")
-    if unknown := set(dict(options.config)).union(*only.values()) - set(names):
+    if unknown := set().union(*only.values()) - set(names):
         raise BenchmarkError(f"unknown system {unknown.pop()!r}; choose from {', '.join(names)}")
     if options.consumer and options.brokers > 1:
         raise BenchmarkError("--consumer needs --brokers 1")
@@ -76,33 +63,18 @@ def plan(options: argparse.Namespace) -> dict[str, list[System]]:
 
 
 def run(options: argparse.Namespace, sections: dict[str, list[System]], directory: Path) -> Results:
-    results: Results = {
-        "machine": f"{os.cpu_count()} cores, Linux {platform.release()}, {'a' if options.loop else 'no'} loop device",
-        "systems": [name for name, _ in options.builds] + ["Kafka"] * bool(options.kafka),
-        "samples": [],
-        "failures": [],
-    }
-    started = time.monotonic()
-
-    def save(progress: str) -> None:
-        print(f"{time.monotonic() - started:4.0f} s  {progress}", file=sys.stderr)
-        if options.json:
-            options.json.write_text(json.dumps(results, indent=1) + "\n")
-
-    def record(section: str, case: str, system: str, figures: Figures) -> None:
-        results["samples"].append({"section": section, "case": case, "system": system, "figures": figures})
-        save(f"{section}: {case}: {system}: " + " ".join(f"{key}={number(it)}" for key, it in figures.items()))
-
+    names = [name for name, _ in options.builds] + [KAFKA] * bool(options.kafka)
+    recorder = Recorder(names, options.json, sys.stderr)
+    recorder.results["machine"] += f", {'a' if options.loop else 'no'} loop device"
     for name, systems in sections.items():
         with contextlib.ExitStack() as stack:
-            section = Section(options, systems, directory, stack, functools.partial(record, name))
+            section = Section(options, systems, directory, stack, functools.partial(recorder.record, name))
             try:
                 SECTIONS[name](section)
             except (AssertionError, BenchmarkError, OSError) as error:
-                results["failures"].append(f"The section `{name}` failed: {error}")
-                logs = [f"Log of {it.system.name}:\n{it.log()[-1500:]}" for it in section.clusters]
-                save("\n".join([results["failures"][-1], *logs]))
-    return results
+                logs = {it.system.name: it.log() for it in section.clusters}
+                recorder.fail(f"The section `{name}` failed: {error}", logs)
+    return recorder.results
 
 
 def main(parser: argparse.ArgumentParser) -> int:

@@ -91,11 +91,6 @@ def three(section: Section) -> None:
         section.repeat(load, section.size * 0.4)
 
 
-def older_offsets(topic: Topic) -> range:
-    """tidelog would serve the newest records from its own memory, even after a restart."""
-    return range(topic.records // len(topic.partitions) * 4 // 5)
-
-
 def replay(section: Section) -> None:
     section.start(1)
     for nth, batch_kib in enumerate(section.options.replay_kib):
@@ -104,10 +99,10 @@ def replay(section: Section) -> None:
         topics = section.write(case, load, section.size, read=True)
         for number, name, topic in alternate(topics, REPLAYED_PARTITIONS):
             partition = 1 + number * load.partitions // REPLAYED_PARTITIONS
-            section.record(case, name, measure.cold_read(topic, [partition], [older_offsets(topic)]))
+            section.record(case, name, measure.cold_read(topic, [partition], [measure.older_offsets(topic)]))
         if batch_kib == 16:
             for _, name, topic in alternate(topics, section.options.rounds):
-                figures = measure.cold_read(topic, topic.partitions, [older_offsets(topic)])
+                figures = measure.cold_read(topic, topic.partitions, [measure.older_offsets(topic)])
                 section.record(f"{case}, all read at once", name, figures)
         delete_topics(topics)
 

@@ -15,7 +15,7 @@ from harness.report import positive, print_table
 from benches.common import BenchmarkError
 from benches.common.admin import await_assignment, reassign
 from benches.common.client import Producer, Topic
-from benches.common.cluster import System
+from benches.common.cluster import System, running
 from benches.common.protocol import KIB, MIB, TIMEOUT, Batch, batches, retry
 
 from .tiers import (
@@ -26,7 +26,6 @@ from .tiers import (
     await_offsets,
     configure,
     restart,
-    running,
     tier_offsets,
     tiered,
 )

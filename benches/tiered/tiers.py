@@ -12,16 +12,25 @@ import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
-from confluent_kafka import admin
 from harness import Server, Settings, as_text
 
 from benches.common import BenchmarkError
-from benches.common.admin import NO_TAGS, compact, read_compact
+from benches.common.admin import alter_configs
 from benches.common.client import Topic
-from benches.common.cluster import Cluster, System
-from benches.common.protocol import LIST_OFFSETS, MIB, TIMEOUT, Connection, check, retry, string
+from benches.common.cluster import Cluster, System, running
+from benches.common.protocol import (
+    LIST_OFFSETS,
+    MIB,
+    NO_TAGS,
+    TIMEOUT,
+    Connection,
+    check,
+    compact_length,
+    compact_string,
+    retry,
+    string,
+)
 
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 #: As many as a tidelog broker runs.
@@ -94,17 +103,6 @@ def store_settings(system: System, store: Store) -> Settings:
 
 
 @contextlib.contextmanager
-def running(system: System, parent: Path, size: int = 1) -> Iterator[Cluster]:
-    with contextlib.closing(Cluster(system, parent, size)) as cluster:
-        try:
-            cluster.start()
-            yield cluster
-        except Exception:
-            print(*(broker.log_tail() for broker in cluster.brokers), sep="\n", file=sys.stderr)
-            raise
-
-
-@contextlib.contextmanager
 def tiered(system: System, parent: Path, size: int = 1) -> Iterator[tuple[Cluster, Store]]:
     """Kafka uses only the store's directory, so it has no delay and no counters."""
     with tempfile.TemporaryDirectory(dir=parent) as directory, Store(Path(directory)) as store:
@@ -114,12 +112,7 @@ def tiered(system: System, parent: Path, size: int = 1) -> Iterator[tuple[Cluste
 
 
 def configure(topic: Topic, configs: Settings) -> None:
-    api: Any = admin  # The package does not export these classes to type checkers.
-    operation = api.AlterConfigOpType.SET
-    entries = [api.ConfigEntry(key, value, incremental_operation=operation) for key, value in as_text(configs).items()]
-    resource = api.ConfigResource("TOPIC", topic.name, incremental_configs=entries)
-    client = admin.AdminClient({"bootstrap.servers": topic.cluster.brokers[0].address, "log_level": 0})
-    client.incremental_alter_configs([resource])[resource].result(TIMEOUT)
+    alter_configs(topic.cluster, {("TOPIC", topic.name): configs})
 
 
 def tier_offsets(topic: Topic, timestamp: int) -> int:
@@ -129,15 +122,15 @@ def tier_offsets(topic: Topic, timestamp: int) -> int:
         with Connection.to(port) as connection:
             connection.write_frame(
                 struct.pack(">hhi", LIST_OFFSETS, 11, 0) + string("bench") + NO_TAGS + struct.pack(">ib", -1, 0),
-                compact(1) + compact(len(topic.name)) + topic.name.encode() + compact(len(partitions)),
+                compact_length(1) + compact_string(topic.name) + compact_length(len(partitions)),
                 b"".join(struct.pack(">iiq", it, -1, timestamp) + NO_TAGS for it in partitions),
                 NO_TAGS + struct.pack(">i", TIMEOUT * 1000) + NO_TAGS,
             )
             response = connection.read_frame()
             response.take(9)  # The header and the throttle time.
-            read_compact(response)
-            response.take(read_compact(response))  # The topic.
-            for _ in range(read_compact(response)):
+            response.compact_length()
+            response.take(response.compact_length())  # The topic.
+            for _ in range(response.compact_length()):
                 code, offset = response.fields(">4xh8xq5x")
                 check(code)
                 total += max(offset, 0)
