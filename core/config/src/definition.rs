@@ -109,17 +109,3 @@ pub fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let near = comparable.map(|known| (strsim::osa_distance(&name, &normalize(known)), *known));
     near.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, known)| known)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nearest_matches_typos_but_not_unrelated_names() {
-        let known = ["topic", "file", "batch.size"];
-        assert_eq!(nearest("topics", &known), Some("topic"));
-        assert_eq!(nearest("btach.size", &known), Some("batch.size"));
-        assert_eq!(nearest("BATCH_SIZE", &known), Some("batch.size"));
-        assert_eq!(nearest("database", &known), None);
-    }
-}

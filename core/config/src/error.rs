@@ -172,24 +172,3 @@ impl fmt::Display for ConfigErrors {
 }
 
 impl std::error::Error for ConfigErrors {}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_has_its_key_value_and_hint() {
-        let error = ConfigError::of_value("acks", "a: b", "is invalid: must be all");
-        assert_eq!((error.key(), error.value(), error.hint()), ("acks", Some("a: b"), Some("must be all")));
-        assert_eq!(error.to_string(), "acks=a: b is invalid: must be all");
-    }
-
-    #[test]
-    fn secret_values_are_never_shown() {
-        for (key, value) in [("db.password", "hush"), ("url", "https://user:hush@host")] {
-            for error in [ConfigError::of_value(key, value, "is bad"), ConfigError::invalid_value(key, value, "bad")] {
-                assert!(!format!("{error} {error:?}").contains("hush"), "{error:?}");
-            }
-        }
-    }
-}

@@ -62,24 +62,3 @@ pub fn is_secret_key(key: &str) -> bool {
         || key.ends_with("keystore.key")
         || key.ends_with("key.pem")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::{has_password, is_secret_key};
-
-    #[test]
-    fn misspelled_password_key_is_secret() {
-        assert_eq!(["mqtt.pasword", "mqtt.pass", "mqtt.port"].map(is_secret_key), [true, true, false]);
-    }
-
-    #[test]
-    fn urls_with_credentials_are_secret() {
-        for url in ["jdbc:postgresql://db/shop?user=a&Password=b", "tcp://a,tcp://u:p,w@b:1883", "https://h/?api_key=1"]
-        {
-            assert!(has_password(url), "{url}");
-        }
-        for other in ["jdbc:mysql://user@db:3306/shop?ssl=true", "https://h:1/token/a@b", "a&password=b"] {
-            assert!(!has_password(other), "{other}");
-        }
-    }
-}

@@ -12,8 +12,6 @@
 
 mod rewrite;
 mod syntax;
-#[cfg(test)]
-mod tests;
 
 use fancy_regex::{Regex, RegexBuilder};
 

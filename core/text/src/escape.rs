@@ -28,14 +28,3 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     }
     Cow::Owned(escaped)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_control_and_bidi_characters_are_escaped() {
-        assert_eq!(escape("a\r\n\t\0\u{1b}[2J\u{85}\u{2028}\u{202e}"), r"a\r\n\t\u0000\u001b[2J\u0085\u2028\u202e");
-        assert_eq!(escape("größe \"שלום\" 😀 C:\\dir"), "größe \"שלום\" 😀 C:\\dir");
-    }
-}

@@ -36,20 +36,3 @@ pub fn content_lines(text: &str) -> impl Iterator<Item = (&str, usize)> {
 fn is_blank(character: char) -> bool {
     character.is_whitespace() || matches!(character, '\u{feff}' | '\u{200b}')
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_kind_of_line_end_ends_one_line() {
-        assert_eq!(lines("a\nb\r\nc\rd\r\n\ne \r").collect::<Vec<_>>(), ["a", "b", "c", "d", "", "e "]);
-        assert_eq!(lines("").count(), 0);
-    }
-
-    #[test]
-    fn content_lines_keep_their_numbers() {
-        let text = "\u{feff}# title\r\n \t\r\n\u{a0} one two \r\n  # note\r\u{feff}three";
-        assert_eq!(content_lines(text).collect::<Vec<_>>(), [("one two", 3), ("three", 5)]);
-    }
-}

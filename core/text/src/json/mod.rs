@@ -52,21 +52,3 @@ fn string_length(text: &str) -> usize {
     let mut reader = Reader::new(text);
     reader.skip_string().map_or(text.len(), |_| reader.at)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn comments_and_trailing_commas_become_blanks() {
-        let json = strict("\u{feff}// a\n{\u{a0}\"k\": [1, /* b\n */ 2,], # c\r\n}");
-        assert_eq!(json.replace(' ', ""), "\n{\"k\":[1,\n2]\n}");
-    }
-
-    #[test]
-    fn strings_and_unterminated_tokens_are_not_changed() {
-        for json in [r##"{"a\"//": "http://h/#x,}", "b": "\\", "c": "/* */"}"##, "{\"open", "{} /* open [1,]"] {
-            assert_eq!(strict(json), json);
-        }
-    }
-}

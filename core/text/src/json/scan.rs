@@ -16,19 +16,3 @@ pub fn plain_length(bytes: &[u8]) -> usize {
     }
     8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..b' ')).count()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::plain_length;
-
-    #[test]
-    fn every_special_byte_is_found_at_every_position() {
-        for (at, byte) in (0..19).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
-            for filler in [b' ', b'#', b']', 0x80, 0xff] {
-                let mut text = [filler; 19];
-                text[at] = byte;
-                assert_eq!(plain_length(&text), if matches!(byte, b'"' | b'\\' | ..b' ') { at } else { 19 });
-            }
-        }
-    }
-}

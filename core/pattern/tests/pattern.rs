@@ -1,6 +1,7 @@
 //! Each mode is compared with the plain engine that defines its meaning.
 
-use super::*;
+use fancy_regex::Regex;
+use tidelog_pattern::*;
 
 const MODES: [Mode; 4] = [Mode::Standard, Mode::Ascii, Mode::Unicode, Mode::UnicodeAnyCase];
 const PATTERNS: &str = r"\w+ \W \d \D \s \S [\w.]+ [^\d]+ a\b.* a\B. (?i)é (?i)k a a|ab a++a (?U)a+ a)|(b . a$
