@@ -3,25 +3,19 @@
     create BOOTSTRAP TOPIC PARTITIONS REPLICAS      and waits until every partition has a leader
     delete BOOTSTRAP TOPIC
     produce BOOTSTRAP TOPIC PARTITIONS SECONDS BYTES    for so long or so much, whichever is first, until all is acknowledged
-    consume BOOTSTRAP TOPIC PARTITIONS              everything that is there
-    follow BOOTSTRAP TOPIC PARTITIONS               what comes from now on, until it has as many bytes as a second line of stdin says
-    delay BOOTSTRAP TOPIC PARTITIONS SECONDS RATE   writes so many records a second, and reads them as they come
     transact BOOTSTRAP TOPIC WARM_UP SECONDS PRODUCERS    each producer commits transactions of 10 records over 3 partitions, at least one
     stream BOOTSTRAP TOPIC WARM_UP SECONDS INTERVAL_MS    produces to 3 partitions at full speed, and commits at this interval unless it is 0
 
 All but the first two say "ready" once they are connected, begin at the next line of stdin, and say the bytes of values, seconds, and
-seconds of CPU of all threads. `delay` says in addition the median and the 99th percentile of the milliseconds from the moment a record
-was handed over to the moment it was read. A record that fails ends the process.
+seconds of CPU of all threads. A record that fails ends the process.
 """
 
 import os
-import struct
 import sys
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 RECORD_BYTES = 1024
@@ -79,15 +73,6 @@ def producer_of(bootstrap, transactional_id=None):
     if transactional_id:
         producer.init_transactions(PATIENCE)
     return producer
-
-
-def consumer_of(bootstrap):
-    return Consumer({
-        "bootstrap.servers": bootstrap,
-        "group.id": "bench",
-        "enable.auto.commit": False,
-        "auto.offset.reset": "error",
-    })
 
 
 class Stream:
@@ -179,107 +164,5 @@ def transact(bootstrap, topic, warm_up, seconds, count):
     measured(lambda: work(float(seconds)))
 
 
-def consume(bootstrap, topic, partitions):
-    consumer = consumer_of(bootstrap)
-    places = [TopicPartition(topic, partition, 0) for partition in range(int(partitions))]
-    total = sum(consumer.get_watermark_offsets(place, timeout=PATIENCE)[1] for place in places)
-
-    def work():
-        consumer.assign(places)
-        read = size = 0
-        heard = time.monotonic()
-        while read < total:
-            # No more than there are: for those it would wait.
-            messages = consumer.consume(min(TOGETHER, total - read), 1)
-            for message in messages:
-                if message.error():
-                    fail(f"not consumed: {message.error()}")
-                size += len(message.value())
-            read += len(messages)
-            if messages:
-                heard = time.monotonic()
-            elif time.monotonic() - heard > PATIENCE:
-                fail(f"only {read} of {total} records came")
-        return size
-
-    measured(work)
-
-
-def at_the_end(bootstrap, topic, partitions):
-    """A consumer of what comes from now on."""
-    consumer = consumer_of(bootstrap)
-    places = [TopicPartition(topic, partition) for partition in range(int(partitions))]
-    for place in places:
-        place.offset = consumer.get_watermark_offsets(place, timeout=PATIENCE)[1]
-    consumer.assign(places)
-    return consumer
-
-
-def messages_of(consumer, timeout):
-    messages = consumer.consume(TOGETHER, timeout)
-    for message in messages:
-        if message.error():
-            fail(f"not consumed: {message.error()}")
-    return messages
-
-
-def follow(bootstrap, topic, partitions):
-    consumer = at_the_end(bootstrap, topic, partitions)
-    told = []
-    teller = threading.Thread(target=lambda: told.append(int(sys.stdin.readline())), daemon=True)
-
-    def work():
-        teller.start()
-        size, heard = 0, time.monotonic()
-        while not told or size < told[0]:
-            messages = messages_of(consumer, 0.1)
-            size += sum(len(message.value()) for message in messages)
-            if messages:
-                heard = time.monotonic()
-            elif told and time.monotonic() - heard > PATIENCE:
-                fail(f"only {size} of {told[0]} bytes came")
-        return size
-
-    measured(work)
-
-
-def delay(bootstrap, topic, partitions, seconds, rate):
-    partitions, seconds, rate = int(partitions), float(seconds), int(rate)
-    consumer, producer = at_the_end(bootstrap, topic, partitions), producer_of(bootstrap)
-    total, delays = int(seconds * rate), []
-    rest = os.urandom(RECORD_BYTES - 8)
-
-    def write(begun):
-        for nth in range(total):
-            due = begun + nth / rate
-            while (now := time.monotonic()) < due:
-                producer.poll(0)
-                time.sleep(min(due - now, 0.001))
-            # From when it was due: who hands over late has waited, too.
-            producer.produce(topic, struct.pack(">d", due) + rest, partition=nth % partitions)
-        if producer.flush(PATIENCE):
-            fail("not everything was acknowledged in time")
-
-    def work():
-        writer = threading.Thread(target=write, args=[time.monotonic()], daemon=True)
-        writer.start()
-        heard = time.monotonic()
-        while len(delays) < total:
-            messages = messages_of(consumer, 0.001)
-            now = time.monotonic()
-            delays.extend(now - struct.unpack_from(">d", message.value())[0] for message in messages)
-            if messages:
-                heard = now
-            elif now - heard > PATIENCE:
-                fail(f"only {len(delays)} of {total} records came")
-        writer.join()
-        return total * RECORD_BYTES
-
-    measured(work)
-    delays.sort()
-    print(*(f"{delays[int(share * (total - 1))] * 1000:.3f}" for share in (0.5, 0.99)), flush=True)
-
-
-WORK = {"create": create, "delete": delete, "produce": produce, "consume": consume, "follow": follow, "delay": delay,
-        "transact": transact, "stream": stream}
+WORK = {"create": create, "delete": delete, "produce": produce, "transact": transact, "stream": stream}
 WORK[sys.argv[1]](*sys.argv[2:])
