@@ -34,6 +34,9 @@ jobs:
         run: rustup toolchain install stable --profile minimal --no-self-update && rustup default stable
       - name: Test the workspace
         run: cargo test --locked --no-fail-fast
+      - name: Test clusters of real nodes
+        if: ${{ !cancelled() }}
+        run: cargo test --locked --test slow-node
       - name: Test the connectors
         if: ${{ !cancelled() }}
         run: cargo test --locked --no-fail-fast --manifest-path node/connectors/Cargo.toml --workspace

@@ -1,8 +1,6 @@
-//! The integration tests of the core crates, in one binary so that they are linked once and run in parallel.
+//! The quick integration tests of the core crates, in one binary so that they are linked once and run in parallel.
 
-mod broker;
 mod client;
-mod cluster;
 mod connect;
 mod consumer_groups;
 mod controller;
@@ -10,19 +8,15 @@ mod docs_are_current;
 mod golden_scripts;
 mod journal;
 mod log;
-mod moves;
 mod producers;
 mod protocol;
 mod proxy;
 mod raft_groups;
 mod registry;
 mod released;
-mod replicas;
 mod responses;
 mod security;
 mod share_coordinator;
 mod share_partitions;
-mod storage_faults;
 mod support;
-mod topics;
 mod transactions;

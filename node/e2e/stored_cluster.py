@@ -1,4 +1,4 @@
-"""Writes the data directories of a cluster for write_data_dir.py. node/tests/released/cluster_data.rs opens them.
+"""Writes the data directories of a cluster for write_data_dir.py. node/tests/slow/released/cluster_data.rs opens them.
 
 Nodes 1 to 3 found the cluster, 4 and 5 join, and 2 is decommissioned. Node 5 then stays down, so that moves to it
 remain unfinished. Node 1 runs the schema registry and the SQL server. Each kind of state is written twice: the first

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes a data directory with a released tidelog, for node/tests/released/data_dir.rs.
+"""Writes a data directory with a released tidelog, for node/tests/common/stored_data.rs.
 
     .ci/e2e node/e2e/write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
     .ci/e2e node/e2e/write_data_dir.py path/to/tidelog node/tests/released/COMMIT-cluster.tar.gz --cluster

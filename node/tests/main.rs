@@ -1,4 +1,4 @@
-//! All tests of the node that use it as others do, in one program: it is linked once, and they run side by side.
+//! The quick tests of the node, in one program so that they are linked once and run in parallel.
 
 mod authentication;
 mod broker_settings;
@@ -7,26 +7,22 @@ mod commands;
 mod common;
 mod connect_cluster;
 mod connections;
-mod console;
 mod data_directory;
 mod demo;
 mod disk_commands;
 mod edited_files;
 mod end_to_end;
 mod few_files;
-mod file_rotation;
 mod flags;
 mod health;
 mod http_ports;
 mod http_server;
 mod installation;
 mod kafka_scripts;
-mod listeners;
 mod log_format;
 mod metrics;
 mod open_port;
 mod peer_port;
-mod plugin_host;
 mod plugin_new;
 mod portable_io;
 mod processes;
@@ -34,6 +30,4 @@ mod recording;
 mod reference;
 mod released;
 mod rest_api;
-mod secure_clients;
 mod test_broker;
-mod unread_output;

@@ -2,7 +2,7 @@
 
 use tidelog_sim::lab::{Experiment, Measure, Report, RunResult};
 
-use crate::lab::run;
+use crate::fixtures::lab::run;
 
 const BASE: &str = "duration = '500ms'\ncluster.brokers = 1\n[topic.orders]\n[producer.shop]\nrate = 20\n";
 

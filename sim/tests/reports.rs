@@ -4,22 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::command::{file, run_command, usage_error};
-
-fn saved_run(name: &str) -> String {
-    format!("{}/seeds/{name}.txt", env!("CARGO_MANIFEST_DIR"))
-}
-
-fn path(name: &str) -> String {
-    file(name).to_str().expect("the path is text").to_owned()
-}
-
-/// Runs `show`, and returns its output and the page. `show` fails if recording changes the trace.
-fn show(arguments: &[&str], page: &str) -> (String, String) {
-    let (code, stdout, stderr) = run_command(&[&["show", "-o", &path(page)], arguments].concat());
-    assert_eq!(code, 0, "{arguments:?}: {stderr}");
-    (stdout, fs::read_to_string(file(page)).expect("the page was written"))
-}
+use crate::fixtures::command::{file, path, run_command, saved_run, show, usage_error};
 
 #[test]
 fn passing_run_gives_the_same_page_twice() {
@@ -79,72 +64,5 @@ fn check_gives_a_verdict_on_the_history_in_the_manual() {
     for invalid in ["{", &lines[2].replace("offset", "ofset")] {
         let (code, _, stderr) = check(&[lines[0], lines[1], invalid]);
         assert!(code == 1 && stderr.contains("line 3"), "{stderr}");
-    }
-}
-
-#[cfg(feature = "mutants")]
-mod planted {
-    use super::*;
-
-    /// Asserts that the key events of a saved run contain these phrases, in this order and in different rows.
-    #[track_caller]
-    fn assert_key_events(name: &str, phrases: &[&str]) {
-        let (stdout, page) = show(&[&saved_run(name)], &format!("{name}.html"));
-        let mut rows = stdout.lines().filter(|line| line.contains(" s  step "));
-        assert!((3..=12).contains(&rows.clone().count()), "{stdout}");
-        for phrase in phrases {
-            assert!(rows.any(|row| row.contains(phrase)), "`{phrase}` is missing or out of order:\n{stdout}");
-            assert!(page.contains(phrase), "`{phrase}` is not on the page");
-        }
-    }
-
-    #[test]
-    fn key_events_of_a_forgotten_vote() {
-        assert_key_events("vote-forgotten", &["voted for replica 1", "elected", "loses power", "restarts", "no vote"]);
-    }
-
-    #[test]
-    fn key_events_of_an_ignored_disk_error() {
-        assert_key_events("sync-error-ignored", &["Fault: the disk", "begins the write", "I/O error", "continues"]);
-    }
-
-    #[test]
-    fn key_events_of_an_uncommitted_read() {
-        assert_key_events("fetch-past-watermark", &["receives Produce", "in memory", "responds to Fetch"]);
-    }
-
-    #[test]
-    fn key_events_of_a_compacted_value() {
-        assert_key_events("empty-value-deletes", &["an empty value", "tombstones", "compacts table-0", "skips offset"]);
-    }
-
-    #[test]
-    fn key_events_of_a_torn_transaction() {
-        assert_key_events("marker-before-prepare", &["receives EndTxn", "commit marker", "cut off", "abort marker"]);
-    }
-
-    #[test]
-    fn key_events_of_a_task_with_two_owners() {
-        assert_key_events("task-outlives-lease", &["cut off from the brokers", "new owner", "still running"]);
-    }
-
-    #[test]
-    fn saved_run_remembers_its_bug_and_shape() {
-        let (saved, shape) = (path("remembered.txt"), "--mutant ack-before-sync --brokers 4 --workload groups");
-        let run: Vec<&str> = ["run", "--seed", "1", "--save", &saved].into_iter().chain(shape.split(' ')).collect();
-        let (code, stdout, _) = run_command(&run);
-        assert!(code == 2 && stdout.contains(&format!(" -- show 0x1 {shape} -o failure.html\n")), "{stdout}");
-        assert!(fs::read_to_string(&saved).expect("text").contains("\nscenario brokers 4\n"));
-        let (code, shrunk, stderr) = run_command(&["shrink", &saved]);
-        assert!(code == 0 && shrunk.contains("\nfailed mutant ack-before-sync\n"), "{stderr}");
-    }
-
-    #[test]
-    fn explain_names_the_fault_that_a_failure_needs() {
-        let (_, stdout, _) = run_command(&["explain", &saved_run("vote-forgotten"), "--runs", "20"]);
-        let (_, conclusion) = stdout.split_once("The failure became likely").unwrap_or_else(|| panic!("{stdout}"));
-        assert!(conclusion.contains("power"), "{stdout}");
-        let (_, stdout, _) = run_command(&["explain", &saved_run("ack-before-sync"), "--runs", "20"]);
-        assert!(stdout.contains("from step 0, 20 of 20 runs"), "{stdout}");
     }
 }

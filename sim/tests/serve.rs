@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_response};
 use tidelog_testkit::{Command, Process, Scratch, Signal, connect, wait_until};
 
-use crate::command::{run_command, usage_error};
+use crate::fixtures::command::{run_command, usage_error};
 
 /// A line for bash that sends one request and waits for the response.
 const CONNECT: &str = "exec 3<>/dev/tcp/127.0.0.1/${BOOTSTRAP_SERVERS##*:}; \

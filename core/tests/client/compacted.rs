@@ -8,8 +8,8 @@ use tidelog_core::kafka::ApiKey;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use super::hosted::{HostedClient, one_broker};
 use super::world::config;
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 

@@ -12,8 +12,8 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
-use super::hosted::{HostedClient, one_broker};
 use super::world::produce;
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
 use Operation::{AbortTransaction, CommitTransaction};
 

@@ -7,7 +7,7 @@ use tidelog_core::client::{
 use tidelog_core::id::NodeId;
 use tidelog_core::time::Duration;
 
-use super::hosted::{HostedClient, one_broker};
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::requests;
 use crate::support::test_cluster::TestCluster;
 

@@ -12,8 +12,8 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
 use tidelog_core::time::Duration;
 
-use super::hosted::{HostedClient, one_broker};
 use super::world::record;
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
 
 /// Returns a client that has committed two records to topic `t` under the transactional id `id`.

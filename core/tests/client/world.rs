@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use crate::support::hosted::{config, produce, record};
 use bytes::Bytes;
-use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Record};
+use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_core::kafka::{FrameReader, Request, Response, decode_request};
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
@@ -40,24 +41,6 @@ pub(crate) struct World {
     wake: Option<Instant>,
     sequence: u64,
     last_call: u64,
-}
-
-pub(crate) fn config() -> Config {
-    Config {
-        request_timeout: Duration::from_secs(2),
-        delivery_timeout: Duration::from_secs(20),
-        retry_backoff: Duration::from_millis(50),
-        seed: 7,
-        ..Config::new(vec![("broker-1".to_owned(), 9092)])
-    }
-}
-
-pub(crate) fn record(value: &str) -> Record {
-    Record { value: Some(Bytes::copy_from_slice(value.as_bytes())), ..Record::default() }
-}
-
-pub(crate) fn produce(topic: &str, partition: i32, value: &str) -> Operation {
-    Operation::Produce { topic: topic.to_owned(), partition: Some(partition), record: record(value) }
 }
 
 impl World {

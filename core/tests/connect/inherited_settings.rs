@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use tidelog_core::connect::{Format, HeaderFormat, Settings, TaskSpec, WorkerConfig, WorkerEffect};
 use tidelog_spi::json::Style;
 
-use super::worker::World;
+use crate::support::worker::World;
 
 fn sink(more: &Json) -> Json {
     let mut config = json!({ "connector.class": "FileStreamSink", "topics": "t" });

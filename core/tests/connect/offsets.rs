@@ -14,7 +14,7 @@ use tidelog_core::kafka::{
 };
 use tidelog_core::time::{Duration, Instant};
 
-use super::worker::World;
+use crate::support::worker::World;
 
 /// A worker, its tasks, its file, and the only broker.
 struct Office {

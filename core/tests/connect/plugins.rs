@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 use tidelog_core::connect::{ConnectorConfig, Providers, Settings};
 
-use super::worker::World;
+use crate::support::worker::World;
 
 fn validated(class: &str, settings: &Json) -> Json {
     let answer = World::new().ask("PUT", &format!("/connector-plugins/{class}/config/validate"), settings);

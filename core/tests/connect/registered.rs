@@ -10,7 +10,7 @@ use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector};
 use tidelog_spi::definition::{Importance, Key, Type};
 
-use super::worker::World;
+use crate::support::worker::World;
 
 const KEYS: [Key; 2] = [
     Key::new("file", Type::String, Importance::High, "A file.").required(),

@@ -5,7 +5,7 @@ use tidelog_core::connect::{Settings, Task, TaskEffect, TaskInput, ToTask, Worke
 use tidelog_spi::contract::{FromConnector, SourceRecord};
 use tidelog_spi::{Datum, Value};
 
-use super::worker::World;
+use crate::support::worker::World;
 
 const WORKER: &str = "value.converter=io.confluent.connect.avro.AvroConverter\n\
     value.converter.schema.registry.url=https://worker\nvalue.converter.basic.auth.user.info=worker:hush\n\

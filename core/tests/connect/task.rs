@@ -10,7 +10,7 @@ use tidelog_core::time::{Duration, Now};
 use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Value};
 
-use super::worker::World;
+use crate::support::worker::World;
 
 /// A task that was told to start, and the time.
 fn begun() -> (Task, Now) {

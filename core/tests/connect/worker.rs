@@ -2,78 +2,12 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::Config;
 use tidelog_core::connect::{
-    FromTask, ProviderValues, Reference, RestRequest, RestResponse, Settings, State, TaskId, TaskMetrics, ToTask,
-    Worker, WorkerConfig, WorkerEffect, WorkerInput,
+    FromTask, ProviderValues, Reference, RestRequest, State, TaskId, TaskMetrics, ToTask, WorkerEffect, WorkerInput,
 };
-use tidelog_core::time::{Duration, Instant, Now, Timestamp};
+use tidelog_core::time::Duration;
 
-pub(super) struct World {
-    pub(super) worker: Worker,
-    pub(super) now: Now,
-    pub(super) effects: Vec<WorkerEffect>,
-    /// What stands elsewhere.
-    found: ProviderValues,
-}
-
-impl World {
-    pub(super) fn new() -> Self {
-        Self::of("")
-    }
-
-    /// One with these settings.
-    pub(super) fn of(settings: &str) -> Self {
-        let (config, _) = WorkerConfig::read(&Settings::read(settings).expect("settings")).expect("a worker");
-        Self::with_config(&config)
-    }
-
-    pub(super) fn with_config(config: &WorkerConfig) -> Self {
-        let worker =
-            Worker::new(config, &[], &[], &Config::new(vec![("b".to_owned(), 9092)]), "here").expect("a worker");
-        let mut world = Self {
-            worker,
-            now: Now { mono: Instant(0), wall: Timestamp(0) },
-            effects: Vec::new(),
-            found: ProviderValues::new(),
-        };
-        world.step(WorkerInput::Begin);
-        world
-    }
-
-    pub(super) fn step(&mut self, input: WorkerInput) {
-        self.effects.clear();
-        self.worker.step(self.now, input, &mut self.effects);
-    }
-
-    pub(super) fn ask(&mut self, method: &str, path: &str, body: &Json) -> RestResponse {
-        let body = if body.is_null() { Bytes::new() } else { Bytes::from(body.to_string()) };
-        let request = RestRequest { method: method.to_owned(), path: path.to_owned(), query: String::new(), body };
-        self.step(WorkerInput::Ask { id: 1, request, found: self.found.clone() });
-        let answer = self.effects.iter().find_map(|effect| match effect {
-            WorkerEffect::Answer { id: 1, answer } => Some(answer.clone()),
-            _ => None,
-        });
-        answer.expect("an answer at once")
-    }
-
-    /// Who was started, and who was told to end: with whether it leaves for good.
-    fn moves(&self) -> (Vec<String>, Vec<(String, bool)>) {
-        let started = self.effects.iter().filter_map(|effect| match effect {
-            WorkerEffect::Start(spec) => Some(spec.id.to_string()),
-            _ => None,
-        });
-        let stopped = self.effects.iter().filter_map(|effect| match effect {
-            WorkerEffect::Task(task, ToTask::Stop { leaves }) => Some((task.to_string(), *leaves)),
-            _ => None,
-        });
-        (started.collect(), stopped.collect())
-    }
-
-    fn stopped(&mut self, connector: &str, nth: u32) {
-        self.step(WorkerInput::Task(TaskId { connector: connector.to_owned(), nth }, FromTask::Stopped));
-    }
-}
+use crate::support::worker::World;
 
 fn sink(tasks: u32) -> Json {
     json!({ "connector.class": "FileStreamSink", "file": "out", "topics": "t", "tasks.max": tasks })

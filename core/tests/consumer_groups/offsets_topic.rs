@@ -6,7 +6,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
 use super::support::{GroupFixture, OFFSETS, commit, error};
-use crate::topics::broker_configs::set_config;
+use crate::support::requests::set_config;
 
 fn set(fixture: &mut GroupFixture, conn: u64, change: (&str, Option<&str>)) -> Result<(), (ErrorCode, String)> {
     let conn = fixture.cluster.open(fixture.node, 1_000 + conn);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::controller::command::{AllocateProducerIds, Command, DeleteTopic, TopicRef};
 use tidelog_core::controller::configs::TopicConfig;
 use tidelog_core::controller::image::{Applied, Image};
-use tidelog_core::controller::{ORIGIN_WINDOW, PARTITIONS_TOTAL_MAX, TOMBSTONE_GROUPS_MAX};
+use tidelog_core::controller::{ORIGIN_WINDOW, PARTITIONS_TOTAL_MAX};
 use tidelog_core::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
@@ -310,35 +310,6 @@ fn a_creation_that_does_not_speak_of_heirs_has_none() {
     cluster.delete(name("a")).unwrap();
     cluster.create("a", 1, 1).unwrap();
     assert_eq!(inherited_producers_below(&cluster, "a"), 0);
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_oldest_tombstones_go_and_the_newest_stays() {
-    let mut cluster = Cluster::new(1);
-    let mut deleted = Vec::new();
-    for _ in 0..=TOMBSTONE_GROUPS_MAX / TOPIC_PARTITIONS_MAX as u64 {
-        let create = cluster.topic("a", TOPIC_PARTITIONS_MAX, 1);
-        let delete = DeleteTopic { origin: cluster.origin(), topic: name("a") };
-        for command in [Command::CreateTopic(create), Command::DeleteTopic(delete)] {
-            cluster.index += 1;
-            if let Applied::TopicDeleted { id, .. } = cluster.image.apply(Index(cluster.index), command).unwrap() {
-                deleted.push(id);
-            }
-        }
-    }
-    cluster.image.check();
-    assert_eq!(cluster.image.tombstone(deleted[0]), None);
-    assert!(deleted[1..].iter().all(|id| cluster.image.tombstone(*id).is_some()));
-    // The tombstone of another name goes with the oldest: then nothing tells any more that there was a topic.
-    cluster.create("b", 1, 1).unwrap();
-    cluster.delete(name("b")).unwrap();
-    for _ in 0..=TOMBSTONE_GROUPS_MAX / TOPIC_PARTITIONS_MAX as u64 {
-        cluster.create("a", TOPIC_PARTITIONS_MAX, 1).unwrap();
-        cluster.delete(name("a")).unwrap();
-    }
-    cluster.create("b", 1, 1).unwrap();
-    assert_eq!(inherited_producers_below(&cluster, "b"), 0);
 }
 
 #[test]

@@ -4,5 +4,5 @@ mod idle_producers;
 mod in_flight_batches;
 mod producer_state;
 mod recompression;
-pub(crate) mod recreated_topics;
+mod recreated_topics;
 mod timestamps;

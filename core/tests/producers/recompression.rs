@@ -8,8 +8,8 @@ use tidelog_core::kafka::{ErrorCode, RequestBody};
 use tidelog_core::time::Timestamp;
 
 use crate::support::requests::produce;
+use crate::support::requests::set_config;
 use crate::support::test_cluster::TestCluster;
-use crate::topics::broker_configs::set_config;
 
 const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);

@@ -9,6 +9,7 @@ use tidelog_core::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
 use tidelog_core::time::Duration;
 
 use crate::support::requests::batch;
+use crate::support::requests::delete_topic;
 use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
@@ -20,15 +21,6 @@ fn create(cluster: &mut TestCluster) {
     let replicas = cluster.nodes.len() as i16;
     let conn = cluster.open(ONE, 1_000 + cluster.nodes[&ONE].next_request);
     assert_eq!(cluster.create(ONE, conn, ("t", 1, replicas), &[]), 0);
-    cluster.pass(Duration::from_secs(1));
-}
-
-pub(crate) fn delete(cluster: &mut TestCluster) {
-    let conn = cluster.open(ONE, 1_000 + cluster.nodes[&ONE].next_request);
-    let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
-    let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
-    assert_eq!(response.responses[0].error_code, 0);
     cluster.pass(Duration::from_secs(1));
 }
 
@@ -63,7 +55,7 @@ fn outlived(brokers: u32) -> (TestCluster, i64) {
     for sequence in 0..3 {
         assert_eq!(send(&mut cluster, id, sequence), (NONE, i64::from(sequence)));
     }
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     create(&mut cluster);
     (cluster, id)
 }
@@ -82,7 +74,7 @@ fn once_more_and_after_restarts() {
     let (mut cluster, id) = outlived(1);
     assert_eq!(send(&mut cluster, id, 3), (NONE, 0));
     let silent = producer(&mut cluster, ONE);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     create(&mut cluster);
     cluster.restart(ONE);
     cluster.ready();
@@ -101,7 +93,7 @@ fn whoever_is_younger_than_the_deletion_begins_at_zero() {
     let id = producer(&mut cluster, ONE);
     create(&mut cluster);
     assert_eq!(send(&mut cluster, id, 1).0, EARLY, "the topic has no predecessor, although the producer is older");
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     // Another life of the broker gives out ids of another block.
     cluster.restart(ONE);
     cluster.ready();
@@ -121,7 +113,7 @@ fn whoever_is_younger_than_the_deletion_begins_at_zero() {
 fn every_replica_knows_who_may_go_on() {
     let (mut cluster, id) = outlived(3);
     let others: Vec<i64> = (0..3).map(|_| producer(&mut cluster, ONE)).collect();
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     create(&mut cluster);
     for (nth, node) in (1..=3).map(NodeId).enumerate() {
         cluster.until_leads(node);
@@ -157,7 +149,7 @@ fn a_replica_that_copies_its_files_knows_it_too() {
 #[test]
 fn what_follows_a_batch_that_found_no_topic_is_to_be_sent_again_with_it() {
     let (mut cluster, id) = outlived(1);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     create(&mut cluster);
@@ -172,7 +164,7 @@ fn what_follows_a_batch_that_found_no_topic_is_to_be_sent_again_with_it() {
 #[test]
 fn however_many_were_turned_away_before_it() {
     let (mut cluster, id) = outlived(1);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     let conn = cluster.open(ONE, 3);
     // More than can be behind the first: its producer sent that again elsewhere, maybe. What is turned away counts by itself.
     for sequence in 3..9 {
@@ -190,7 +182,7 @@ fn however_many_were_turned_away_before_it() {
 #[test]
 fn who_never_sends_again_is_let_through_at_last() {
     let (mut cluster, id) = outlived(1);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     create(&mut cluster);
@@ -203,7 +195,7 @@ fn who_never_sends_again_is_let_through_at_last() {
 #[test]
 fn who_passes_over_what_found_no_topic_begins_with_the_next() {
     let (mut cluster, id) = outlived(1);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 3).0, UNKNOWN);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 4).0, UNKNOWN);
@@ -230,7 +222,7 @@ fn who_may_not_begin_anywhere_is_not_held_back_but_told_of_its_gap() {
 #[test]
 fn an_heir_that_begins_at_zero_keeps_its_order_too() {
     let (mut cluster, id) = outlived(1);
-    delete(&mut cluster);
+    delete_topic(&mut cluster);
     let conn = cluster.open(ONE, 3);
     assert_eq!(send_on(&mut cluster, ONE, conn, id, 0).0, UNKNOWN);
     create(&mut cluster);

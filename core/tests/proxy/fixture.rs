@@ -9,8 +9,8 @@ use tidelog_core::time::Duration;
 use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Request, Response, Settings};
 use tidelog_schemas::client as schemas;
 
-use crate::client::hosted::{HostedClient, one_broker};
 use crate::registry::fixture::Fixture as Registries;
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 

@@ -7,7 +7,7 @@ use tidelog_core::time::Duration;
 use tidelog_proxy::RecordStream;
 
 use super::fixture::Fixture;
-use crate::client::hosted::one_broker;
+use crate::support::hosted::one_broker;
 
 const AVRO: &str = r#"{"type":"record","name":"R","fields":[{"name":"n","type":["null","long"],"default":null}]}"#;
 

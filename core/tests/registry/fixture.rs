@@ -9,7 +9,7 @@ use tidelog_core::kafka::ApiKey;
 use tidelog_core::time::{Duration, Instant};
 use tidelog_registry::{Call, Effect, Input, Job, Registry, Request, Response, Settings};
 
-use crate::client::hosted::{HostedClient, one_broker};
+use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 

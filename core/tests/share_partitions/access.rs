@@ -5,7 +5,7 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::security::{ANONYMOUS, AclOperation, Identity, Login, ResourceType};
 
 use super::support::*;
-use crate::replicas::support::writes_journal;
+use crate::support::disk::writes_journal;
 
 fn log_in(queue: &mut Queue, id: &str, principal: &str) -> Member {
     let member = queue.member(id);

@@ -3,7 +3,7 @@
 use tidelog_core::id::{NodeId, TopicId};
 
 use super::support::*;
-use crate::replicas::support::writes_journal;
+use crate::support::disk::writes_journal;
 
 #[test]
 fn only_released_records_are_delivered_again() {

@@ -6,8 +6,9 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::time::Timestamp;
 
 use super::support::*;
-use crate::replicas::support::{start_at, writes_journal};
-use crate::transactions::support::OFFSETS;
+use crate::support::disk::writes_journal;
+use crate::support::requests::start_at;
+use crate::support::transactions::OFFSETS;
 
 #[test]
 fn members_get_different_records_in_whole_batches_unless_the_limit_is_strict() {

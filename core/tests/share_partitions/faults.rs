@@ -6,7 +6,7 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::time::Duration;
 
 use super::support::*;
-use crate::client::hosted::HostedClient;
+use crate::support::hosted::HostedClient;
 use crate::support::requests::{batch, produce};
 
 /// Leaves records 0 and 1 accepted, 2 available after one delivery, and 3 with the member `a`.

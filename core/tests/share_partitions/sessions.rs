@@ -4,7 +4,7 @@ use tidelog_core::id::{NodeId, TopicId};
 use tidelog_core::kafka::messages::*;
 
 use super::support::*;
-use crate::replicas::support::writes_journal;
+use crate::support::disk::writes_journal;
 
 #[test]
 fn invalid_requests_leave_the_session_as_it_is() {

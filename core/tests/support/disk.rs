@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut, Range};
 
 use bytes::Bytes;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, DiskSpace, FileRange};
-use tidelog_core::id::FileId;
+use tidelog_core::id::{FileId, FileKind};
 
 pub(crate) const SECTOR: usize = 512;
 
@@ -223,4 +223,8 @@ impl MemoryDisk {
             std::mem::take(&mut file.dirty).into_iter().for_each(|sector| file.settle(sector, keep()));
         }
     }
+}
+
+pub(crate) fn writes_journal(command: &DiskCommand) -> bool {
+    matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Journal)
 }

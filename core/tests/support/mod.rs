@@ -1,4 +1,5 @@
-//! What several tests share.
+//! The fixtures that the programs `core` and `slow-core` share.
+#![allow(dead_code, reason = "each program uses a part")]
 
 pub(crate) mod codec;
 pub(crate) mod codec_generator;
@@ -9,6 +10,7 @@ pub(crate) mod draw;
 #[rustfmt::skip]
 pub(crate) mod draw_messages;
 pub(crate) mod group;
+pub(crate) mod hosted;
 pub(crate) mod journal;
 pub(crate) mod members;
 pub(crate) mod peers;
@@ -16,4 +18,6 @@ pub(crate) mod read_committed;
 pub(crate) mod requests;
 pub(crate) mod store;
 pub(crate) mod test_cluster;
+pub(crate) mod transactions;
 pub(crate) mod wire;
+pub(crate) mod worker;

@@ -7,7 +7,7 @@ use tidelog_core::broker::GroupStatus;
 use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId};
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
+use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Timestamp};
 
 use super::test_cluster::TestCluster;
@@ -138,4 +138,38 @@ impl TestCluster {
         let groups = self.nodes[&node].broker.status().groups;
         groups.into_iter().find(|group| group.group != RaftGroupId::CONTROLLER).expect("it is there")
     }
+}
+
+/// Sets a config, or deletes it if `value` is `None`. Returns the error and its message.
+pub(crate) fn set_config(
+    cluster: &mut TestCluster,
+    (node, conn): (NodeId, ConnId),
+    (resource_type, resource): (i8, &str),
+    (name, value): (&str, Option<&str>),
+) -> Result<(), (ErrorCode, String)> {
+    let (name, config_operation, value) = (name.into(), value.is_none().into(), value.map(Into::into));
+    let configs = vec![IncrementalAlterableConfig { name, config_operation, value }];
+    let resources = vec![IncrementalAlterConfigsResource { resource_type, resource_name: resource.into(), configs }];
+    let response = cluster.ask(node, conn, 1, IncrementalAlterConfigsRequest { resources, validate_only: false });
+    let ResponseBody::IncrementalAlterConfigs(mut response) = response else { panic!("{response:?}") };
+    let AlterConfigsResourceResponse { error_code, error_message, .. } = response.responses.remove(0);
+    error_message.map_or(Ok(()), |message| Err((ErrorCode::from_code(error_code).expect("a known code"), message)))
+}
+
+/// A request to have the log of `t` start at this offset.
+pub(crate) fn start_at(offset: i64) -> DeleteRecordsRequest {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 5_000 }
+}
+
+/// Deletes the topic `t` through the first broker.
+pub(crate) fn delete_topic(cluster: &mut TestCluster) {
+    let conn = cluster.open(NodeId(1), 1_000 + cluster.nodes[&NodeId(1)].next_request);
+    let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
+    let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
+    let ResponseBody::DeleteTopics(response) = cluster.ask(NodeId(1), conn, 6, request) else {
+        panic!("another answer")
+    };
+    assert_eq!(response.responses[0].error_code, 0);
+    cluster.pass(Duration::from_secs(1));
 }

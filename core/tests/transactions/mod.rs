@@ -5,5 +5,4 @@ mod faults;
 mod offsets;
 mod partitions;
 mod storage;
-pub(crate) mod support;
 mod tools;

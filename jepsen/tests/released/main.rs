@@ -1,6 +1,6 @@
 //! Programs that were written against a release must keep working.
 
-#[path = "../../../node/tests/released/snapshot.rs"]
+#[path = "../../../node/tests/common/snapshot.rs"]
 mod snapshot;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_tidelog-jepsen");

@@ -1,6 +1,10 @@
 //! Shared fixtures of the node's tests: the `tidelog` binary, a minimal Kafka client and a scripted broker.
-#![allow(dead_code, reason = "each test file uses a part")]
+#![allow(dead_code, reason = "each program uses a part")]
 
+pub(crate) mod broker_process;
+pub(crate) mod cluster;
+pub(crate) mod snapshot;
+pub(crate) mod stored_data;
 pub(crate) mod worker;
 
 use std::io::{self, Read, Write};

@@ -1,13 +1,28 @@
 //! Programs that were written against a release must keep working.
 
-mod cluster_data;
-mod data_dir;
-mod interface;
-mod process;
-mod snapshot;
+use crate::common::broker_process::{AUTHORIZER_FLAGS, TIERED_FLAG};
+use crate::common::snapshot::assert_version;
+use crate::common::stored_data::verify_with_security;
 
 #[test]
 #[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
 fn released_paths_resolve() {
     include!("paths.in");
+}
+
+#[test]
+fn version_names_the_commit() {
+    assert_version(env!("CARGO_BIN_EXE_tidelog"), "tidelog");
+}
+
+/// The benchmarks look for this word.
+#[test]
+fn only_an_unoptimized_build_says_so() {
+    let output = tidelog_testkit::Command::new(env!("CARGO_BIN_EXE_tidelog")).arg("--version").output();
+    assert_eq!(String::from_utf8_lossy(&output.stderr).contains("unoptimized"), cfg!(unoptimized), "{output:?}");
+}
+
+#[test]
+fn data_of_51ca411_is_complete() {
+    verify_with_security("51ca411", &format!("{AUTHORIZER_FLAGS} {TIERED_FLAG}"));
 }

@@ -66,7 +66,7 @@ impl Run {
         command.args(self.flags.split(' ')).arg(&self.name);
         command.current_dir(&self.dir).env(SELECT, select).env("RUST_BACKTRACE", "0");
         command.env("PROPTEST_RNG_SEED", "1").env("PROPTEST_MAX_SHRINK_ITERS", "0");
-        command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1").env("TIDELOG_TEST_SLOW", "1");
+        command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1").env("TIDELOG_TEST_FULL", "1");
         let output = command.output().map_err(|error| format!("{}: {error}", self.program.display()))?;
         // A usage error, a missing program, SIGINT, SIGKILL or SIGTERM cannot be caused by the mutation.
         if matches!(output.status.code(), None | Some(1 | 126 | 127 | 130 | 137 | 143)) {
@@ -138,7 +138,8 @@ impl Runner {
         let unit = build(&copy.dir, unit)?;
         // Build both in one command. Separate builds would enable different dependency features and recompile
         // everything.
-        let mut programs = build(&copy.dir, "build -p tidelog-core -p tidelog-sim --test core --bin tidelog-sim")?;
+        let command = "build -p tidelog-core -p tidelog-sim --test core --test slow-core --bin tidelog-sim";
+        let mut programs = build(&copy.dir, command)?;
         let simulator = programs.iter().position(|program| program.ends_with("tidelog-sim"));
         let simulator = &programs.remove(simulator.ok_or("cargo did not build tidelog-sim")?);
         let mut tests = Vec::new();
@@ -147,7 +148,7 @@ impl Runner {
                 let listed = run(package, program, "--list --format", "terse").output("none", 60.0)?;
                 let listed = String::from_utf8_lossy(&listed.stdout);
                 let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-                tests.extend(names.map(|name| run(package, program, "--include-ignored --exact", name)));
+                tests.extend(names.map(|name| run(package, program, "--exact", name)));
             }
         }
         let mut tests = passing(&tests, jobs)?;

@@ -1,0 +1,8 @@
+//! Connect workers and tasks against in-memory brokers.
+
+mod bad_records;
+mod distributed;
+mod isolation;
+mod own_flush;
+mod sharing;
+mod with_broker;

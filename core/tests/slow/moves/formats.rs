@@ -1,0 +1,105 @@
+//! The formats of feature level 9 stay readable. Add files for a new version instead of changing these.
+
+use bytes::Bytes;
+use tidelog_core::controller::command::{Command, CommandError, CreateTopic};
+use tidelog_core::controller::image::{Controller, Image};
+use tidelog_core::controller::moves::Cause;
+use tidelog_core::controller::snapshot::SnapshotError;
+use tidelog_core::formation::{Message, NoRecord, Record, Role, Written};
+use tidelog_core::id::{DirectoryId, NodeId, Offset, RaftGroupId, ReplicaId};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::peer::{BadEnvelope, Envelope};
+
+use crate::support::codec::unhex;
+use crate::support::controller::{CLUSTER, Cluster, assigned, register};
+
+const OLDER: FeatureLevel = FeatureLevel::BULK_FILES;
+
+/// Parses the paragraphs of a golden file.
+fn samples(golden: &str) -> Vec<Bytes> {
+    let digits = |paragraph: &str| paragraph.lines().filter(|line| !line.starts_with('#')).collect::<String>();
+    golden.split("\n\n").map(|paragraph| unhex(&digits(paragraph)).into()).collect()
+}
+
+/// Applies the golden commands to three founders with the topic `t`.
+fn image_after_the_commands() -> Image {
+    let founder = |id: u8| {
+        let directory = DirectoryId([id; 16]);
+        (NodeId(id.into()), Controller { replica: ReplicaId(id.into()), directory, voter: true, renewed: 0 })
+    };
+    let mut cluster = Cluster::new(0);
+    cluster.image = Image::new(CLUSTER).with_initial_members(FeatureLevel::SCALING, [1, 2, 3].map(founder));
+    for node in 1..=3 {
+        cluster.apply(Command::RegisterBroker(register(node))).unwrap();
+    }
+    let assignment = assigned(&[(0, &[1, 2]), (1, &[1, 2]), (2, &[2, 3])]);
+    let create = CreateTopic { assignment, ..cluster.topic("t", -1, -1) };
+    cluster.apply_create(create).unwrap();
+    for bytes in samples(include_str!("../../golden/controller_commands_v7.hex")) {
+        assert_eq!(Command::decode(bytes.clone(), OLDER), Err(CommandError::Version(7)));
+        let command = Command::decode(bytes.clone(), FeatureLevel::SCALING).unwrap();
+        assert_eq!(command.encode(), bytes);
+        cluster.apply(command).unwrap();
+    }
+    cluster.image
+}
+
+#[test]
+fn commands_of_version_7_keep_their_meaning() {
+    let image = image_after_the_commands();
+    let members = image.controllers().iter().map(|(node, member)| (node.0, member.voter, image.is_draining(*node)));
+    assert_eq!(members.collect::<Vec<_>>(), [(1, true, false), (2, true, false), (3, true, true)]);
+    let partitions = image.topic_named("t").unwrap().partitions.iter().map(|partition| {
+        let listed: Vec<_> = image.listed_replicas(partition).map(|(node, replica)| (node.0, replica.0)).collect();
+        (listed, image.move_of(partition.group).map(|running| running.cause), image.is_pinned(partition.group))
+    });
+    let expected = [
+        (vec![(2, 2)], None, true),
+        (vec![(2, 3), (1, 1)], Some(Cause::Recovery), false),
+        (vec![(2, 1), (3, 2), (1, 3)], Some(Cause::Operator), true),
+    ];
+    assert_eq!(partitions.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn snapshot_of_version_6_is_written_and_read() {
+    let golden = samples(include_str!("../../golden/controller_snapshot_v6.hex")).remove(0);
+    let image = image_after_the_commands();
+    assert_eq!(format!("{:x}", image.encode()), format!("{golden:x}"));
+    assert_eq!(Image::decode(golden.clone(), FeatureLevel::SCALING), Ok(image));
+    assert_eq!(Image::decode(golden, OLDER), Err(SnapshotError::Version(6)));
+}
+
+#[test]
+fn envelopes_of_version_11_are_written_and_read() {
+    let decode = |frame: Bytes| {
+        assert_eq!(Envelope::decode(frame.clone(), OLDER), Err(BadEnvelope::Version(11)));
+        let envelope = Envelope::decode(frame.clone(), FeatureLevel::SCALING).unwrap();
+        assert_eq!(envelope.encode().concat()[4..], frame);
+        envelope
+    };
+    let envelopes: Vec<_> = samples(include_str!("../../golden/envelopes_v11.hex")).into_iter().map(decode).collect();
+    let status = envelopes[0].status.as_ref().unwrap();
+    assert_eq!(status.deleted_below, [(RaftGroupId(20), Offset(99))]);
+    // The fields for moves are private.
+    let text = format!("{status:?}");
+    for field in ["BrokerDown", "remaining_bytes: 1000", "bytes: 500", "is_stopped: true", "used_bytes: 8000"] {
+        assert!(text.contains(field), "{text}");
+    }
+    let directory = DirectoryId([4; 16]);
+    let other = DirectoryId([1; 16]);
+    assert_eq!(envelopes[1].formation, Some(Message::ApplicationWanted { directory }));
+    assert!(matches!(envelopes[2].formation, Some(Message::Apply { cluster: CLUSTER, .. })));
+    assert_eq!(envelopes[3].formation, Some(Message::Refused { directory, refused: other, reason: "why".into() }));
+    assert_eq!(envelopes[4].formation, Some(Message::Removed { directory, removed: other }));
+}
+
+#[test]
+fn formation_record_of_version_11_is_read() {
+    let golden = samples(include_str!("../../golden/formation_member_v11.hex")).remove(0);
+    assert_eq!(Written::decode(&golden, OLDER), Err(NoRecord::Version(11)));
+    let written = Written::decode(&golden, FeatureLevel::SCALING).unwrap();
+    assert_eq!((written.opened, written.number, written.level), (2, 3, FeatureLevel::SCALING));
+    let Record::Charter(bootstrap, role) = written.record else { panic!("the node is a member") };
+    assert_eq!((bootstrap.cluster, bootstrap.level, role), (CLUSTER, OLDER, Role::Member(ReplicaId(5))));
+}

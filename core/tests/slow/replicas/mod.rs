@@ -1,0 +1,17 @@
+//! Replicas among themselves, in small clusters whose every step is checked: what they lend, copy, repair and let go of, and when.
+
+mod batch_cache;
+mod bulk_files;
+mod end_segments;
+mod follower_lag;
+mod free_the_journal;
+mod heal;
+mod invalid_snapshot_messages;
+mod lend_files;
+mod rest;
+mod scrub;
+mod snapshot_transfer;
+mod support;
+mod take_files;
+mod unrepairable;
+mod volumes;

@@ -1,6 +1,0 @@
-//! Topic changes and retention.
-
-mod alter_requests;
-pub(crate) mod broker_configs;
-pub(crate) mod changes_under_load;
-mod config_limits;

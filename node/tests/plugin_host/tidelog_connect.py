@@ -1,1 +1,0 @@
-../../sdk/python/tidelog_connect.py

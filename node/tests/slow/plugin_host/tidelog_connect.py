@@ -1,0 +1,1 @@
+../../../sdk/python/tidelog_connect.py
