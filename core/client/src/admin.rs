@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::api::{
     Broker, GroupOffset, IsolationLevel, NodeOperation, OffsetSpec, Operation, Outcome, Partition, QuorumMember,
-    Resource, ScanFetch, SecurityOperation, Topic,
+    Resource, ScanFetch, SecurityOperation, TierOffsetSpec, Topic,
 };
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
@@ -35,6 +35,9 @@ use tidelog_protocol::time::{Duration, Timestamp};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The DescribeConfigs source of a value that is set on the topic.
@@ -138,6 +141,10 @@ impl AdminRequest {
             }
             Operation::ListPartitionOffsets { broker, partitions, at, level } => {
                 Self::Read(ReadRequest::Offsets { broker, partitions, timestamp: code_of(at), level })
+            }
+            Operation::ListTierOffsets { broker, partitions, at } => {
+                let level = IsolationLevel::ReadUncommitted;
+                Self::Read(ReadRequest::Offsets { broker, partitions, timestamp: tier_code_of(at), level })
             }
             Operation::ReadWatermarks { broker, partitions } => {
                 Self::Read(ReadRequest::Watermarks { broker, partitions })
@@ -342,8 +349,16 @@ fn code_of(at: OffsetSpec) -> i64 {
         OffsetSpec::Earliest => EARLIEST,
         OffsetSpec::MaxTimestamp => MAX_TIMESTAMP,
         OffsetSpec::Timestamp(Timestamp(at)) => at.max(0),
-        // An explicit offset needs no lookup. `kafka-get-offsets.sh` passes the timestamps of the tiers in this way.
+        // An explicit offset needs no lookup. Release 0.4.0 sent its number, on which a program may rely.
         OffsetSpec::Offset(Offset(offset)) => offset,
+    }
+}
+
+fn tier_code_of(at: TierOffsetSpec) -> i64 {
+    match at {
+        TierOffsetSpec::EarliestLocal => EARLIEST_LOCAL,
+        TierOffsetSpec::LatestTiered => LATEST_TIERED,
+        TierOffsetSpec::EarliestPendingUpload => EARLIEST_PENDING_UPLOAD,
     }
 }
 

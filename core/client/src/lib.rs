@@ -95,6 +95,8 @@ pub use api::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOf
 pub use api::{NodeDescription, NodeOperation};
 
 #[doc(hidden)]
+pub use api::TierOffsetSpec;
+#[doc(hidden)]
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};

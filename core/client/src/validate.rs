@@ -56,7 +56,9 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
             filter.states.iter().chain(&filter.pattern).find_map(|text| check_length("filter", text))
         }
         Operation::StartMembership { config } => check_length("group id", &config.group.group),
-        Operation::ListPartitionOffsets { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
+        Operation::ListPartitionOffsets { partitions, .. } | Operation::ListTierOffsets { partitions, .. } => {
+            partitions.iter().find_map(|it| check_name(&it.0))
+        }
         Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::Security(it) => security_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::Partitions(it) => partition_admin::names(it).into_iter().find_map(|name| check_length("name", name)),

@@ -4,8 +4,8 @@ use tidelog_core::client::call::{self, Output as _, Polled, Produced};
 use tidelog_core::client::scan::{Scan, Selection};
 use tidelog_core::client::{
     AcknowledgeType, Acl, AclFilter, Assignment, Failure, GroupConfig, GroupOperation, GroupProtocol, IsolationLevel,
-    OffsetSpec, Operation, Outcome, Resource, SecurityOperation, ShareConfig, ShareConsumerOperation,
-    TransactionConfig,
+    OffsetSpec, Operation, Outcome, PartitionOffset, Resource, SecurityOperation, ShareConfig, ShareConsumerOperation,
+    TierOffsetSpec, TransactionConfig,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::level::FeatureLevel;
@@ -51,6 +51,30 @@ fn admin_calls_return_their_results() {
     assert_eq!(offsets[0].offset, Ok(Some(start)));
     let partitions = vec![("t".into(), 0, topic.partitions[0].leader_epoch)];
     assert_eq!(client.request(cluster, call::read_watermarks(1, partitions))[0].2.start, start);
+}
+
+#[test]
+fn partition_without_remote_segments_has_only_a_local_tier() {
+    let cluster = &mut one_broker(|_| {});
+    let mut client = writer(cluster);
+    client.request(cluster, call::delete_records("t", 0, Some(Offset(1))));
+    let mut look_up = |operation| {
+        let found = Vec::<PartitionOffset>::from_result(Ok(client.ok(cluster, operation)));
+        found.unwrap().remove(0).offset.unwrap()
+    };
+    let partitions = || vec![("t".to_owned(), 0)];
+    for (at, code, expected) in [
+        (TierOffsetSpec::EarliestLocal, -4, Some(Offset(1))),
+        (TierOffsetSpec::LatestTiered, -5, None),
+        (TierOffsetSpec::EarliestPendingUpload, -6, None),
+    ] {
+        assert_eq!(look_up(Operation::ListTierOffsets { broker: 1, partitions: partitions(), at }), expected, "{at:?}");
+        // The only way to look these up in release 0.4.0.
+        let at = OffsetSpec::Offset(Offset(code));
+        let level = IsolationLevel::ReadUncommitted;
+        let released = Operation::ListPartitionOffsets { broker: 1, partitions: partitions(), at, level };
+        assert_eq!(look_up(released), expected, "{at:?}");
+    }
 }
 
 #[test]

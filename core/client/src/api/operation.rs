@@ -385,4 +385,14 @@ pub enum Operation {
         /// The broker id.
         broker: i32,
     },
+    /// Like [`Operation::ListPartitionOffsets`], for a bound of the storage tiers.
+    #[doc(hidden)]
+    ListTierOffsets {
+        /// The id of the broker that leads the partitions.
+        broker: i32,
+        /// The partitions, as topic name and index.
+        partitions: Vec<(String, i32)>,
+        /// The offset to look up.
+        at: super::TierOffsetSpec,
+    },
 }

@@ -3,6 +3,19 @@
 use super::{Consumed, Failure, IsolationLevel};
 use tidelog_protocol::id::{Offset, TopicId};
 
+/// Selects a bound of a partition's storage tiers, for which [`OffsetSpec`](super::OffsetSpec) has no variant.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum TierOffsetSpec {
+    /// The first offset on the leader's disk (KIP-405).
+    EarliestLocal,
+    /// The last offset in the object store (KIP-1005).
+    LatestTiered,
+    /// The first offset that has yet to be uploaded (KIP-1023).
+    EarliestPendingUpload,
+}
+
 /// The result of an offset lookup in one of several partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

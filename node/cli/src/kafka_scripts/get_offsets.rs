@@ -5,8 +5,10 @@ use std::ops::Range;
 use std::time::Instant;
 
 use clap::Args;
-use tidelog_core::client::{Failure, IsolationLevel, OffsetSpec, call};
+use tidelog_core::client::call::{Call, Output as _};
+use tidelog_core::client::{Failure, IsolationLevel, OffsetSpec, Operation, PartitionOffset, TierOffsetSpec};
 use tidelog_core::id::Offset;
+use tidelog_core::time::Timestamp;
 use tidelog_service::client::Driver;
 use tidelog_service::limits;
 
@@ -17,10 +19,6 @@ use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, select_topics};
 use crate::client::operation_error;
 use crate::error::{CommandError, Failures};
 use crate::topic_pattern;
-
-/// The names of the special timestamps of ListOffsets, from -1 down.
-const TIMES: [&str; 6] =
-    ["latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"];
 
 /// Print TOPIC:PARTITION:OFFSET for each selected partition that has the wanted offset
 #[derive(Args)]
@@ -38,7 +36,7 @@ struct Flags {
     /// Look up a timestamp in milliseconds, or latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4),
     /// latest-tiered (-5) or earliest-pending-upload (-6)
     #[arg(long, default_value = "latest", value_parser = time, allow_negative_numbers = true)]
-    time: i64,
+    time: Time,
     /// Leave out the internal topics
     #[arg(long)]
     exclude_internal_topics: bool,
@@ -62,9 +60,24 @@ fn rule(text: &str) -> Result<Rule, &'static str> {
     Ok((if topic.is_empty() { ".*" } else { topic }.to_owned(), range))
 }
 
-fn time(text: &str) -> Result<i64, &'static str> {
-    let named = (1..).zip(TIMES).find(|(_, name)| *name == text).map(|(number, _)| -number);
-    named.or(text.parse().ok().filter(|time| *time >= -6)).ok_or("see --help for the names and numbers")
+/// The offset that `--time` selects.
+#[derive(Clone, Copy)]
+enum Time {
+    Log(OffsetSpec),
+    Tier(TierOffsetSpec),
+}
+
+fn time(text: &str) -> Result<Time, &'static str> {
+    Ok(match (text, text.parse()) {
+        (_, Ok(millis @ 0..)) => Time::Log(OffsetSpec::Timestamp(Timestamp(millis))),
+        ("latest", _) | (_, Ok(-1)) => Time::Log(OffsetSpec::Latest),
+        ("earliest", _) | (_, Ok(-2)) => Time::Log(OffsetSpec::Earliest),
+        ("max-timestamp", _) | (_, Ok(-3)) => Time::Log(OffsetSpec::MaxTimestamp),
+        ("earliest-local", _) | (_, Ok(-4)) => Time::Tier(TierOffsetSpec::EarliestLocal),
+        ("latest-tiered", _) | (_, Ok(-5)) => Time::Tier(TierOffsetSpec::LatestTiered),
+        ("earliest-pending-upload", _) | (_, Ok(-6)) => Time::Tier(TierOffsetSpec::EarliestPendingUpload),
+        _ => return Err("see --help for the names and numbers"),
+    })
 }
 
 pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
@@ -113,7 +126,7 @@ type Lookup = Result<Option<Offset>, Failure>;
 async fn look_up(
     driver: &mut Driver,
     leaders: BTreeMap<TopicPartition, Option<i32>>,
-    time: i64,
+    time: Time,
 ) -> BTreeMap<TopicPartition, Lookup> {
     let message = "the partition has no leader that responds".to_owned();
     let unavailable = Failure::Definite { error: tidelog_core::kafka::ErrorCode::LeaderNotAvailable, message };
@@ -123,13 +136,14 @@ async fn look_up(
         leader.into_iter().for_each(|leader| led.entry(leader).or_default().push(partition.clone()));
         results.insert(partition, Err(unavailable.clone()));
     }
-    // `OffsetSpec` cannot gain variants. This call sends the number of an explicit offset as the timestamp.
-    let at = OffsetSpec::Offset(Offset(time));
     let level = IsolationLevel::ReadUncommitted;
-    let calls = led.iter().map(|(broker, all)| call::list_partition_offsets(*broker, all.clone(), at, level));
-    let responses = driver.request_all(calls, UNREACHABLE_MAX).await;
+    let operations = led.clone().into_iter().map(|(broker, partitions)| match time {
+        Time::Log(at) => Operation::ListPartitionOffsets { broker, partitions, at, level },
+        Time::Tier(at) => Operation::ListTierOffsets { broker, partitions, at },
+    });
+    let responses = driver.request_all(operations.map(Call::from), UNREACHABLE_MAX).await;
     for (partitions, response) in led.into_values().zip(responses) {
-        match response {
+        match response.map(Vec::<PartitionOffset>::from_result) {
             Some(Ok(found)) => results.extend(found.into_iter().map(|it| ((it.topic, it.partition), it.offset))),
             Some(Err(failure)) => results.extend(partitions.into_iter().map(|it| (it, Err(failure.clone())))),
             None => {}
