@@ -40,6 +40,30 @@ pub struct SourceRecord {
     pub timestamp: Option<i64>,
 }
 
+/// A source record, and what the runtime does with it.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct SourceItem {
+    /// The record. Its value's schema means something only with [`Disposition::Produce`].
+    pub record: SourceRecord,
+    /// What the runtime does with it.
+    pub disposition: Disposition,
+}
+
+/// What the runtime does with a source record.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Disposition {
+    /// Transforms, converts and produces it.
+    Produce,
+    /// Only stores its offset.
+    OffsetOnly,
+    /// Applies `errors.tolerance` to it, because it is bad for this reason. Its value is the raw input.
+    Rejected(Arc<str>),
+}
+
 /// A partition of a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TopicPartition {
@@ -197,6 +221,14 @@ pub enum FromConnector {
     TransactionBoundary,
     /// The progress of a long operation, for the task's status. An empty text clears it.
     Progress(String),
+    /// Like [`FromConnector::Batch`], with the disposition beside each record instead of in its value's schema.
+    #[doc(hidden)]
+    Items {
+        /// The number of the first record.
+        first: u64,
+        /// The records.
+        items: Vec<SourceItem>,
+    },
 }
 
 /// The kind of failure that ended an attempt.
@@ -212,9 +244,39 @@ pub enum Class {
     Bug,
 }
 
-/// The names of the value schemas that mark the records which are not produced.
+/// The names of the value schemas that mark the records which are not produced, in [`FromConnector::Batch`] and in the
+/// plugin protocol.
 const OFFSET_ONLY_SCHEMA: &str = "tidelog.connect.OffsetOnly";
 const REJECTED_SCHEMA: &str = "tidelog.connect.Rejected";
+
+fn rejection_reason(schema: &Schema) -> &str {
+    schema.doc.as_deref().unwrap_or("the connector has rejected it")
+}
+
+impl Disposition {
+    /// Returns the disposition that the schema of a record's value marks.
+    pub fn marked_by(schema: &Schema) -> Self {
+        match schema.name.as_deref() {
+            Some(OFFSET_ONLY_SCHEMA) => Self::OffsetOnly,
+            Some(REJECTED_SCHEMA) => Self::Rejected(rejection_reason(schema).into()),
+            _ => Self::Produce,
+        }
+    }
+}
+
+impl SourceItem {
+    /// Pairs a record with its disposition.
+    pub fn new(record: SourceRecord, disposition: Disposition) -> Self {
+        Self { record, disposition }
+    }
+}
+
+impl From<SourceRecord> for SourceItem {
+    fn from(record: SourceRecord) -> Self {
+        let disposition = record.value.schema.as_deref().map_or(Disposition::Produce, Disposition::marked_by);
+        Self { record, disposition }
+    }
+}
 
 impl SourceRecord {
     /// Creates a record that is not produced. Its offset is stored once all earlier records are acknowledged.
@@ -241,7 +303,7 @@ impl SourceRecord {
 
     /// Returns the reason of [`Self::rejected`].
     pub fn rejection(&self) -> Option<&str> {
-        Some(self.schema_named(REJECTED_SCHEMA)?.doc.as_deref().unwrap_or("the connector has rejected it"))
+        self.schema_named(REJECTED_SCHEMA).map(rejection_reason)
     }
 
     fn schema_named(&self, name: &str) -> Option<&Schema> {

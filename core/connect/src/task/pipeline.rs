@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_schemas::client::Part as Side;
-use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
+use tidelog_spi::contract::{Disposition, SinkRecord, SourceItem, SourceRecord, TopicPartition};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Datum, Kind, Schema, Value};
 use tidelog_transforms::{Failed, Record, Transforms};
@@ -227,32 +227,32 @@ impl Pipeline {
     /// Transforms and converts a source record, appending serialized data to `out`. Returns `None` if it is filtered
     /// out. Transforms see `now` as the timestamp of a record that has none, which is the one that it is produced with.
     ///
-    /// The key, the value and the headers may have been moved out of `record`, unless it has to wait.
+    /// The key, the value and the headers may have been moved out of `item`, unless it has to wait.
     pub(super) fn write(
         &mut self,
-        record: &mut SourceRecord,
+        item: &mut SourceItem,
         now: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<Option<ConvertedRecord>, Unconverted> {
-        let written = self.transform_and_convert(record, now, out);
+        let written = self.transform_and_convert(item, now, out);
         self.registry.set_waiting(matches!(written, Err(Unconverted::Waiting)));
         written
     }
 
     fn transform_and_convert(
         &mut self,
-        original: &mut SourceRecord,
+        item: &mut SourceItem,
         now: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<Option<ConvertedRecord>, Unconverted> {
-        if original.is_offset_only() {
+        if item.disposition == Disposition::OffsetOnly {
             return Ok(None);
         }
-        if let Some(why) = original.rejection() {
-            let why = clipped(why.to_owned(), ERROR_CHARS_MAX);
+        if let Disposition::Rejected(why) = &item.disposition {
+            let why = clipped(why.to_string(), ERROR_CHARS_MAX);
             return Err(RecordError { stage: "TASK_POLL", exception: DATA, why, suggests_config: false }.into());
         }
-        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = &mut item.record;
         let topic = Arc::clone(topic);
         let partition = *partition;
         let timestamp = *timestamp;
@@ -279,24 +279,20 @@ impl Pipeline {
 
     /// Returns what the dead letter queue may see of a source record. If the transforms hide data, that is their result,
     /// or `None` if they have none.
-    pub(super) fn without_hidden_data(&mut self, original: SourceRecord) -> Option<SourceRecord> {
+    pub(super) fn without_hidden_data(&mut self, original: SourceItem) -> Option<SourceItem> {
         if !self.transforms.hides_data() {
             return Some(original);
         }
-        if original.rejection().is_some() {
+        if matches!(original.disposition, Disposition::Rejected(_)) {
             return None;
         }
-        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original.record;
         let headers = self.read_headers(&headers, &mut Budget::record()).ok()?;
         let record = Record { topic, partition, offset: None, key, value, headers, timestamp: timestamp.or(Some(0)) };
         let Record { key, value, headers, .. } = self.transforms.apply(record).ok()??;
-        Some(SourceRecord {
-            key,
-            value,
-            headers: self.write_headers(headers).ok()?,
-            timestamp,
-            ..SourceRecord::default()
-        })
+        let headers = self.write_headers(headers).ok()?;
+        let record = SourceRecord { key, value, headers, timestamp, ..SourceRecord::default() };
+        Some(SourceItem::new(record, original.disposition))
     }
 
     pub(super) fn log_warnings(&mut self, actions: &mut Actions) {

@@ -10,7 +10,7 @@ use tidelog_core::connect::{FromTask, State, TaskInput, TaskMetrics};
 use tidelog_core::id::ConnId;
 use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
 use tidelog_core::time::{Duration, Timestamp};
-use tidelog_spi::contract::{FromConnector, SourceRecord};
+use tidelog_spi::contract::{Disposition, FromConnector, SourceItem, SourceRecord};
 use tidelog_spi::data::{Datum, Value};
 
 use super::with_broker::{NODE, World, tasks_on};
@@ -267,18 +267,25 @@ fn source_routes_by_the_current_time_and_reports_the_topic_that_it_used() {
 
 #[test]
 fn record_that_the_source_rejects_keeps_its_raw_value_in_the_dead_letter_queue() {
-    let mut world = world(&source(), &json!({}), &[]);
-    world.start(0);
-    let good =
-        SourceRecord { topic: "out".into(), value: Datum { schema: None, value: text("{raw") }, ..Default::default() };
+    let good = record("out", "{raw");
     let end = SourceRecord::offset_only(Arc::default(), Arc::new([("position".to_owned(), json!(2))].into()));
+    let items = vec![
+        SourceItem::new(good.clone(), Disposition::Rejected("it is not JSON".into())),
+        SourceItem::new(good.clone(), Disposition::Produce),
+        SourceItem::new(SourceRecord { offset: end.offset.clone(), ..good.clone() }, Disposition::OffsetOnly),
+    ];
     let records = vec![good.clone().rejected("it is not JSON"), good, end];
-    world.step(0, TaskInput::Connector { attempt: 1, said: vec![FromConnector::Batch { first: 0, records }] });
-    world.pass(Duration::from_secs(70));
-    assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([1, 1, 1], Some(3), None));
-    let letter = &read(&mut world, "letters")[0];
-    assert_eq!(letter.value.as_deref(), Some(&b"{raw"[..]));
-    assert_eq!([header(letter, "stage"), header(letter, "exception.message")], ["TASK_POLL", "it is not JSON"]);
+    for message in [FromConnector::Batch { first: 0, records }, FromConnector::Items { first: 0, items }] {
+        let mut world = world(&source(), &json!({}), &[]);
+        world.start(0);
+        world.step(0, TaskInput::Connector { attempt: 1, said: vec![message] });
+        world.pass(Duration::from_secs(70));
+        assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([1, 1, 1], Some(3), None));
+        assert_eq!(read(&mut world, "out").len(), 1);
+        let letter = &read(&mut world, "letters")[0];
+        assert_eq!(letter.value.as_deref(), Some(&b"{raw"[..]));
+        assert_eq!([header(letter, "stage"), header(letter, "exception.message")], ["TASK_POLL", "it is not JSON"]);
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_sdk::protocol::{Object, RawDatum, Rows, SourceRow, ToPlugin};
 use tidelog_spi::Schema;
-use tidelog_spi::contract::{Class, SourceOffset, SourcePartition, SourceRecord};
+use tidelog_spi::contract::{Class, Disposition, SourceItem, SourceOffset, SourcePartition, SourceRecord};
 use tidelog_spi::size::Budget;
 
 use super::datum;
@@ -66,7 +66,7 @@ impl Credit {
     }
 
     pub(super) fn on_delivered(&mut self, batch: &Batch) {
-        self.delivered_bytes += batch.records.iter().map(SourceRecord::bytes).sum::<u64>();
+        self.delivered_bytes += batch.records.iter().map(|item| item.record.bytes()).sum::<u64>();
         self.bytes_since_grant += batch.memory;
     }
 
@@ -83,7 +83,7 @@ impl Credit {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) first: u64,
-    pub(super) records: Vec<SourceRecord>,
+    pub(super) records: Vec<SourceItem>,
     /// An estimate of the memory that they hold.
     memory: u64,
 }
@@ -110,6 +110,7 @@ impl Batch {
             topics: topics.into_iter().map(Arc::from).collect(),
             sources: sources.into_iter().map(Arc::new).collect(),
             schemas: Vec::new(),
+            dispositions: Vec::new(),
             last_offset: None,
             // One budget for the whole frame bounds what it can expand to.
             budget: Budget::record(),
@@ -125,6 +126,8 @@ struct Decoder<'a> {
     topics: Vec<Arc<str>>,
     sources: Vec<Arc<SourcePartition>>,
     schemas: Vec<Arc<Schema>>,
+    /// What each schema marks, so that its records share one copy of a reason.
+    dispositions: Vec<Disposition>,
     last_offset: Option<(&'a [u8], Arc<SourceOffset>)>,
     budget: Budget,
 }
@@ -134,12 +137,13 @@ impl<'a> Decoder<'a> {
         &mut self,
         schemas: &[Json],
         (first, count): (u64, u32),
-        records: &mut Vec<SourceRecord>,
+        records: &mut Vec<SourceItem>,
     ) -> Result<(), Failure> {
         let schemas = schemas.iter().map(|schema| datum::read_schema(schema, &mut self.budget));
         self.schemas = schemas.collect::<Result<_, _>>().map_err(|why| {
             Failure::new(Class::Data, format!("the plugin sent a record with an invalid schema: {why}"))
         })?;
+        self.dispositions = self.schemas.iter().map(|schema| Disposition::marked_by(schema)).collect();
         let mut rows = Rows::new(self.body);
         for number in (first..).take(count as usize) {
             records.push(self.read(rows.read_source()?, number)?);
@@ -147,7 +151,7 @@ impl<'a> Decoder<'a> {
         Ok(rows.finish()?)
     }
 
-    fn read(&mut self, row: SourceRow<'a>, number: u64) -> Result<SourceRecord, Failure> {
+    fn read(&mut self, row: SourceRow<'a>, number: u64) -> Result<SourceItem, Failure> {
         let (body, topic) = (self.body, Arc::clone(entry(&self.topics, row.topic, "topics")?));
         let mut budget = Budget::record();
         let mut read = |raw: RawDatum<'_>, part: &str| {
@@ -155,13 +159,15 @@ impl<'a> Decoder<'a> {
             let invalid = |why| format!("the {part} of the plugin's record {number} is invalid: {why}");
             Ok::<_, Failure>(datum::read(raw.value, schema, body, &mut budget).map_err(invalid))
         };
-        let (key, value, rejection) = match (read(row.key, "key")?, read(row.value, "value")?) {
+        let (key, value, disposition) = match (read(row.key, "key")?, read(row.value, "value")?) {
             (Ok(key), Ok(value)) => {
                 self.budget.charge(budget.used()).map_err(|error| Failure::new(Class::Data, error))?;
-                (key, value, None)
+                let marked = row.value.schema.and_then(|index| self.dispositions.get(index as usize));
+                (key, value, marked.cloned().unwrap_or(Disposition::Produce))
             }
             (Err(why), _) | (_, Err(why)) => {
-                (datum::unparsed(row.key.value, body), datum::unparsed(row.value.value, body), Some(why))
+                let disposition = Disposition::Rejected(why.into());
+                (datum::unparsed(row.key.value, body), datum::unparsed(row.value.value, body), disposition)
             }
         };
         let headers = row.headers.iter().map(|(name, value)| ((*name).to_owned(), value.map(|it| body.slice_ref(it))));
@@ -175,7 +181,7 @@ impl<'a> Decoder<'a> {
             headers: headers.collect(),
             timestamp: row.timestamp,
         };
-        Ok(if let Some(why) = rejection { record.rejected(why) } else { record })
+        Ok(SourceItem::new(record, disposition))
     }
 
     fn offset(&mut self, text: &'a [u8]) -> Result<Arc<SourceOffset>, Failure> {
@@ -185,6 +191,15 @@ impl<'a> Decoder<'a> {
         let offset = serde_json::from_slice(text)
             .map_err(|error| Failure::violation(format_args!("a source offset is not a JSON object: {error}")))?;
         Ok(Arc::clone(&self.last_offset.insert((text, Arc::new(offset))).1))
+    }
+}
+
+/// Returns a decoded record as a [`FromConnector::Batch`](tidelog_spi::FromConnector::Batch) holds it. One that the
+/// plugin has marked still has that schema.
+pub(super) fn marked(item: SourceItem) -> SourceRecord {
+    match item.disposition {
+        Disposition::Rejected(why) if item.record.rejection().is_none() => item.record.rejected(&*why),
+        _ => item.record,
     }
 }
 
@@ -203,7 +218,7 @@ mod tests {
 
     fn batch(value_bytes: usize, memory: u64) -> Batch {
         let value = Datum { schema: None, value: Value::Bytes(vec![0; value_bytes].into()) };
-        Batch { first: 0, records: vec![SourceRecord { value, ..SourceRecord::default() }], memory }
+        Batch { first: 0, records: vec![SourceRecord { value, ..SourceRecord::default() }.into()], memory }
     }
 
     fn granted(credit: &mut Credit) -> Option<(u64, u64)> {
@@ -240,6 +255,26 @@ mod tests {
     }
 
     #[test]
+    fn marks_of_the_plugin_become_dispositions() {
+        let names = ["Other", "tidelog.connect.OffsetOnly", "tidelog.connect.Rejected"];
+        let schemas = names.map(|name| serde_json::json!({ "type": "string", "name": name, "doc": "why" })).to_vec();
+        let mut body = Vec::new();
+        for index in 0..3 {
+            let mut row = SourceRow::default();
+            row.value = RawDatum::new(Some(index), RawValue::Text(b"raw"));
+            row.write(&mut body);
+        }
+        let header =
+            BatchHeader { first: 0, count: 3, topics: vec!["t".to_owned()], sources: vec![Object::new()], schemas };
+        let (batch, _) = Batch::decode(header, &body.into());
+        let dispositions: Vec<_> = batch.records.iter().map(|item| item.disposition.clone()).collect();
+        assert_eq!(dispositions, [Disposition::Produce, Disposition::OffsetOnly, Disposition::Rejected("why".into())]);
+        for item in batch.records {
+            assert_eq!(SourceItem::from(marked(item.clone())), item);
+        }
+    }
+
+    #[test]
     fn records_before_an_invalid_one_are_kept() {
         let schemas = vec![serde_json::json!({ "type": "int32" })];
         let cases = [
@@ -257,8 +292,9 @@ mod tests {
             let (topics, sources) = (vec!["t".to_owned()], vec![Object::new()]);
             let header = BatchHeader { first: 7, count: 2, topics, sources, schemas: schemas.clone() };
             let (batch, result) = Batch::decode(header, &body.into());
-            assert_eq!(batch.records[0].value.value, Value::Int32(7));
-            let rejection = batch.records.get(1).and_then(SourceRecord::rejection);
+            let records: Vec<_> = batch.records.into_iter().map(marked).collect();
+            assert_eq!(records[0].value.value, Value::Int32(7));
+            let rejection = records.get(1).and_then(SourceRecord::rejection);
             assert_eq!(rejection.is_some(), result.is_ok());
             let result = rejection.map_or(result, |why| Err(Failure::new(Class::Data, why)));
             assert!(result.as_ref().is_err_and(|it| it.class == class && it.why.contains(why)), "{result:?}");
