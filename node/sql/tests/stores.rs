@@ -87,20 +87,36 @@ fn store_that_lost_pages_in_a_power_loss_has_a_whole_write_or_fails() {
     let scratch = Scratch::new();
     let dir = StateDir::open(scratch.path()).unwrap();
     let mut store = dir.persistent("q-1");
-    let [old, new] = [1, 2].map(|value| {
-        let change = |key: u16| (key.to_be_bytes().to_vec().into(), Some(vec![value; 50].into()));
-        store.write(&Vec::from_iter((0..600).map(change))).unwrap();
+    let row = |key: u16, value| (Bytes::from(key.to_be_bytes().to_vec()), Bytes::from(vec![value; 50]));
+    let writes = [1, 2].map(|value| Vec::from_iter((0..600).map(|key| row(key, value))));
+    let [old, new] = writes.clone().map(|rows| {
+        store.write(&Vec::from_iter(rows.into_iter().map(|(key, value)| (key, Some(value))))).unwrap();
         fs::read(scratch.join("q-1.redb")).unwrap()
     });
-    let pages = (0..old.len().min(new.len())).step_by(4_096).map(|start| start..start + 4_096);
-    let changed: Vec<_> = pages.filter(|page| old[page.clone()] != new[page.clone()]).collect();
-    assert!(changed.len() > 5);
-    for lost in changed {
-        let mut file = new.clone();
-        file[lost.clone()].copy_from_slice(&old[lost]);
+    // Returns the index of the write that the file holds, or `None` if the store fails.
+    let recover = |file: &[u8]| {
         fs::write(scratch.join("q-2.redb"), file).unwrap();
-        if let Ok(rows) = dir.persistent("q-2").scan(&[], &[u8::MAX], usize::MAX) {
-            assert_eq!(rows.iter().filter(|(_, value)| *value == rows[0].1).count(), 600);
-        }
-    }
+        let rows = dir.persistent("q-2").scan(&[], &[u8::MAX], usize::MAX).ok()?;
+        Some(writes.iter().position(|write| *write == rows).expect("the rows must be those of one whole write"))
+    };
+    // Returns the outcome for each page of the last write's file that still has its content from `before`.
+    let lose_pages = |mut before: Vec<u8>| {
+        before.resize(new.len(), 0);
+        let pages = (0..new.len()).step_by(4_096).map(|start| start..start + 4_096);
+        let changed = pages.filter(|page| before[page.clone()] != new[page.clone()]);
+        Vec::from_iter(changed.map(|lost| {
+            let mut file = new.clone();
+            file[lost.clone()].copy_from_slice(&before[lost]);
+            recover(&file)
+        }))
+    };
+    assert_eq!(recover(&new), Some(1), "a store that has lost nothing has the last write");
+
+    // A write leaves the pages of the one before it alone, so the store has no reason to fail.
+    let outcomes = lose_pages(old);
+    assert!(!outcomes.contains(&None), "a store failed, so its rows were not checked: {outcomes:?}");
+    assert!(outcomes.contains(&Some(0)), "no lost page was needed by the last write: {outcomes:?}");
+
+    // No write is synced, so a page that both need can be lost too.
+    assert!(lose_pages(Vec::new()).contains(&None));
 }
