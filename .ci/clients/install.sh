@@ -3,6 +3,8 @@
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/tidelog-smoke
 python=python3
+# Short runs of a JVM end before its optimizing compiler pays off.
+fast_jvm=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1)
 
 apt_install() {
     local root=()
@@ -89,9 +91,12 @@ need_go_clients() {
 # Leaves kafka-clients and what it needs in $jars, and our checks compiled in $classes.
 need_java() {
     need_jars "$clients/java/pom.xml"
-    classes=$tmp/classes
-    mkdir -p "$classes"
-    javac -Xlint:all -Werror -cp "$jars/*" -d "$classes" "$clients"/java/src/*.java
+    local sources=("$clients"/java/src/*.java)
+    classes=$cache/classes
+    installed "$classes" "$clients/java/pom.xml" "${sources[@]}" && return
+    rm -rf "$classes"
+    javac "${fast_jvm[@]/#/-J}" -Xlint:all -Werror -cp "$jars/*" -d "$classes" "${sources[@]}"
+    installed_from "$clients/java/pom.xml" "${sources[@]}" >"$classes/installed-from"
 }
 
 # need_jars POM: leaves in $jars what it names.
@@ -102,7 +107,7 @@ need_jars() {
     if [ ! -d "$jars" ]; then
         mkdir -p "$cache"
         rm -rf "$jars.new"
-        mvn --batch-mode --quiet --file "$1" dependency:copy-dependencies \
+        MAVEN_OPTS="${fast_jvm[*]} ${MAVEN_OPTS:-}" mvn --batch-mode --quiet --file "$1" dependency:copy-dependencies \
             -DoutputDirectory="$jars.new" -DincludeScope=runtime >"$tmp/mvn.log" 2>&1 || {
             tail -n 5 "$tmp/mvn.log" >&2
             echo "Maven could not fetch what $1 names" >&2
