@@ -1,18 +1,11 @@
-"""Apache Kafka's own tools and its Connect worker, unmodified, against three nodes.
-
-    apache.py PATH/TO/tidelog DIRECTORY JARS
-"""
+"""Apache Kafka's own tools and its Connect worker, unmodified, against three nodes."""
 
 import json
-import os
-import pathlib
-import subprocess
 import sys
-import time
 
-from harness import Checks, Cluster, expect_equal, free_port
+from harness import Cluster, JavaWorker, jars, java, run, wait_until, write_properties
+from harness.checks import Checks, expect_equal
 
-JAVA = ("java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 RECORDS = 300
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 CONSOLE = "org.apache.kafka.tools.consumer.ConsoleConsumer"
@@ -22,15 +15,13 @@ PATIENCE = 60
 
 
 class Apache:
-    def __init__(self, cluster, directory, jars):
-        self.cluster, self.directory = cluster, directory
-        self.environment = {**os.environ, "CLASSPATH": f"{jars}/*"}
+    def __init__(self, cluster):
+        self.cluster = cluster
 
     def run(self, tool, *arguments):
-        command = [*JAVA, tool, "--bootstrap-server", self.cluster.addresses, *arguments]
-        told = subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=PATIENCE)
-        assert told.returncode == 0 and "Error" not in told.stdout, f"{arguments}: {told.stdout[-500:]} {told.stderr[-500:]}"
-        return told.stdout
+        told = run(*java(jars("tools.xml")), tool, "--bootstrap-server", self.cluster.bootstrap, *arguments, timeout=PATIENCE)
+        assert "Error" not in told, f"{arguments}: {told[-500:]}"
+        return told
 
     def positions(self):
         """Where the group stands, as Kafka's tool prints it: {PARTITION: (POSITION, END, LAG)}."""
@@ -39,12 +30,10 @@ class Apache:
 
 
 def made(apache, _):
-    made = apache.cluster.tidelog("topic", "create", "tides", "--partitions", "3", "--replication-factor", "3")
-    assert made.returncode == 0, made.stderr
+    apache.cluster.cli("topic", "create", "tides", "--partitions", "3", "--replication-factor", "3")
     for partition in range(3):
         lines = "".join(f"{number}\n" for number in range(partition, RECORDS, 3))
-        command = [apache.cluster.program, "produce", "tides", "--partition", str(partition), "--bootstrap-server", apache.cluster.addresses]
-        subprocess.run(command, input=lines, text=True, check=True, timeout=PATIENCE)
+        apache.cluster.cli("produce", "tides", "--partition", partition, stdin=lines)
     read = apache.run(CONSOLE, "--topic", "tides", "--group", "sailors", "--from-beginning", "--max-messages", str(RECORDS))
     expect_equal(list(range(RECORDS)), sorted(int(line) for line in read.split()))
 
@@ -94,24 +83,15 @@ def defaults(apache, _):
     assert "DYNAMIC_DEFAULT_BROKER_CONFIG:compression.type=zstd" in described, described
 
 
-class Worker:
+class Worker(JavaWorker):
     """Connect in one process, with a file at each end."""
 
     def __init__(self, apache):
-        self.apache = apache
-        self.source, self.sink = apache.directory / "test.txt", apache.directory / "test.sink.txt"
+        super().__init__(apache.cluster.bootstrap, [jars("tools.xml")], {"offset.flush.interval.ms": 1000})
+        self.source, self.sink = self.directory / "test.txt", self.directory / "test.sink.txt"
         self.source.touch()
         self.sink.touch()
         files = {
-            "worker": {
-                "bootstrap.servers": apache.cluster.addresses,
-                "key.converter": "org.apache.kafka.connect.json.JsonConverter",
-                "value.converter": "org.apache.kafka.connect.json.JsonConverter",
-                "offset.storage.file.filename": apache.directory / "connect.offsets",
-                "offset.flush.interval.ms": 1000,
-                "listeners": f"http://127.0.0.1:{free_port()}",
-                "plugin.discovery": "service_load",
-            },
             "source": {
                 "name": "local-file-source", "connector.class": "FileStreamSource", "tasks.max": 1, "file": self.source, "topic": "connect-test",
             },
@@ -119,31 +99,21 @@ class Worker:
                 "name": "local-file-sink", "connector.class": "FileStreamSink", "tasks.max": 1, "file": self.sink, "topics": "connect-test",
             },
         }
-        for name, settings in files.items():
-            (apache.directory / f"{name}.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        self.process = None
+        self.files = [write_properties(self.directory / f"{name}.properties", settings) for name, settings in files.items()]
 
-    def start(self):
-        arguments = [f"{self.apache.directory}/{name}.properties" for name in ("worker", "source", "sink")]
-        with open(self.apache.directory / "worker.log", "ab") as log:
-            command = [*JAVA, "org.apache.kafka.connect.cli.ConnectStandalone", *arguments]
-            self.process = subprocess.Popen(command, env=self.apache.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def kill(self):
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
+    def command(self):
+        return [*super().command(), *self.files]
 
     def write(self, lines):
         with open(self.source, "a") as file:
             file.writelines(f"{line}\n" for line in lines)
 
     def await_lines(self, expected):
-        begin = time.monotonic()
-        while missing := set(expected) - set(self.sink.read_text().splitlines()):
-            assert self.process.poll() is None, "the worker ended"
-            assert time.monotonic() - begin < PATIENCE, f"{len(missing)} lines are missing: {sorted(missing)[:5]}"
-            time.sleep(0.1)
+        def has_arrived():
+            self.assert_running()
+            return set(expected) <= set(self.sink.read_text().splitlines())
+
+        wait_until(has_arrived, f"{len(expected)} lines", PATIENCE)
 
 
 def connected(apache, seen):
@@ -155,8 +125,7 @@ def connected(apache, seen):
         worker.write(more)
         lines.extend(more)
 
-    try:
-        worker.start()
+    with worker:
         write()
         worker.await_lines(lines)
         for node in apache.cluster.nodes.values():
@@ -170,9 +139,8 @@ def connected(apache, seen):
             write()
             worker.start()
             worker.await_lines(lines)
-    finally:
         worker.kill()
-    arrived = worker.sink.read_text().splitlines()
+        arrived = worker.sink.read_text().splitlines()
     expect_equal(set(lines), set(arrived))
     seen.append(f"{len(lines)} lines, {len(arrived) - len(lines)} of them again after a kill")
 
@@ -188,22 +156,14 @@ STEPS = {
 
 
 def main():
-    program, directory, jars = sys.argv[1:]
-    directory = pathlib.Path(directory) / "apache"
-    directory.mkdir()
     checks = Checks()
-    cluster = Cluster(program, directory)
-    apache = Apache(cluster, directory, jars)
-    try:
-        cluster.start()
+    with Cluster() as cluster:
+        apache = Apache(cluster)
         for step, act in STEPS.items():
             with checks.check(f"apache: {step}") as seen:
                 act(apache, seen)
         with checks.check("apache: the nodes are alive and logged no error"):
-            for node in cluster.nodes.values():
-                node.is_fine()
-    finally:
-        cluster.end()
+            cluster.assert_healthy()
     sys.exit(1 if checks.failed else 0)
 
 

@@ -1,17 +1,14 @@
-"""Three processes, one log: what a client sees when any of them is killed with -9.
-
-    cluster.py PATH/TO/tidelog DIRECTORY
-"""
+"""Three processes, one log: what a client sees when any of them is killed with -9."""
 
 import json
-import pathlib
 import shutil
 import subprocess
 import sys
 import time
 
 import harness
-from harness import Checks, expect_equal
+from harness import TIDELOG, attempt, wait_until
+from harness.checks import Checks, expect_equal
 
 TOPIC = "tides"
 
@@ -19,8 +16,12 @@ TOPIC = "tides"
 class Cluster(harness.Cluster):
     """Three brokers, and kcat to ask them."""
 
+    def spawn(self):
+        for node in self.brokers:
+            node.spawn()
+
     def kcat(self, *arguments, stdin=None, timeout=30):
-        command = ["kcat", "-q", "-b", self.addresses, *arguments]
+        command = ["kcat", "-q", "-b", self.bootstrap, *arguments]
         return subprocess.run(command, input=stdin, capture_output=True, timeout=timeout, text=True)
 
     def leader(self):
@@ -50,12 +51,8 @@ class Cluster(harness.Cluster):
 def form(cluster, seen):
     cluster.spawn()
     begin = time.monotonic()
-    deadline = begin + 20
-    while True:
-        created = cluster.tidelog("topic", "create", TOPIC, "--partitions", "3", "--replication-factor", "3")
-        if created.returncode == 0:
-            break
-        assert time.monotonic() < deadline, created.stderr
+    create = ("topic", "create", TOPIC, "--partitions", "3", "--replication-factor", "3")
+    wait_until(lambda: cluster.cli(*create), "the topic", 20, retry_on=(AssertionError,))
     seen.append(f"a topic with three replicas {time.monotonic() - begin:.2f} s after the last start")
 
 
@@ -73,7 +70,7 @@ def pause(cluster, seen):
 def stream(cluster):
     """A producer that lives through the death of the leader: everything once, in order."""
     before = len(cluster.lines())
-    command = ["kcat", "-q", "-b", cluster.addresses, "-P", "-t", TOPIC, "-p", "0", "-X", "linger.ms=0"]
+    command = ["kcat", "-q", "-b", cluster.bootstrap, "-P", "-t", TOPIC, "-p", "0", "-X", "linger.ms=0"]
     producer = subprocess.Popen(
         [*command, "-X", "enable.idempotence=true", "-X", "message.timeout.ms=30000"],
         stdin=subprocess.PIPE,
@@ -96,41 +93,36 @@ def stream(cluster):
 def restarted(cluster):
     """Everything outlives the death of all, and each of them ends when told."""
     before = cluster.lines()
-    for node in cluster.nodes.values():
-        node.kill()
+    cluster.kill()
     cluster.start()
     assert cluster.produce("the last\n")
     expect_equal([*before, "the last"], cluster.lines())
-    for node in cluster.nodes.values():
-        node.is_fine()
+    cluster.assert_healthy()
 
 
 def status(cluster):
-    told = cluster.tidelog("cluster", "status", "--json")
-    assert told.returncode == 0, told.stderr
-    return json.loads(told.stdout)["controller"]
+    return json.loads(cluster.cli("cluster", "status", "--json"))["controller"]
 
 
 def until(what, condition):
-    deadline = time.monotonic() + 30
-    while not condition():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.1)
+    wait_until(condition, what, 30)
+
+
+def data(node):
+    return node.directory / "data"
 
 
 def wiped(cluster):
     """A broker that lost its disk votes again only after it was admitted; then it can be counted on."""
     before = cluster.lines()
     victim = cluster.nodes[2]
-    if victim.process.poll() is None:
-        victim.kill()
-    shutil.rmtree(victim.data)
-    victim.process = victim.spawn()
+    victim.kill()
+    shutil.rmtree(data(victim))
+    victim.spawn()
     until("it asks", lambda: any(member["node"] == 2 and member["asks"] for member in status(cluster)))
-    assert "listens on" not in (victim.directory / "stdout").read_text(), "an empty disk is not ready"
-    admitted = cluster.tidelog("cluster", "admit", "2")
-    assert admitted.returncode == 0, admitted.stderr
-    victim.await_ready()
+    assert not victim.is_ready(), "an empty disk is not ready"
+    cluster.cli("cluster", "admit", "2")
+    victim.wait_until_ready()
     until("it is level", lambda: cluster.produce("admitted\n"))
     # With one of the others gone, nothing can be written or read without it.
     cluster.nodes[3].kill()
@@ -144,11 +136,10 @@ def wiped(cluster):
 def damaged(cluster):
     """Bits flip in an old segment of a follower, and another vanishes: it heals by itself; then it can be counted on."""
     topic = "spoilt"
-    segments = lambda node: {path for path in node.data.glob("segment-*")}
+    segments = lambda node: {path for path in data(node).glob("segment-*")}
     before = {number: segments(node) for number, node in cluster.nodes.items()}
     options = ("--partitions", "1", "--replication-factor", "3", "--config", "segment.bytes=8388608")
-    created = cluster.tidelog("topic", "create", topic, *options)
-    assert created.returncode == 0, created.stderr
+    cluster.cli("topic", "create", topic, *options)
     sent = []
     for first in range(0, 40_000, 10_000):
         lines = [f"{number:07} " + "x" * 4000 for number in range(first, first + 10_000)]
@@ -156,7 +147,7 @@ def damaged(cluster):
         assert produced.returncode == 0, produced.stderr
         sent += lines
     # What a checkpoint names is in files alone.
-    until("all make a checkpoint", lambda: all(any(node.data.glob("state-*")) for node in cluster.nodes.values()))
+    until("all make a checkpoint", lambda: all(any(data(node).glob("state-*")) for node in cluster.nodes.values()))
     listed = json.loads(cluster.kcat("-L", "-J", "-t", topic).stdout)
     leader = listed["topics"][0]["partitions"][0]["leader"]
     victim_number = next(number for number in cluster.nodes if number != leader)
@@ -189,7 +180,7 @@ def forgotten(cluster):
     victim = cluster.nodes[2]
     victim.process.terminate()
     expect_equal(0, victim.process.wait(timeout=20))
-    journals = [*victim.data.glob("journal-*"), *victim.data.glob("bulk-*")]
+    journals = [*data(victim).glob("journal-*"), *data(victim).glob("bulk-*")]
     newest = max(journals, key=lambda path: path.stat().st_mtime)
     with open(newest, "r+b") as file:
         file.truncate(newest.stat().st_size // 2)
@@ -205,46 +196,43 @@ def forgotten(cluster):
 def majority_lost(cluster):
     """Two empty disks of three: nothing is decided, nothing is made up, and whoever wants to admit one is told at once."""
     for victim in (2, 3):
-        shutil.rmtree(cluster.nodes[victim].data)
+        shutil.rmtree(data(cluster.nodes[victim]))
     cluster.spawn()
     until("both ask", lambda: sum(member["asks"] for member in status(cluster)) == 2)
-    admitted = cluster.tidelog("cluster", "admit", "2")
+    admitted = attempt(TIDELOG, "cluster", "admit", "2", "--bootstrap-server", cluster.bootstrap, timeout=30)
     expect_equal(1, admitted.returncode)
     assert "restore an original data directory" in admitted.stderr, admitted.stderr
     for node in cluster.nodes.values():
-        node.is_fine()
-        assert "listens on" not in (node.directory / "stdout").read_text(), "no majority is not ready"
+        node.assert_healthy()
+        assert not node.is_ready(), "no majority is not ready"
 
 
 def main():
     checks = Checks()
-    cluster = Cluster(sys.argv[1], pathlib.Path(sys.argv[2]) / "cluster")
-    try:
-        with checks.check("cluster: three processes form one") as seen:
-            form(cluster, seen)
-        with checks.check("cluster: kcat -P through kill -9 of the leader, every line once and in order"):
-            stream(cluster)
-        with checks.check("cluster: acks=all goes on after kill -9 of the leader, five times") as seen:
-            for _ in range(5):
-                pause(cluster, seen)
-        with checks.check("cluster: nothing is lost when all are killed with -9"):
-            restarted(cluster)
-        with checks.check("cluster: a follower with damaged segments heals by itself"):
-            damaged(cluster)
-        with checks.check("cluster: a broker whose journal was cut off becomes other replicas, and counts"):
-            forgotten(cluster)
-        with checks.check("cluster: a broker whose disk was wiped waits, is admitted, and counts again"):
-            wiped(cluster)
-        with checks.check("cluster: SIGTERM ends each with exit code 0, and no error was logged"):
-            for node in cluster.nodes.values():
-                node.is_fine()
-                node.process.terminate()
-            for node in cluster.nodes.values():
-                expect_equal(0, node.process.wait(timeout=20))
-        with checks.check("cluster: two empty disks of three are waited for, not replaced"):
-            majority_lost(cluster)
-    finally:
-        cluster.end()
+    cluster = Cluster()
+    with checks.check("cluster: three processes form one") as seen:
+        form(cluster, seen)
+    with checks.check("cluster: kcat -P through kill -9 of the leader, every line once and in order"):
+        stream(cluster)
+    with checks.check("cluster: acks=all goes on after kill -9 of the leader, five times") as seen:
+        for _ in range(5):
+            pause(cluster, seen)
+    with checks.check("cluster: nothing is lost when all are killed with -9"):
+        restarted(cluster)
+    with checks.check("cluster: a follower with damaged segments heals by itself"):
+        damaged(cluster)
+    with checks.check("cluster: a broker whose journal was cut off becomes other replicas, and counts"):
+        forgotten(cluster)
+    with checks.check("cluster: a broker whose disk was wiped waits, is admitted, and counts again"):
+        wiped(cluster)
+    with checks.check("cluster: SIGTERM ends each with exit code 0, and no error was logged"):
+        for node in cluster.nodes.values():
+            node.assert_healthy()
+            node.process.terminate()
+        for node in cluster.nodes.values():
+            expect_equal(0, node.process.wait(timeout=20))
+    with checks.check("cluster: two empty disks of three are waited for, not replaced"):
+        majority_lost(cluster)
     sys.exit(1 if checks.failed else 0)
 
 

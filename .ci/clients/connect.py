@@ -1,14 +1,9 @@
-"""Connectors as Kafka's quick start has them: its own three files, run by Java's worker and by ours, and what a user does next.
+"""Connectors as Kafka's quick start has them: its own three files, run by Java's worker and by ours, and what a user does next."""
 
-    connect.py PATH/TO/tidelog DIRECTORY JARS
-"""
-
-import atexit
 import json
 import os
 import pathlib
 import random
-import signal
 import subprocess
 import sys
 import time
@@ -16,7 +11,8 @@ import urllib.error
 import urllib.request
 
 import sinks
-from harness import Checks, expect_equal, free_port, running
+from harness import TIDELOG, Broker, Server, free_address, free_port, jars, scratch_directory, stop_all, wait_until
+from harness.checks import Checks, expect_equal
 
 JAVA = ("java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 #: In seconds.
@@ -37,46 +33,32 @@ SINK = "name=local-file-sink\nconnector.class=FileStreamSink\ntasks.max=1\nfile=
 LINES = ["foo", "bar", "", 'quotes " and \\ and / and\ttabs', "äöü €", "😀", "\x01\x1b\x7f", "windows\r", "last"]
 
 
-class Worker:
+class Worker(Server):
     """A worker in a directory of its own."""
 
     def __init__(self, directory, address, worker=WORKER, source=SOURCE, sink=SINK):
-        self.directory = pathlib.Path(directory)
-        self.directory.mkdir(exist_ok=True)
+        super().__init__(directory)
         texts = {"worker": worker.format(address=address), "source": source, "sink": sink}
         for name, text in texts.items():
             (self.directory / f"{name}.properties").write_text(text)
         self.files = [f"{name}.properties" for name, text in texts.items() if text]
-        self.process = None
-        atexit.register(self.end)
+
+    def command(self):
+        return [*self.arguments, *self.files]
 
     def start(self, *command, environment=None):
-        with open(self.directory / "log", "ab") as log:
-            self.process = subprocess.Popen(
-                [*command, *self.files], cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
-            )
-
-    def end(self):
-        if self.process is not None and self.process.poll() is None:
-            self.kill()
-
-    def kill(self, how=signal.SIGKILL):
-        self.process.send_signal(how)
-        return self.process.wait(timeout=PATIENCE)
+        self.arguments = command
+        self.environment |= environment or {}
+        self.spawn()
 
     def read(self, name="test.sink.txt"):
         file = self.directory / name
         return file.read_bytes() if file.exists() else b""
 
-    def log(self):
-        return self.read("log").decode(errors="replace")
-
 
 def until(what, done):
     begin = time.monotonic()
-    while not done():
-        assert time.monotonic() - begin < PATIENCE, f"{what}: not within {PATIENCE} s"
-        time.sleep(0.02)
+    wait_until(done, what, PATIENCE, max_pause=0.02)
     return time.monotonic() - begin
 
 
@@ -89,13 +71,13 @@ def quick_start(checks, program, directory, jars):
     """The same three files by Java's worker and by ours, each on a node of its own."""
     text = "\n".join(LINES).encode() + b"\nhalf a line"
     written, topics = {}, {}
-    with running(program, directory / "java-node") as java_node, running(program, directory / "node") as node:
+    with Broker() as java_node, Broker() as node:
         # Both want the same port for REST.
         other = f"{WORKER}listeners=http://127.0.0.1:{free_port()}\n"
         java, ours = Worker(directory / "java", java_node.address, worker=other), Worker(directory / "ours", node.address)
         for worker in (java, ours):
             (worker.directory / "test.txt").write_bytes(text)
-        java.start(*JAVA, "org.apache.kafka.connect.cli.ConnectStandalone", environment={**os.environ, "CLASSPATH": f"{jars}/*"})
+        java.start(*JAVA, "org.apache.kafka.connect.cli.ConnectStandalone", environment={"CLASSPATH": f"{jars}/*"})
         try:
             ours.start(program, "connect", "standalone")
             with checks.check("connect: the quick start's files, as written: lines go through the topic into the other file") as seen:
@@ -107,7 +89,7 @@ def quick_start(checks, program, directory, jars):
                 expect_equal(java.read(), ours.read())
         finally:
             # It saves positions as it ends.
-            java.kill(signal.SIGTERM)
+            java.stop()
         with checks.check("connect: a line that is appended appears, and half a line waits for its end"):
             assert b"half" not in ours.read()
             with open(ours.directory / "test.txt", "ab") as file:
@@ -115,7 +97,7 @@ def quick_start(checks, program, directory, jars):
             until("more", lambda: b"half a line and its end\nmore\n" in ours.read())
         with checks.check("connect: SIGTERM ends it within 2 s, and the next one goes on where it was"):
             begin = time.monotonic()
-            expect_equal(0, ours.kill(signal.SIGTERM))
+            stop_all([ours])
             assert time.monotonic() - begin < 2
             before = ours.read()
             with open(ours.directory / "test.txt", "ab") as file:
@@ -133,7 +115,7 @@ def quick_start(checks, program, directory, jars):
             until("more", lambda: java.read().endswith(b"more\n"))
             # Java counts letters where we count bytes: at most the last lines come again.
             assert java.read().startswith(before) and java.read().count(b"foo\n") == 1, java.read()
-            java.kill(signal.SIGTERM)
+            java.stop()
             expect_equal(kept, java.read("connect.offsets"))
             assert (java.directory / "connect.offsets.tidelog").exists()
         ours.kill()
@@ -166,15 +148,15 @@ def transforms(checks, program, directory, jars):
         topics = []
         source = SOURCE.replace("topic=connect-test", "topic=connect-test-raw") + TRANSFORMS
         for name, command in (("java", JAVA + ("org.apache.kafka.connect.cli.ConnectStandalone",)), ("ours", (program, "connect", "standalone"))):
-            with running(program, directory / f"{name}-transforms-node") as node:
+            with Broker() as node:
                 settings = f"{WORKER}listeners=http://127.0.0.1:{free_port()}\n"
                 worker = Worker(directory / f"{name}-transforms", node.address, settings, source, "")
                 (worker.directory / "test.txt").write_text("\n".join(LINES) + "\n")
-                worker.start(*command, environment={**os.environ, "CLASSPATH": f"{jars}/*"})
+                worker.start(*command, environment={"CLASSPATH": f"{jars}/*"})
                 subprocess.run([program, "topic", "create", "connect-test", "--bootstrap-server", node.address], check=True, capture_output=True)
                 until("the last line", lambda: b'"last"' in topic(program, node))
                 topics.append(topic(program, node))
-                worker.kill(signal.SIGTERM)
+                worker.stop()
         expect_equal(*topics)
         assert b"quick start" in topics[0] and b"version" in topics[0], topics[0]
 
@@ -182,7 +164,7 @@ def transforms(checks, program, directory, jars):
 def kills(checks, program, directory):
     """Lines are written while workers and the broker are killed. Two workers share the sink, and one file."""
     rng = random.Random(1)
-    with running(program, directory / "kills") as node:
+    with Broker() as node:
         worker = WORKER.replace("interval.ms=10000", "interval.ms=200")
         first = Worker(directory / "first", node.address, worker=worker)
         sink = SINK.replace("test.sink.txt", str(first.directory / "test.sink.txt"))
@@ -232,7 +214,7 @@ def members(program, node):
 
 def joins(checks, program, directory):
     """A second process comes to share a sink whose positions are seldom saved, and whose file and topics stand elsewhere."""
-    with checks.check("connect: another process joins a sink that reads a pattern of topics, and no line comes twice"), running(program, directory / "joins") as node:
+    with checks.check("connect: another process joins a sink that reads a pattern of topics, and no line comes twice"), Broker() as node:
         subprocess.run([program, "topic", "create", "connect-test", "--partitions", "2", "--bootstrap-server", node.address], check=True, capture_output=True)
         worker = WORKER.replace("interval.ms=10000", "interval.ms=60000") + PROVIDERS
         sink = "name=s\nconnector.class=FileStreamSink\nfile=${file:names:out}\ntopics.regex=${env:TOPICS}\n"
@@ -253,12 +235,12 @@ def joins(checks, program, directory):
             return sorted(int(line) for one in (first, second) for line in one.read().splitlines())
 
         write()
-        first.start(program, "connect", "standalone", environment={**os.environ, "TOPICS": "connect-t.*"})
+        first.start(program, "connect", "standalone", environment={"TOPICS": "connect-t.*"})
         until("the first lines", lambda: arrived())
         for _ in range(10):
             write()
         until("all lines", lambda: len(arrived()) >= count)
-        second.start(program, "connect", "standalone", environment={**os.environ, "TOPICS": "connect-t.*"})
+        second.start(program, "connect", "standalone", environment={"TOPICS": "connect-t.*"})
         until("both are members", lambda: len(members(program, node)) == 2)
         for _ in range(10):
             write()
@@ -268,15 +250,15 @@ def joins(checks, program, directory):
 
 def beside_a_node(checks, program, directory):
     with checks.check("connect: `tidelog node --connect` runs the same files beside the broker"):
-        worker = Worker(directory / "beside", "127.0.0.1:1")
+        worker = Worker(directory / "beside", free_address())
         (worker.directory / "test.txt").write_text("one\ntwo\n")
         worker.start(program, "node", "--listen", "127.0.0.1:0", "--data-dir", "data", "--connect")
         try:
             until("two", lambda: worker.read() == b"one\ntwo\n")
-            expect_equal(0, worker.kill(signal.SIGTERM))
+            stop_all([worker])
             assert " ERROR " not in worker.log(), worker.log()
         finally:
-            worker.process.kill()
+            worker.kill()
 
 
 def bad_records(checks, program, directory):
@@ -284,7 +266,7 @@ def bad_records(checks, program, directory):
     envelope = '{{"schema":{{"type":"string","optional":false}},"payload":"{}"}}'
     lines = "\n".join([envelope.format("one"), "garbage", envelope.format("two")]) + "\n"
     tolerates = "errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters\nerrors.deadletterqueue.context.headers.enable=true\n"
-    with running(program, directory / "letters-node") as node:
+    with Broker() as node:
         server = ("--bootstrap-server", node.address)
         subprocess.run([program, "produce", "connect-test", *server], input=lines, text=True, check=True, capture_output=True)
         with checks.check("connect: a record that cannot be read ends a sink behind all before it, and the status names it"):
@@ -296,7 +278,7 @@ def bad_records(checks, program, directory):
             until("it fails", lambda: b"FAILED" in urllib.request.urlopen(status, timeout=10).read())
             assert "offset 1 of connect-test-0" in json.load(urllib.request.urlopen(status, timeout=10))["trace"]
             expect_equal(b"one\n", worker.read())
-            worker.kill(signal.SIGTERM)
+            worker.stop()
         with checks.check("connect: with errors.tolerance=all it becomes a dead letter, and the others go on"):
             worker = Worker(directory / "tolerant", node.address, source="", sink=SINK.replace("sink\n", "tolerant\n", 1) + tolerates)
             worker.start(program, "connect", "standalone")
@@ -304,7 +286,7 @@ def bad_records(checks, program, directory):
             command = [program, "consume", "letters", "--from-beginning", "--max-messages", "1", "--format", r"%s|%h\n", *server]
             letter = subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout
             assert letter.startswith("garbage|") and "__connect.errors.offset" in letter, letter
-            worker.kill(signal.SIGTERM)
+            worker.stop()
         with checks.check("connect: a line that a transform of a source cannot take becomes a dead letter, too"):
             cast = "transforms=cast\ntransforms.cast.type=Cast$Value\ntransforms.cast.spec=int64\n"
             source = SOURCE.replace("connect-test", "numbers") + cast + tolerates.replace("=letters", "=no-numbers")
@@ -320,7 +302,7 @@ def bad_records(checks, program, directory):
             letter = read("no-numbers", 1)
             assert '"payload":"x"' in letter and "TRANSFORMATION" in letter and "test.txt" in letter, letter
             expect_equal(['"payload":1}|', '"payload":3}|'], [line[line.index('"payload"'):] for line in read("numbers", 2).splitlines()])
-            worker.kill(signal.SIGTERM)
+            worker.stop()
         with checks.check("connect: a line that is too long for its topic is left out with errors.tolerance=all, and nobody else takes the worker's positions"):
             source, sink = SOURCE.replace("connect-test", "short"), SINK.replace("connect-test", "short")
             worker = Worker(directory / "long", node.address, source=source + "errors.tolerance=all\n", sink=sink)
@@ -332,7 +314,7 @@ def bad_records(checks, program, directory):
             expect_equal(1, worker.process.wait(timeout=20))
             assert "another worker has locked" in worker.log()[len(log):], worker.log()
             worker.process = first
-            worker.kill(signal.SIGTERM)
+            worker.stop()
 
 
 SOURCE_A = {"connector.class": "FileStreamSource", "file": "in.txt", "topic": "ta"}
@@ -435,12 +417,12 @@ def rest(checks, program, directory, jars):
     with checks.check("connect: REST answers as Java's worker does, call by call") as seen:
         answers, known = [], []
         for name, command in (("java", JAVA + ("org.apache.kafka.connect.cli.ConnectStandalone",)), ("tidelog", (program, "connect", "standalone"))):
-            with running(program, directory / f"rest-node-{name}") as node:
+            with Broker() as node:
                 port = free_port()
                 listeners = f"listeners=http://127.0.0.1:{port}\nplugin.discovery=service_load\n"
                 worker = Worker(directory / f"rest-{name}", node.address, worker=WORKER + listeners, source="", sink="")
                 (worker.directory / "in.txt").write_text("hi\n")
-                worker.start(*command, environment={**os.environ, "CLASSPATH": f"{jars}/*"})
+                worker.start(*command, environment={"CLASSPATH": f"{jars}/*"})
                 try:
                     until("REST", lambda: serves(port))
                     answers.append([])
@@ -449,7 +431,7 @@ def rest(checks, program, directory, jars):
                         time.sleep(pause)
                     known.append({plugin: definitions(port, plugin) for plugin in ("FileStreamSource", "FileStreamSink")})
                 finally:
-                    worker.end()
+                    worker.kill()
         for (method, path, *_), java, ours in zip(CALLS, *answers):
             expect_equal((method, path, *java), (method, path, *ours))
         java, ours = known
@@ -462,7 +444,7 @@ def rest(checks, program, directory, jars):
 
 def commands(checks, program, directory):
     """A connector from its file to its end, by `tidelog connector`."""
-    with running(program, directory / "commands-node") as node, checks.check("connect: `tidelog connector` applies files, twice alike, and shows what is") as seen:
+    with Broker() as node, checks.check("connect: `tidelog connector` applies files, twice alike, and shows what is") as seen:
         port = free_port()
         settings = f"{WORKER}listeners=http://:{port}\ntidelog.rest.auth=us:hush\n"
         worker = Worker(directory / "commands", node.address, worker=settings, source="", sink="")
@@ -508,7 +490,7 @@ def commands(checks, program, directory):
         assert "add topics=" in run("apply", "sink", code=1)
         run("delete", "a sink/1")
         assert "connector list" in run("status", "a sink/1", code=1)
-        worker.kill(signal.SIGTERM)
+        worker.stop()
         assert "--url" in run("list", code=1)
         seen.append("19 commands, to a worker that asks for a password")
 
@@ -536,7 +518,7 @@ KC = (
 
 
 def kafka_connect_py(checks, program, directory):
-    with running(program, directory / "kc-node") as node, checks.check("connect: every command of kafka-connect-py does what it says") as seen:
+    with Broker() as node, checks.check("connect: every command of kafka-connect-py does what it says") as seen:
         port = free_port()
         worker = Worker(directory / "kc", node.address, worker=f"{WORKER}listeners=http://127.0.0.1:{port}\n", source="", sink="")
         worker.start(program, "connect", "standalone")
@@ -547,7 +529,7 @@ def kafka_connect_py(checks, program, directory):
             # It ends with 0 whatever happens.
             assert not any(sign in done.stdout + done.stderr for sign in ("Error", "error", "Oops")), (command, done)
         expect_equal((200, []), ask(port, "GET", "/connectors"))
-        worker.kill(signal.SIGTERM)
+        worker.stop()
         seen.append(f"{len(KC)} commands")
 
 
@@ -577,28 +559,26 @@ def mistakes(checks, program, directory):
     }
     for what, (source, cure) in cases.items():
         with checks.check(f"connect: {what}: one sentence with the cure, and exit code 1"):
-            worker = Worker(directory / "mistakes", "127.0.0.1:1", source=source, sink="")
-            (worker.directory / "log").write_text("")
+            worker = Worker(directory / "mistakes", free_address(), source=source, sink="")
             worker.start(program, "--log", "error", "connect", "standalone")
             expect_equal(1, worker.process.wait(timeout=20))
-            said = worker.log().strip()
+            said = worker.log(worker.log_start).strip()
             assert "\n" not in said and cure in said, said
 
 
 def main():
-    program, directory, jars = sys.argv[1], pathlib.Path(sys.argv[2]) / "connect", sys.argv[3]
-    directory.mkdir()
+    program, directory, libraries = TIDELOG, scratch_directory(), jars("tools.xml")
     checks = Checks()
     mistakes(checks, program, directory)
-    quick_start(checks, program, directory, jars)
-    transforms(checks, program, directory, jars)
+    quick_start(checks, program, directory, libraries)
+    transforms(checks, program, directory, libraries)
     kills(checks, program, directory)
     joins(checks, program, directory)
     beside_a_node(checks, program, directory)
     bad_records(checks, program, directory)
     commands(checks, program, directory)
     kafka_connect_py(checks, program, directory)
-    rest(checks, program, directory, jars)
+    rest(checks, program, directory, libraries)
     sinks.over_http(checks, program, directory, lambda name, address, more: Worker(directory / name, address, WORKER + more, "", ""), until)
     sys.exit(1 if checks.failed else 0)
 

@@ -1,6 +1,6 @@
 """One client library against a node that is killed: the same checks for each.
 
-    further.py PATH/TO/tidelog DIRECTORY NAME COMMAND...
+    further.py NAME COMMAND...
 
 COMMAND is a small program around the library. It reads commands from standard input and answers on standard output, one JSON object a
 line: {"done": RESULT} or {"error": TEXT}. A command has its name in "do":
@@ -19,14 +19,14 @@ A record is {"partition", "key", "value", "headers": [[NAME, VALUE]...], "timest
 """
 
 import json
-import pathlib
 import queue
 import subprocess
 import sys
 import threading
 import time
 
-from harness import Checks, expect_equal, running
+from harness import Broker
+from harness.checks import Checks, expect_equal
 
 FIRST_TIME_MS = 1_700_000_000_000
 PARTITIONS = 3
@@ -173,9 +173,9 @@ def stream(node, client, checks, name, codec, idempotent):
 
 
 def main():
-    program, directory, name, command = sys.argv[1], pathlib.Path(sys.argv[2]), sys.argv[3], sys.argv[4:]
+    name, *command = sys.argv[1:]
     checks = Checks()
-    with running(program, directory / name) as node, open(directory / name / "client.log", "wb") as log:
+    with Broker() as node, open(node.directory / "client.log", "wb") as log:
         client = Client(command, node.address, log)
         try:
             about = client.ask("about")
@@ -186,9 +186,9 @@ def main():
         finally:
             client.end()
         with checks.check(f"{name}: the node is alive and logged no error"):
-            node.is_fine()
+            node.assert_healthy()
         if checks.failed:
-            print((directory / name / "client.log").read_text(errors="replace")[-3000:], file=sys.stderr)
+            print((node.directory / "client.log").read_text(errors="replace")[-3000:], file=sys.stderr)
     sys.exit(1 if checks.failed else 0)
 
 

@@ -1,15 +1,13 @@
-"""Bytes that no client would send: the node stays alive, keeps answering others, and takes no memory for what is not there.
+"""Bytes that no client would send: the node stays alive, keeps answering others, and takes no memory for what is not there."""
 
-    garbage.py PATH/TO/tidelog DIRECTORY
-"""
-
-import pathlib
 import random
+import socket
 import struct
 import sys
 import time
 
-from harness import Checks, expect_equal, running
+from harness import Broker
+from harness.checks import Checks, expect_equal
 
 API_VERSIONS = 18
 METADATA, OFFSET_COMMIT, FIND_COORDINATOR = 3, 8, 10
@@ -17,6 +15,13 @@ UNSUPPORTED_VERSION = 35
 INVALID_COMMIT_OFFSET_SIZE = 28
 SEED = 20240607
 MEMORY_KIB_MAX = 512 * 1024
+
+
+class Node(Broker):
+    def connect(self):
+        connection = socket.create_connection(("127.0.0.1", self.port), timeout=20)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
 
 
 def header(key, version, correlation, flexible=False):
@@ -97,7 +102,7 @@ def long_commit(node):
 
 def answers(node):
     """Asserts that the node is fine and serves others."""
-    node.is_fine()
+    node.assert_healthy()
     error, apis = api_versions(node)
     expect_equal(0, error)
     assert API_VERSIONS in apis, apis
@@ -129,10 +134,9 @@ def closed(node, payload):
 
 
 def main():
-    program, directory = sys.argv[1], pathlib.Path(sys.argv[2])
     draw = random.Random(SEED)
     checks = Checks()
-    with running(program, directory / "garbage") as node:
+    with Node() as node:
         with checks.check("garbage: ApiVersions v99 is answered in v0 with error 35 and what is supported"):
             error, apis = api_versions(node, version=99)
             expect_equal(UNSUPPORTED_VERSION, error)
@@ -195,9 +199,8 @@ def main():
             long_commit(node)
             answers(node)
         with checks.check("garbage: the node took little memory for all that") as seen:
-            text = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
-            (peak,) = (int(line.split()[1]) for line in text.splitlines() if line.startswith("VmHWM:"))
-            assert peak < MEMORY_KIB_MAX, f"{peak} KiB"
+            peak = node.peak_memory() // 1024
+            assert 0 < peak < MEMORY_KIB_MAX, f"{peak} KiB"
             seen.append(f"at most {peak // 1024} MiB")
         with checks.check("garbage: it starts again from what it has"):
             node.kill_and_restart()

@@ -1,20 +1,20 @@
 """Members of a group, each a process with one client library: who reads what, and after how long, when members come, leave and are
 killed, when their coordinator is killed, and when everything is. Every record is counted.
 
-    groups.py PATH/TO/tidelog DIRECTORY NAME NODES COMMAND... [-- SETTING=VALUE...]
+    groups.py NAME NODES COMMAND... [-- SETTING=VALUE...]
 
 `COMMAND ADDRESSES follow TOPIC GROUP [SETTING=VALUE...]` is a member: it reads the topic, says {"read": [[PARTITION, VALUE], ...]} on
 standard output, commits what it said, and leaves when its input ends. In a setting, {member} is its name.
 """
 
 import json
-import pathlib
 import subprocess
 import sys
 import threading
 import time
 
-from harness import Checks, Cluster, expect_equal
+from harness import TIDELOG, Cluster, scratch_directory
+from harness.checks import Checks, expect_equal
 
 TOPIC = "tides"
 GROUP = "sailors"
@@ -30,7 +30,7 @@ PATIENCE = 45
 class Member:
     def __init__(self, story, name):
         settings = [it.replace("{member}", name) for it in story.settings]
-        command = [*story.command, story.cluster.addresses, "follow", TOPIC, GROUP, *settings]
+        command = [*story.command, story.cluster.bootstrap, "follow", TOPIC, GROUP, *settings]
         self.read = []
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=story.log)
         self.listener = threading.Thread(target=self.listen, daemon=True)
@@ -56,7 +56,7 @@ class Writer:
     """Numbers, on all partitions, until it is told to stop. All are acknowledged in the end."""
 
     def __init__(self, cluster, log, first=0):
-        command = [cluster.program, "produce", TOPIC, "--key-separator", ":", "--timeout", "60", "--bootstrap-server", cluster.addresses]
+        command = [TIDELOG, "produce", TOPIC, "--key-separator", ":", "--timeout", "60", "--bootstrap-server", cluster.bootstrap]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, text=True)
         self.written = first
         self.told_to_end = threading.Event()
@@ -83,8 +83,7 @@ class Story:
         self.members = {}
         self.gone = []
         self.since = None
-        created = cluster.tidelog("topic", "create", TOPIC, "--partitions", str(PARTITIONS), "--replication-factor", str(len(cluster.nodes)))
-        assert created.returncode == 0, created.stderr
+        cluster.cli("topic", "create", TOPIC, "--partitions", str(PARTITIONS), "--replication-factor", str(len(cluster.nodes)))
         self.writer = Writer(cluster, log)
 
     def join(self, *names):
@@ -117,9 +116,7 @@ class Story:
         return [value for member in [*self.members.values(), *self.gone] for _, _, value in member.read]
 
     def described(self):
-        told = self.cluster.tidelog("group", "describe", GROUP, "--json")
-        assert told.returncode == 0, told.stderr
-        return json.loads(told.stdout)
+        return json.loads(self.cluster.cli("group", "describe", GROUP, "--json"))
 
     def await_read(self, count):
         begin = time.monotonic()
@@ -165,7 +162,7 @@ def coordinator_is_killed(story, seen):
 def all_are_killed(story, seen):
     for name in list(story.members):
         story.part(name, Member.kill)
-    story.cluster.end()
+    story.cluster.kill()
     story.cluster.start()
     since = time.monotonic()
     story.join("eve", "fay")
@@ -205,21 +202,17 @@ STEPS = {
 
 
 def main():
-    program, directory, name, nodes, *command = sys.argv[1:]
+    name, nodes, *command = sys.argv[1:]
     settings = []
     if "--" in command:
         at = command.index("--")
         command, settings = command[:at], command[at + 1 :]
     what = f"{name}, {nodes} node{'s' if nodes != '1' else ''}"
-    directory = pathlib.Path(directory) / what.replace(", ", "-").replace(" ", "-")
-    directory.mkdir(parents=True)
+    directory = scratch_directory()
     checks = Checks()
-    cluster = Cluster(program, directory, int(nodes))
-    with open(directory / "members.log", "wb") as log:
-        story = None
+    with Cluster(int(nodes)) as cluster, open(directory / "members.log", "wb") as log:
+        story = Story(cluster, command, settings, log)
         try:
-            cluster.start()
-            story = Story(cluster, command, settings, log)
             for step, act in STEPS.items():
                 with checks.check(f"{what}: {step}") as seen:
                     story.since = time.monotonic()
@@ -228,12 +221,10 @@ def main():
                 if checks.failed:
                     break
             with checks.check(f"{what}: the nodes are alive and logged no error"):
-                for node in cluster.nodes.values():
-                    node.is_fine()
+                cluster.assert_healthy()
         finally:
-            for member in story.members.values() if story else ():
+            for member in story.members.values():
                 member.kill()
-            cluster.end()
     if checks.failed:
         print((directory / "members.log").read_text(errors="replace")[-3000:], file=sys.stderr)
     sys.exit(1 if checks.failed else 0)

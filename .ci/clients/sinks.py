@@ -12,7 +12,8 @@ import threading
 import time
 import urllib.request
 
-from harness import expect_equal, free_port, running
+from harness import Broker, free_port
+from harness.checks import expect_equal
 
 #: As introductions to Kafka Connect have it, but for the address.
 INDEX = {
@@ -145,7 +146,7 @@ def put(port, name, config):
 def over_http(checks, program, directory, worker_of, until):
     """`worker_of(name, address, settings)` gives a worker without connectors, and `until(what, done)` waits."""
     plain = "key.converter=org.apache.kafka.connect.storage.StringConverter\nvalue.converter.schemas.enable=false\n"
-    with running(program, directory / "sinks-node") as node:
+    with Broker() as node:
         server = ("--bootstrap-server", node.address)
 
         def produce(topic, lines):
@@ -171,7 +172,7 @@ def over_http(checks, program, directory, worker_of, until):
                 command = [program, "consume", "refused", "--from-beginning", "--max-messages", "1", "--format", r"%s|%h\n", *server]
                 letter = subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout
                 assert letter.startswith('{"n":"bad"}|') and "TASK_PUT" in letter, letter
-            worker.end()
+            worker.kill()
         with checks.check("connect: a cluster behind https is trusted if the worker knows who signed its certificate"):
             authority, *certificate = certificates(directory)
             with serving(Cluster, moods=False, certificate=certificate) as (cluster, url):
@@ -181,12 +182,12 @@ def over_http(checks, program, directory, worker_of, until):
                 put(port, "safe", {**INDEX, "connection.url": url})
                 until("a word about it", lambda: "certificate" in worker.log())
                 expect_equal({}, cluster.documents)
-                worker.end()
+                worker.kill()
                 worker.start(program, "connect", "standalone", environment={"SSL_CERT_FILE": str(authority)})
                 until("REST", lambda: reachable(port))
                 put(port, "safe", {**INDEX, "connection.url": url})
                 until("every document", lambda: cluster.wrong or len(cluster.documents) > 20_000)
-                worker.end()
+                worker.kill()
         with checks.check("connect: the HTTP sink while its worker is killed with -9: every line arrives, and the secret is seen by the server alone") as seen, serving(Lines) as (lines, url):
             worker = worker_of("lines", node.address, settings)
             worker.start(program, "connect", "standalone")
@@ -196,7 +197,7 @@ def over_http(checks, program, directory, worker_of, until):
                 "http.authorization.type": "static", "http.headers.authorization": SECRET, "value.converter": "org.apache.kafka.connect.storage.StringConverter",
             }
             (worker.directory / "http.json").write_text(json.dumps({"name": "http", "config": config}))
-            worker.end()
+            worker.kill()
             worker.files.append("http.json")
             worker.start(program, "connect", "standalone")
             for turn in range(4):
@@ -209,9 +210,10 @@ def over_http(checks, program, directory, worker_of, until):
             expect_equal([], lines.wrong)
             expect_equal(set(), set(lines.lines) - wanted)
             seen.append(f"{len(lines.lines) - 20_000} of 20000 came twice")
+            until("REST", lambda: reachable(port))
             shown = urllib.request.urlopen(f"http://127.0.0.1:{port}/connectors/http/config", timeout=10).read().decode()
             assert SECRET not in shown and SECRET not in worker.log(), shown
-            worker.end()
+            worker.kill()
 
 
 def reachable(port):

@@ -1,10 +1,6 @@
-"""confluent-kafka for Python, on librdkafka, against nodes that are killed.
-
-    smoke.py PATH/TO/tidelog DIRECTORY
-"""
+"""confluent-kafka for Python, on librdkafka, against nodes that are killed."""
 
 import logging
-import pathlib
 import sys
 import time
 
@@ -12,7 +8,8 @@ import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
-from harness import Checks, expect_equal, running
+from harness import Broker
+from harness.checks import Checks, expect_equal
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 FIRST_TIME_MS = 1_700_000_000_000
@@ -63,7 +60,7 @@ def refused(futures):
 
 def read(node, topic, partition, first=OFFSET_BEGINNING):
     """Everything from there to the end."""
-    with_end = consumer(node, **{"enable.partition.eof": True})
+    with_end = consumer(node, **{"enable.partition.eof": True, "fetch.wait.max.ms": 20})
     try:
         with_end.assign([TopicPartition(topic, partition, first)])
         messages = []
@@ -311,14 +308,13 @@ def refusals(node, checks):
 
 
 def main():
-    program, directory = sys.argv[1], pathlib.Path(sys.argv[2])
     checks = Checks()
     print(f"version: {confluent_kafka.version()}, librdkafka {confluent_kafka.libversion()[0]}", flush=True)
-    with running(program, directory / "python") as node:
+    with Broker() as node:
         for part in (administration, round_trips, exactly_once, outliving, reading, refusals):
             part(node, checks)
         with checks.check("python: the node is alive and logged no error"):
-            node.is_fine()
+            node.assert_healthy()
     sys.exit(1 if checks.failed else 0)
 
 

@@ -1,46 +1,35 @@
-"""How a node ends: told by a signal, killed, or refused its data directory.
+"""How a node ends: told by a signal, killed, or refused its data directory."""
 
-    stop.py PATH/TO/tidelog DIRECTORY
-"""
-
-import pathlib
 import signal
+import socket
 import sys
 
-from harness import Checks, Node, expect_equal, running
+from harness import TIDELOG, Broker, attempt, free_address, scratch_directory
+from harness.checks import Checks, expect_equal
+
+
+def refusal(data, address):
+    result = attempt(TIDELOG, "node", "--data-dir", data, "--listen", address, timeout=20)
+    expect_equal(1, result.returncode)
+    return result.stderr.strip()
 
 
 def main():
-    program, directory = sys.argv[1], pathlib.Path(sys.argv[2])
     checks = Checks()
-    with running(program, directory / "stop") as node:
+    with Broker() as node:
         with checks.check("stop: a second node on the same data directory exits with 1 and one sentence"):
-            second = Node(program, directory / "second")
-            second.data = node.data
-            process = second.spawn()
-            try:
-                expect_equal(1, process.wait(timeout=20))
-            finally:
-                process.kill()
-                process.wait()
-            said = second.log().strip()
-            assert said and "\n" not in said and str(node.data) in said, said
-            node.is_fine()
+            data = node.directory / "data"
+            said = refusal(data, free_address())
+            assert said and "\n" not in said and str(data) in said, said
+            node.assert_healthy()
         with checks.check("stop: a node on a port that is taken exits with 1 and one sentence"):
-            other = Node(program, directory / "third")
-            other.address = node.address
-            process = other.spawn()
-            try:
-                expect_equal(1, process.wait(timeout=20))
-            finally:
-                process.kill()
-                process.wait()
-            said = other.log().strip()
+            data = scratch_directory() / "data"
+            said = refusal(data, node.address)
             assert said and "\n" not in said and node.address in said, said
-            assert not other.data.exists(), "it touched its data directory"
+            assert not data.exists(), "it touched its data directory"
         for name in ("SIGTERM", "SIGINT"):
             with checks.check(f"stop: {name} ends it with exit code 0, also with connections open"):
-                idle = node.connect()
+                idle = socket.create_connection(("127.0.0.1", node.port), timeout=20)
                 node.process.send_signal(getattr(signal, name))
                 expect_equal(0, node.process.wait(timeout=20))
                 expect_equal(b"", idle.recv(1))
@@ -48,7 +37,7 @@ def main():
         with checks.check("stop: kill -9 and start, ten times in a row"):
             for _ in range(10):
                 node.kill_and_restart()
-            node.is_fine()
+            node.assert_healthy()
     sys.exit(1 if checks.failed else 0)
 
 

@@ -8,8 +8,8 @@ e2e_part() {
     local folder=$1 name
     shift
     for name in "${@:-}"; do
-        program "$folder${name:+-$name}" $((${FAULT_SECONDS:-0} * 4 + 7200)) env TIDELOG="$tidelog" TMPDIR="$tmp" \
-            "$here/e2e" pytest -q -rpfP "$here/../node/e2e/$folder" -k "${name:+[$name] or (test_$name.py and not [)}"
+        program "$folder${name:+-$name}" $((${FAULT_SECONDS:-0} * 4 + 7200)) \
+            pytest -q -rpfP "$here/../node/e2e/$folder" -k "${name:+[$name] or (test_$name.py and not [)}"
     done
 }
 

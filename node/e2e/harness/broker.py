@@ -186,6 +186,10 @@ class Cluster:
         for node in self.brokers:
             node.assert_healthy()
 
+    def cli(self, *arguments: object, stdin: str = "") -> str:
+        """Like `Broker.cli`, but also works while some brokers are down."""
+        return run(self.brokers[0].program, *arguments, "--bootstrap-server", self.bootstrap, stdin=stdin)
+
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as self._stack:
             for node in self.brokers:
