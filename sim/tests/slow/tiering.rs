@@ -45,6 +45,35 @@ fn broker_with_a_store_of_its_own_drops_no_segment() {
     (1..=3).for_each(|seed| assert_passes(seed, &tiering, &["own_store"]));
 }
 
+/// Runs one broker whose eight partitions move to the store, from which the final consumer must read them.
+fn read_from_store(mut tiering: Value) -> Outcome {
+    let mut scenario = plain(1, 8);
+    scenario.brokers = 1;
+    scenario.voters = 1;
+    scenario.topics[0].partitions = 8;
+    scenario.topics[0].replication = 1;
+    scenario.sizes.segment = 2 * 1024;
+    tiering["block_bytes"] = json!(300);
+    tiering["local_retention_ms"] = json!(0);
+    tiering["review_every"] = json!(SECOND / 2);
+    let variations = json!({"focus": ["tiered"], "tiering": tiering});
+    scenario.variations = serde_json::from_value(variations).expect("valid variations");
+    run((scenario, plan([])), Options::default())
+}
+
+#[test]
+fn reads_that_take_turns_in_a_cache_of_one_block_may_need_minutes() {
+    let outcome = read_from_store(json!({"cache_bytes": 300, "latency_min": 300_000, "latency_max": 300_000}));
+    assert!(matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous), "{:?}", outcome.findings);
+}
+
+#[test]
+fn reads_that_need_minutes_with_a_large_cache_are_stuck() {
+    let outcome = read_from_store(json!({"cache_bytes": 64 * 1024, "fetch_rate": 300}));
+    let rules: Vec<_> = outcome.findings.iter().map(|finding| &finding.property).collect();
+    assert_eq!(rules, ["stuck"], "{:?}", outcome.findings);
+}
+
 #[test]
 fn slow_or_absent_store_delays_no_producer_of_a_lab_file() {
     let file = "[cluster.config]\nremote.log.storage.system.enable = true\n[consumer.audit]\n[topic.orders.config]\n\

@@ -97,6 +97,13 @@ impl Store {
         }))
     }
 
+    /// Returns how often a broker would fill its cache to read every stored object once.
+    pub(crate) fn cache_fills(&self) -> u64 {
+        let stored_bytes: u64 = self.shared.objects.values().map(|bytes| bytes.len() as u64).sum();
+        // One read may exceed the limit, so even the smallest cache holds a block.
+        stored_bytes / self.spec.cache_bytes.max(self.spec.block_bytes.into())
+    }
+
     /// Draws whether a fault with this share hits, and counts it.
     fn hits(&mut self, rt: &mut Runtime, fault: &str, per_mille: u64) -> bool {
         let hits = rt.phase == Phase::Faults && self.rng.per_mille(per_mille);

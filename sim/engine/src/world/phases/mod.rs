@@ -15,6 +15,7 @@ use super::checks::report_stuck;
 use super::clients::Clients;
 use super::cluster::Cluster;
 use super::faults::disks::DiskFaults;
+use super::faults::store::Store;
 use super::network::Network;
 use super::runtime::Runtime;
 use super::{Phase, SimEvent};
@@ -31,6 +32,9 @@ use transactions::TransactionCheck;
 const POLL_INTERVAL: u64 = 250_000;
 /// Time allowed for the final consumers to read every partition, in microseconds.
 const READ_TIMEOUT: u64 = 30 * SECOND;
+/// Time allowed for each of the [`Store::cache_fills`], in microseconds. A fill takes a few requests to the store and
+/// a retry backoff of its reader, and several clients may read the same records.
+const CACHE_FILL_TIME: u64 = SECOND;
 /// The longest throttle time that a broker returns, in microseconds.
 const THROTTLE_MAX: u64 = 300 * SECOND;
 /// Time allowed after the final reads for brokers to respond to pending requests, in microseconds.
@@ -44,12 +48,19 @@ pub(crate) struct Phases {
     tiering_check: TieringCheck,
     /// The number of records polled when reads last made progress, and the time of that.
     read_progress: (u64, u64),
+    /// The extra time for reads from the object store. It is set once, so that endless writes cannot prolong a run.
+    download_time: Option<u64>,
     /// The accounts of the clients that were unfinished at a deadline.
     late_users: BTreeSet<&'static str>,
 }
 
 impl Phases {
-    pub(super) fn check_progress(&mut self, cluster: &mut Cluster, disk_faults: &mut DiskFaults) {
+    pub(super) fn check_progress(
+        &mut self,
+        cluster: &mut Cluster,
+        disk_faults: &mut DiskFaults,
+        store: Option<&Store>,
+    ) {
         let waiting = match cluster.rt.phase {
             Phase::Faults | Phase::Done => return,
             Phase::Settling { quiet_from, .. } => {
@@ -88,7 +99,7 @@ impl Phases {
             }
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
                 if cluster.rt.now >= deadline
-                    && !self.is_still_reading(&cluster.rt, &cluster.clients, deadline)
+                    && !self.is_still_reading(&cluster.rt, &cluster.clients, store, deadline)
                     && !self.was_just_throttled(&cluster.rt, &cluster.clients, deadline) =>
             {
                 report_stuck(&cluster.rt, &mut cluster.oracles, stuck);
@@ -145,7 +156,7 @@ impl Phases {
 
     /// Whether to extend the deadline because consumers or sinks still make progress, as one with a small fetch size
     /// and a long backlog does.
-    fn is_still_reading(&mut self, rt: &Runtime, clients: &Clients, deadline: u64) -> bool {
+    fn is_still_reading(&mut self, rt: &Runtime, clients: &Clients, store: Option<&Store>, deadline: u64) -> bool {
         let polled = clients.record.records_polled();
         if polled > self.read_progress.0 {
             self.read_progress = (polled, rt.now);
@@ -153,8 +164,14 @@ impl Phases {
         let is_catching_up = clients.all.iter().any(|client| client.program.is_catching_up(rt.now));
         let since = rt.now.saturating_sub(rt.scenario.settle);
         let has_downloaded = || rt.disturbances.excuse(Rule::Stuck, [Disturbance::Download], since);
-        rt.now < deadline + 4 * READ_TIMEOUT
-            && (rt.now < self.read_progress.1 + SECOND || is_catching_up || has_downloaded())
+        let limit = deadline + 4 * READ_TIMEOUT;
+        if rt.now < limit {
+            return rt.now < self.read_progress.1 + SECOND || is_catching_up || has_downloaded();
+        }
+        // Remote reads take turns in the cache, so their time grows with the stored bytes and has no fixed limit.
+        let Some(store) = store else { return false };
+        let download_time = *self.download_time.get_or_insert_with(|| store.cache_fills() * CACHE_FILL_TIME);
+        rt.now < limit + download_time && has_downloaded()
     }
 }
 
