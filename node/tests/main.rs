@@ -3,7 +3,6 @@
 mod authentication;
 mod broker_settings;
 mod cluster;
-mod commands;
 mod common;
 mod connect_cluster;
 mod connections;
@@ -14,6 +13,7 @@ mod edited_files;
 mod end_to_end;
 mod few_files;
 mod flags;
+mod hangups;
 mod health;
 mod http_ports;
 mod http_server;

@@ -12,6 +12,16 @@ use serde_json::Value;
 use crate::fixtures::command::{file, run_command, usage_error};
 
 #[test]
+fn seed_passes_and_replays_with_the_same_trace() {
+    let shape = ["--brokers=1", "--focus=basic"];
+    let (code, stdout, _) = run_command(&[&["run", "--seed=3", "--seeds=1", "--json"], &shape[..]].concat());
+    let run: Value = serde_json::from_str(&stdout).expect("one object");
+    assert!(code == 0 && run["acked"].as_u64() > Some(100), "{stdout}");
+    let (code, stdout, _) = run_command(&[&["replay", "3"], &shape[..]].concat());
+    assert!(code == 0 && stdout.contains(run["trace_hash"].as_str().expect("a hash")), "{stdout}");
+}
+
+#[test]
 fn endless_device_is_rejected_as_input() {
     assert!(usage_error(&["fuzz", "--seeds", "1", "--report", "/dev/null"]).contains("not a regular file"));
     for command in ["replay", "shrink"] {
@@ -79,17 +89,6 @@ fn invalid_saved_run_is_rejected_with_its_line() {
         std::fs::write(&bad, text).expect("the file is writable");
         let stderr = usage_error(&["replay", bad.to_str().expect("text")]);
         assert!(stderr.contains(bad.to_str().expect("text")) && stderr.contains(&expected), "{stderr}");
-    }
-}
-
-#[test]
-fn json_output_counts_passed_and_failed_seeds() {
-    let (code, stdout, _) = run_command(&["run", "--seed", "3", "--seeds", "1", "--json"]);
-    let json: Value = serde_json::from_str(&stdout).expect("one object");
-    assert_eq!((code, json["passed"].as_u64(), json["failed"].as_u64()), (0, Some(1), Some(0)));
-    assert_eq!((json["failures"].as_array().map(Vec::len), &json["passed_before"]), (Some(0), &Value::Null));
-    for key in ["verdict", "acked", "vacuous", "trace_hash", "violations", "chain", "marks", "faults"] {
-        assert!(json.get(key).is_some(), "{key} is missing");
     }
 }
 

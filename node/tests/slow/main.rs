@@ -1,6 +1,7 @@
 //! The slow tests of the node: whole clusters, its services and stored releases. `cargo test` does not build them.
 
 mod cluster;
+mod commands;
 #[path = "../common/mod.rs"]
 mod common;
 mod console;

@@ -1,4 +1,4 @@
-//! Tests of the `tidelog-sim` binary that run a campaign or need planted bugs.
+//! Tests of the `tidelog-sim` binary that run whole seeds or need planted bugs.
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
@@ -217,4 +217,15 @@ fn campaign_resumes_from_its_report() {
         usage_error(&["fuzz", "--seeds", "9", "--report", unwritable.to_str().expect("text")]).contains("No such file")
     );
     assert!(usage_error(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("invalid shard"));
+}
+
+#[test]
+fn json_output_counts_passed_and_failed_seeds() {
+    let (code, stdout, _) = run_command(&["run", "--seed", "3", "--seeds", "1", "--json"]);
+    let json: Value = serde_json::from_str(&stdout).expect("one object");
+    assert_eq!((code, json["passed"].as_u64(), json["failed"].as_u64()), (0, Some(1), Some(0)));
+    assert_eq!((json["failures"].as_array().map(Vec::len), &json["passed_before"]), (Some(0), &Value::Null));
+    for key in ["verdict", "acked", "vacuous", "trace_hash", "violations", "chain", "marks", "faults"] {
+        assert!(json.get(key).is_some(), "{key} is missing");
+    }
 }

@@ -1,6 +1,6 @@
 //! An application that is written for the trait `Kafka` runs on the node's client.
 
-#[path = "../../../sim/examples/billing/src/lib.rs"]
+#[path = "../../../../sim/examples/billing/src/lib.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the example is a library")]
 mod billing;
 
