@@ -6,8 +6,9 @@ from harness import Broker, stop_all
 
 @pytest.fixture
 def node() -> Iterator[Broker]:
-    """A broker that must outlive the test, log no error, and exit with status 0."""
+    """A broker that must restart promptly, outlive the test, log no error, and exit with status 0."""
     with Broker() as broker:
+        broker.start_timeout = 30
         yield broker
         broker.assert_running()
         stop_all([broker])

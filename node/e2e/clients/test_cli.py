@@ -68,7 +68,8 @@ def test_consume_starts_at_an_offset_or_a_timestamp(node: Broker) -> None:
 
 
 def test_produce_explains_a_timestamp_that_is_out_of_range(node: Broker) -> None:
-    node.create_topic("narrow", configs={"message.timestamp.before.max.ms": 0, "message.timestamp.after.max.ms": 0})
+    limits = [f"--config=message.timestamp.{side}.max.ms=0" for side in ("before", "after")]
+    assert node.cli("topic", "create", "narrow", *limits) == "created topic narrow\n"
     # The record is appended some milliseconds after it got its timestamp.
     message = failure(node, "produce", "narrow", stdin="late\n")
     assert re.search("INVALID_TIMESTAMP, .* is out of range.*raise message.timestamp.after.max.ms", message)
@@ -86,6 +87,9 @@ def test_records_are_printed_as_json_until_they_are_deleted_from_an_altered_topi
     assert "would not be an increase" in refusal
     assert "config retention.ms=3600000" in node.cli("topic", "describe", "a").splitlines()
     node.cli("topic", "delete-records", "a", "--before", "end")
+    assert node.cli("consume", "a", *EVERYTHING) == ""
+    node.kill_and_restart()
+    assert "config retention.ms=3600000" in node.cli("topic", "describe", "a").splitlines()
     assert node.cli("consume", "a", *EVERYTHING) == ""
 
 

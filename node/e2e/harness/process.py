@@ -146,6 +146,8 @@ class Server:
     started: ClassVar[list["Server"]] = []
     #: The account to run as, if the tests run as root.
     user: str | None = None
+    #: The seconds in which the server must become ready.
+    start_timeout = START_TIMEOUT
 
     def __init__(self, directory: Path | None = None) -> None:
         """Uses a scratch directory, unless the caller passes one of its own."""
@@ -192,7 +194,7 @@ class Server:
             self.assert_running()
             return self.is_ready()
 
-        wait_until(is_ready, f"{self} to start", START_TIMEOUT, retry_on=(ConnectionError,))
+        wait_until(is_ready, f"{self} to start", self.start_timeout, retry_on=(ConnectionError,))
 
     def start(self) -> None:
         self.spawn()
