@@ -26,7 +26,7 @@ const INHERITED: [&str; 13] = [
     "LLVM_PROFILE_FILE",
     "TIDELOG_MUTATION",
     "TIDELOG_TEST_PORTABLE_IO",
-    "TIDELOG_TEST_SLOW",
+    "TIDELOG_TEST_FULL",
 ];
 
 /// Like [`std::process::Command`], but the child has a minimal environment, no plugins and no profiles. By default
