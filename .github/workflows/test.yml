@@ -34,9 +34,9 @@ jobs:
         run: rustup toolchain install stable --profile minimal --no-self-update && rustup default stable
       - name: Test the workspace
         run: cargo test --locked --no-fail-fast
-      - name: Test clusters of real nodes
+      - name: Run the slow tests
         if: ${{ !cancelled() }}
-        run: cargo test --locked --test slow-node
+        run: cargo test --locked --no-fail-fast --profile sim --features mutants --test 'slow-*'
       - name: Test the connectors
         if: ${{ !cancelled() }}
         run: cargo test --locked --no-fail-fast --manifest-path node/connectors/Cargo.toml --workspace
