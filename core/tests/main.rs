@@ -16,7 +16,4 @@ mod registry;
 mod released;
 mod responses;
 mod security;
-mod share_coordinator;
-mod share_partitions;
 mod support;
-mod transactions;

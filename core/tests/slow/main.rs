@@ -5,7 +5,10 @@ mod cluster;
 mod connect;
 mod moves;
 mod replicas;
+mod share_coordinator;
+mod share_partitions;
 mod storage_faults;
 #[path = "../support/mod.rs"]
 mod support;
 mod topics;
+mod transactions;

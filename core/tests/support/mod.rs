@@ -18,6 +18,5 @@ pub(crate) mod read_committed;
 pub(crate) mod requests;
 pub(crate) mod store;
 pub(crate) mod test_cluster;
-pub(crate) mod transactions;
 pub(crate) mod wire;
 pub(crate) mod worker;

@@ -12,8 +12,8 @@ use super::support::{Fixture, RECORD_BYTES};
 use super::tiered::{ENABLE, RECORDS, with_store};
 use crate::support::requests::set_config;
 use crate::support::requests::{self, batch};
-use crate::support::transactions;
 use crate::topics::changes_under_load::delete_records;
+use crate::transactions::support as transactions;
 
 const ONE: NodeId = NodeId(1);
 

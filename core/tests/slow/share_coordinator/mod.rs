@@ -10,7 +10,7 @@ use tidelog_core::kafka::{ErrorCode, RequestBody};
 
 use crate::support::requests;
 use crate::support::test_cluster::TestCluster;
-use crate::support::transactions::{Fixture, OFFSETS, OK, build, code, unwrap};
+use crate::transactions::support::{Fixture, OFFSETS, OK, build, code, unwrap};
 
 /// The type of a group among config resources.
 const GROUP: i8 = 32;

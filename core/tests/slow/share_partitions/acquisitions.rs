@@ -8,7 +8,7 @@ use tidelog_core::time::Timestamp;
 use super::support::*;
 use crate::support::disk::writes_journal;
 use crate::support::requests::start_at;
-use crate::support::transactions::OFFSETS;
+use crate::transactions::support::OFFSETS;
 
 #[test]
 fn members_get_different_records_in_whole_batches_unless_the_limit_is_strict() {

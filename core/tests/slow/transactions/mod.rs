@@ -5,4 +5,5 @@ mod faults;
 mod offsets;
 mod partitions;
 mod storage;
+pub(crate) mod support;
 mod tools;

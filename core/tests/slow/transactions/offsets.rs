@@ -4,7 +4,7 @@ use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode::{self, *};
 use tidelog_core::kafka::messages::*;
 
-use crate::support::transactions::{Fixture, OFFSETS, OK, Producer, STATE, build, code, unwrap};
+use super::support::{Fixture, OFFSETS, OK, Producer, STATE, build, code, unwrap};
 
 pub(super) fn commit_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest {
     let partition = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = offset);

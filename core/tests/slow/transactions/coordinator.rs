@@ -7,7 +7,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use tidelog_core::time::Duration;
 
-use crate::support::transactions::{Fixture, OK, Producer, STATE, code, init_request, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, code, init_request, unwrap};
 
 #[test]
 fn transaction_ends_in_all_its_partitions() {

@@ -12,8 +12,8 @@ use tidelog_core::kafka::{RequestBody, ResponseBody};
 
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::{Seen, TestCluster};
-use crate::support::transactions::{Fixture, OFFSETS};
-pub(super) use crate::support::transactions::{OK, build, code, unwrap};
+use crate::transactions::support::{Fixture, OFFSETS};
+pub(super) use crate::transactions::support::{OK, build, code, unwrap};
 
 pub(super) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;

@@ -3,7 +3,7 @@
 use tidelog_core::kafka::ErrorCode::{self, *};
 use tidelog_core::kafka::messages::*;
 
-use crate::support::transactions::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, first_partition, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, first_partition, unwrap};
 
 fn write_marker(fixture: &mut Fixture, producer: Producer, commit: bool) -> ErrorCode {
     let marker = build::<WritableTxnMarker>(|it| {

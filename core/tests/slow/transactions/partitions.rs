@@ -5,8 +5,8 @@ use tidelog_core::kafka::ErrorCode::*;
 use tidelog_core::kafka::messages::ProduceRequest;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 
+use super::support::{Fixture, OK, code, unwrap};
 use crate::support::requests::{batch, produce};
-use crate::support::transactions::{Fixture, OK, code, unwrap};
 
 fn error_of(response: ResponseBody) -> tidelog_core::kafka::ErrorCode {
     code(unwrap!(Produce, response).responses[0].partition_responses[0].error_code)

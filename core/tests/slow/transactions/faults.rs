@@ -6,8 +6,8 @@ use tidelog_core::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest}
 use tidelog_core::peer::TxnMessage;
 
 use super::offsets::commit_request;
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, init_request, unwrap};
 use crate::support::requests::{batch, produce};
-use crate::support::transactions::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, init_request, unwrap};
 
 /// Three brokers, and a producer that has written to a topic whose leader is not the coordinator.
 fn with_remote_partition() -> (Fixture, Producer, &'static str) {

@@ -8,7 +8,7 @@ use tidelog_core::kafka::messages::{
 };
 
 use super::{OFFSETS, OK, Queues};
-use crate::support::transactions::{build, unwrap};
+use crate::transactions::support::{build, unwrap};
 
 #[test]
 fn offsets_change_only_without_members() {

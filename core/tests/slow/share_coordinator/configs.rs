@@ -114,8 +114,8 @@ fn consumer_protocol_can_be_turned_off() {
 fn formats_of_level_10_are_written_and_read() {
     let golden =
         |text: &str| Bytes::from(unhex(&text.lines().filter(|line| !line.starts_with('#')).collect::<String>()));
-    let command = golden(include_str!("../golden/controller_commands_v8.hex"));
-    let snapshot = golden(include_str!("../golden/controller_snapshot_v7.hex"));
+    let command = golden(include_str!("../../golden/controller_commands_v8.hex"));
+    let snapshot = golden(include_str!("../../golden/controller_snapshot_v7.hex"));
     let level = FeatureLevel::CONSUMER_GROUPS;
     let mut image = Image::new(CLUSTER).with_initial_members(level, []);
     image.apply(Index(1), Command::RegisterBroker(register(1))).unwrap();

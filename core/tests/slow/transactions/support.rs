@@ -25,7 +25,6 @@ macro_rules! unwrap {
         }
     };
 }
-#[allow(unused_imports, reason = "each program uses a part")]
 pub(crate) use unwrap;
 
 /// Builds a non-exhaustive message.

@@ -6,9 +6,9 @@ use tidelog_core::kafka::RequestBody;
 use tidelog_core::kafka::batch::{Check, StoredView, views};
 use tidelog_core::kafka::messages::*;
 
+use super::support::{Fixture, Producer, STATE, init_request, unwrap};
 use crate::support::read_committed::visible_records;
 use crate::support::requests;
-use crate::support::transactions::{Fixture, Producer, STATE, init_request, unwrap};
 
 const TOPIC: &str = "small-segments";
 const UNCOMMITTED: i8 = 0;
