@@ -230,6 +230,26 @@ fn lengths_that_lie_end_the_connection_or_wait_without_memory() {
 }
 
 #[test]
+fn older_connection_that_completes_its_handshake_late_does_not_replace_a_newer_one() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, hearing) = node(&scratch, &other);
+    let address = node.peer_address().expect("it listens");
+    let newer = std::sync::OnceLock::new();
+    let send_on_newer = |text| {
+        let mut stream = newer.get_or_init(|| as_two(address));
+        stream.write_all(&to_one(text).encode().concat()).expect("the connection is open");
+        hears(&hearing, &to_one(text));
+    };
+    let (mut older, _) = greet(address, VERSION, 2, 1, |challenge| {
+        send_on_newer("before");
+        challenge
+    });
+    expect_end(&mut older);
+    send_on_newer("after");
+    node.kill();
+}
+
+#[test]
 fn who_greets_wrongly_is_told_why() {
     let (scratch, other) = (Scratch::new(), Other::new());
     let (node, hearing) = node(&scratch, &other);

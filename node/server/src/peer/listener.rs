@@ -66,8 +66,8 @@ pub(super) struct PeerListener {
 /// The state shared by all inbound connections.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
-    /// The directory id of each connected broker. Dropping the sender closes that broker's connection.
-    current: BTreeMap<NodeId, (DirectoryId, oneshot::Sender<()>)>,
+    /// The number of each broker's connection, and its directory id. Dropping the sender closes the connection.
+    current: BTreeMap<NodeId, (u64, DirectoryId, oneshot::Sender<()>)>,
     faults: Faults,
     /// Whether a peer of a supported version has sent an envelope since this broker started.
     has_supported_peer: bool,
@@ -156,11 +156,11 @@ impl PeerListener {
         let slots = PortSlots::new(connections_max);
         let mut acceptor = Acceptor::new(socket, "brokers");
         let _panic_guard = self.inbox.report_panics("peer-listener");
-        loop {
+        for number in 0.. {
             let (stream, peer) = acceptor.accept().await;
             let slot = slots.take(peer.ip()).await;
             let listener = self.clone();
-            tokio::spawn(async move { listener.serve(stream, &peer.to_string(), slot).await });
+            tokio::spawn(async move { listener.serve(stream, number, &peer.to_string(), slot).await });
         }
     }
 
@@ -223,14 +223,20 @@ impl PeerListener {
         None
     }
 
-    async fn serve(&self, stream: TcpStream, peer: &str, slot: PortSlot) {
+    /// Serves a connection. `number` increases in the order in which connections are accepted.
+    async fn serve(&self, stream: TcpStream, number: u64, peer: &str, slot: PortSlot) {
         let Some(Some((mut stream, caller))) = slot.evictable(self.handshake(stream, peer)).await else { return };
         let PeerIdentity { node: from, directory } = caller.identity;
         debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();
         {
             let mut shared = self.shared();
-            shared.current.insert(from, (directory, current));
+            // Handshakes can end in any order, and the peer uses only the connection that it opened last.
+            if shared.current.get(&from).is_some_and(|(other, ..)| *other > number) {
+                debug!(%from, peer, "inbound broker connection replaced by a newer one");
+                return;
+            }
+            shared.current.insert(from, (number, directory, current));
             self.registry.connected(&caller);
         }
         self.connections.opened(from, Direction::Inbound, stream.is_tls());
@@ -257,7 +263,7 @@ impl PeerListener {
         let PeerIdentity { node, directory } = caller.identity;
         let is_member = self.registry.authorize(caller)?;
         match self.shared().current.get(&node) {
-            Some((other, _)) if *other != directory && !is_member => Err(Rejection::DuplicateNodeId(node)),
+            Some((_, other, _)) if *other != directory && !is_member => Err(Rejection::DuplicateNodeId(node)),
             Some(_) | None => Ok(()),
         }
     }
