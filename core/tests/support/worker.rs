@@ -57,7 +57,7 @@ impl World {
         answer.expect("an answer at once")
     }
 
-    /// Who was started, and who was told to end: with whether it leaves for good.
+    /// Returns the started tasks, and the stopped ones with whether each leaves its group.
     pub(crate) fn moves(&self) -> (Vec<String>, Vec<(String, bool)>) {
         let started = self.effects.iter().filter_map(|effect| match effect {
             WorkerEffect::Start(spec) => Some(spec.id.to_string()),

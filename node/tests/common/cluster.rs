@@ -37,7 +37,7 @@ pub(crate) struct Nodes {
     pub(crate) options: Vec<Options>,
     running: BTreeMap<u32, Server>,
     clients: BTreeMap<u32, Client>,
-    /// What was acknowledged: partition and offset to value.
+    /// The acknowledged values, by partition and offset.
     acknowledged: BTreeMap<(i32, i64), String>,
     sent: u64,
 }
@@ -204,8 +204,8 @@ impl Nodes {
         }
     }
 
-    /// What was acknowledged is there, where it was said to be. What else is there was sent: a record that was refused while its
-    /// leader lost its place may have been written all the same.
+    /// Checks that each acknowledged record is at its offset, and that every other stored record was sent. A record
+    /// that was rejected during a change of leader may still have been written.
     pub(crate) fn check(&mut self) {
         for partition in 0..PARTITIONS {
             let values = self.consume(partition);
