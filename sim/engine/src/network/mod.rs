@@ -175,6 +175,10 @@ impl Net {
         self.cuts.iter().any(|cut| cut.from & only(from) != 0 && cut.to & only(to) != 0)
     }
 
+    pub(crate) fn cut_count(&self) -> usize {
+        self.cuts.len()
+    }
+
     /// Blocks traffic from every endpoint in `from` to every endpoint in `to`, until [`Net::end_fault`].
     pub(crate) fn cut(&mut self, id: u64, from: EndpointSet, to: EndpointSet) {
         self.cuts.push(Cut { id, from, to });

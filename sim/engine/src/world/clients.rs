@@ -124,6 +124,7 @@ impl Clients {
         if let Some(wire) = network.wires.get_mut(&id) {
             let node = wire.broker + 1;
             let latency = network.net.client_latency(client, wire.broker);
+            network.sent.count_between_racks(&network.net, CLIENTS + client, wire.broker, bytes.len() as u64);
             let at = network.net.bandwidth.transmit(rt.now, (CLIENTS + client, wire.broker, id), || bytes.len());
             wire.up.send(at, bytes.clone(), latency, &mut network.client_rngs[client as usize]);
             rt.if_recording(|scope| scope.client_sent(id, (client, node), &bytes));

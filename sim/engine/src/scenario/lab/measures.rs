@@ -1,6 +1,6 @@
 //! The measures of a lab run, and the table `[expect]`, which bounds them.
 
-use super::clients::Consumer;
+use super::clients::{Consumer, Context};
 use super::error::LabError;
 use super::section::Section;
 use super::values::{self, HOUR};
@@ -63,21 +63,55 @@ measures! {
     Rebalances, "rebalances", false, "Completed rebalances of all groups";
     PauseMax, "pause_max", true, "Longest time in which a partition had no consumer";
     PausedPerPartition, "paused_per_partition", true, "Total time without a consumer, for the average partition";
+    ReplicaImbalance, "replica_imbalance", false, "Most replicas on a broker, less the fewest";
+    LeaderImbalance, "leader_imbalance", false, "Most leaders on a broker, less the fewest";
+    ByteImbalance, "byte_imbalance", false, "Most stored bytes on a broker, less the fewest";
+    RecordImbalance, "record_imbalance", false, "Most records sent to a partition, less the fewest";
+    AssignmentImbalance, "assignment_imbalance", false, "Most partitions of a group's member, less the fewest";
+    Reassigned, "reassigned", false, "Moves of a partition to another member of its group";
+    RackBytes, "rack_bytes", false, "Bytes between racks";
+    WithoutMajority, "without_majority", false, "Most partitions without a majority at one time";
+    Outages, "outages", false, "Periods in which a partition had no majority";
 }
 
 impl Measure {
     /// Whether the measure is about the records of the file's producers.
     fn is_about_records(self) -> bool {
-        let is_about_groups = matches!(self, Self::Rebalances | Self::PauseMax | Self::PausedPerPartition);
-        !is_about_groups && !matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs)
+        let is_about_groups = self == Self::Rebalances || self.is_about_assignments();
+        let is_about_brokers =
+            matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs | Self::RackBytes);
+        !is_about_groups && !is_about_brokers && !self.is_about_placement()
     }
 
-    /// Describes the consumer that the measure needs, if the file has none of that kind.
-    fn missing_consumer(self, consumers: &[Consumer]) -> Option<&'static str> {
+    fn is_about_assignments(self) -> bool {
+        matches!(self, Self::PauseMax | Self::PausedPerPartition | Self::AssignmentImbalance | Self::Reassigned)
+    }
+
+    /// Whether the measure is about the replicas of the file's topics.
+    fn is_about_placement(self) -> bool {
+        matches!(
+            self,
+            Self::ReplicaImbalance
+                | Self::LeaderImbalance
+                | Self::ByteImbalance
+                | Self::WithoutMajority
+                | Self::Outages
+        )
+    }
+
+    /// Whether the bare name in `[expect]` means "at most", rather than "exactly".
+    fn is_upper_bound(self) -> bool {
+        self.is_duration() || matches!(self, Self::LagMax | Self::LagEnd) || self.name().ends_with("_imbalance")
+    }
+
+    /// Describes the table that the measure needs, if the file has none of that kind.
+    fn missing_table(self, Context { topics, racks, .. }: Context<'_>, consumers: &[Consumer]) -> Option<&'static str> {
         let (exists, kind) = match self {
             Self::LagMax | Self::LagEnd => (!consumers.is_empty(), "a [consumer.NAME]"),
             Self::Rebalances => (consumers.iter().any(|it| it.group_id().is_some()), "a [consumer.NAME] in a group"),
-            Self::PauseMax | Self::PausedPerPartition => {
+            Self::RackBytes => (!racks.brokers.is_empty(), "a [rack.NAME]"),
+            _ if self.is_about_placement() => (!topics.is_empty(), "a [topic.NAME]"),
+            _ if self.is_about_assignments() => {
                 (consumers.iter().any(|it| it.group.is_some()), "a [consumer.NAME] with a `group`")
             }
             _ => return None,
@@ -107,6 +141,7 @@ pub(crate) struct Expectation {
 impl Expectation {
     pub(super) fn read_all(
         section: &mut Section<'_>,
+        context: Context<'_>,
         has_producer: bool,
         consumers: &[Consumer],
     ) -> Result<Vec<Self>, LabError> {
@@ -124,14 +159,12 @@ impl Expectation {
                                    [producer.NAME], or check the application's records in your test";
                     return Err(section.error(&key, problem));
                 }
-                if let Some(kind) = measure.missing_consumer(consumers) {
+                if let Some(kind) = measure.missing_table(context, consumers) {
                     return Err(section.error(&key, format_args!("needs {kind}, and the file has none")));
                 }
                 let (min, max) = match suffix {
                     "_min" => (bound, u64::MAX),
-                    "" if !measure.is_duration() && !matches!(measure, Measure::LagMax | Measure::LagEnd) => {
-                        (bound, bound)
-                    }
+                    "" if !measure.is_upper_bound() => (bound, bound),
                     _ => (0, bound),
                 };
                 all.push(Self { key, measure, min, max });

@@ -107,7 +107,7 @@ impl LabSpec {
         let faults =
             faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, has_store, topics: &topics })?;
         let expectations =
-            root.table("expect", |section| Expectation::read_all(section, !producers.is_empty(), &consumers))?;
+            root.table("expect", |section| Expectation::read_all(section, context, !producers.is_empty(), &consumers))?;
         let spec = Self {
             document,
             settings,

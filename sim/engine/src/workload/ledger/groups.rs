@@ -69,6 +69,10 @@ pub(crate) struct Ownership {
     pub(crate) paused_at: Option<u64>,
     /// The start and the end of each earlier pause.
     pub(crate) pauses: Vec<(u64, u64)>,
+    /// The position of the member that last received it.
+    last_owner: Option<usize>,
+    /// How often it went to another member during the experiment.
+    pub(crate) handovers: u64,
 }
 
 impl Ledger {
@@ -104,6 +108,10 @@ impl Ledger {
         for index in &member.partitions {
             let Some(ownership) = ownerships.get_mut(*index as usize) else { continue };
             ownership.owners += 1;
+            if !former.contains(index) {
+                let has_moved = ownership.last_owner.replace(position).is_some_and(|last| last != position);
+                ownership.handovers += u64::from(has_moved && self.window.is_some_and(|(_, end)| now < end));
+            }
             if let Some(since) = ownership.paused_at.take() {
                 ownership.pauses.push((since, now));
                 longest = longest.max(Some(now - since));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::balance::Shares;
+use super::majorities::Majorities;
 use crate::scenario::lab::measures::Measure;
 use crate::workload::ledger::{Entry, Ledger, Partition, SendResult, Subscriber};
 use crate::world::network::Sent;
@@ -68,6 +70,9 @@ pub(in crate::world) struct Counters {
     pub(super) is_counting: bool,
     elections: Vec<u64>,
     syncs: u64,
+    pub(super) has_racks: bool,
+    pub(in crate::world) majorities: Majorities,
+    pub(super) shares: Vec<Shares>,
 }
 
 impl Counters {
@@ -111,6 +116,7 @@ impl Measurements {
             .extend(cut_short.map(|fault| format!("The end of `duration` cuts the fault `{}` short.", fault.label)));
         it.measure_lag(ledger, start, end);
         it.measure_groups(ledger, start, end);
+        it.measure_placement(counters, sent);
         it.measure_sends(ledger, now);
         it.measure_deliveries(ledger, was_read);
         if was_read {
@@ -124,6 +130,22 @@ impl Measurements {
             (Measure::Syncs, counters.syncs),
         ]);
         it
+    }
+
+    fn measure_placement(&mut self, counters: &Counters, sent: &Sent) {
+        for shares in &counters.shares {
+            if let Some(imbalance) = shares.imbalance() {
+                let worst = self.values.entry(shares.measure).or_default();
+                *worst = imbalance.max(*worst);
+            }
+        }
+        if counters.has_racks {
+            self.values.insert(Measure::RackBytes, sent.rack_bytes.values().sum());
+        }
+        if let Some(outages) = counters.majorities.outages {
+            self.values.insert(Measure::Outages, outages);
+            self.values.insert(Measure::WithoutMajority, counters.majorities.worst.len() as u64);
+        }
     }
 
     fn measure_sends(&mut self, ledger: &Ledger, now: u64) {
@@ -190,6 +212,8 @@ impl Measurements {
             self.values.insert(Measure::Rebalances, self.timeline.iter().map(|it| it.rebalances).sum());
         }
         for partitions in ledger.subscribers.iter().map(|it| &it.ownerships).filter(|it| !it.is_empty()) {
+            *self.values.entry(Measure::Reassigned).or_default() +=
+                partitions.iter().map(|it| it.handovers).sum::<u64>();
             let ended = partitions.iter().flat_map(|it| &it.pauses).map(|(from, to)| to - from);
             let open = partitions.iter().filter_map(|it| Some(end.saturating_sub(it.paused_at?)));
             let pauses: Vec<u64> = ended.chain(open).collect();

@@ -6,10 +6,12 @@
 
 pub(crate) mod application;
 mod bad_records;
+mod balance;
 mod clients;
 pub(super) mod consumers;
 mod faults;
 mod interception;
+mod majorities;
 pub(crate) mod measurements;
 pub(crate) mod outside;
 mod registry;
@@ -179,6 +181,7 @@ impl LabRun {
     /// Moves on to the next stage if the current one is complete or overdue.
     pub(super) fn poll(&mut self, cluster: &mut Cluster) {
         let Cluster { rt, machines, network, clients, oracles } = cluster;
+        self.counters.majorities.invalidate();
         clients.shared.lab.report_lags();
         clients.report_lab_news(rt);
         let LabRun { stage, deadline, .. } = *self;
@@ -250,7 +253,11 @@ impl LabRun {
                 self.start_final_read(rt, network, clients);
                 self.enter_stage(rt, machines, network, clients, Stage::Reading);
             }
-            Stage::Reading => self.enter_stage(rt, machines, network, clients, Stage::Finished),
+            Stage::Reading => {
+                self.counters.shares.extend(balance::replicas_and_bytes(machines, &self.spec.topics));
+                self.counters.shares.append(&mut balance::records(&clients.shared.lab, &self.spec.topics));
+                self.enter_stage(rt, machines, network, clients, Stage::Finished);
+            }
         }
     }
 
@@ -280,6 +287,8 @@ impl LabRun {
         clients.shared.lab.report_assignments();
         clients.report_lab_news(rt);
         self.counters.is_counting = true;
+        self.counters.has_racks = !self.spec.racks.brokers.is_empty();
+        self.counters.majorities.start(machines, &self.spec.topics);
         self.wake_declared_clients(rt, clients);
         self.schedule_faults(rt);
         rt.queue.push(end, SimEvent::Lab(LabEvent::End));
@@ -295,6 +304,9 @@ impl LabRun {
         clients.shared.lab.window = clients.shared.lab.window.map(|(start, _)| (start, rt.now));
         clients.shared.lab.note_late_members();
         self.counters.is_counting = false;
+        self.counters.majorities.stop();
+        self.counters.shares.push(balance::leaders(machines, &self.spec.topics));
+        self.counters.shares.append(&mut balance::assignments(clients));
         network.sent.is_counting = false;
         self.enter_stage(rt, machines, network, clients, Stage::Settling);
         end_all_faults(rt, machines, network, oracles);

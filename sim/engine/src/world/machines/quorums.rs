@@ -91,6 +91,26 @@ impl Quorums {
         self.0.entry(id).or_default()
     }
 
+    /// Whether some voter of a Raft group is linked to a majority of the voters. `is_linked` takes the indexes of two
+    /// brokers, which may be the same.
+    pub(crate) fn has_majority(&self, id: RaftGroupId, hosts: &[Host], is_linked: &dyn Fn(u32, u32) -> bool) -> bool {
+        let Some(Group { latest: Some((_, halves)), replicas, .. }) = self.0.get(&id) else { return false };
+        let reaches_majority = |from: &NodeId, voters: &Vec<ReplicaId>| {
+            let mut reached = 0;
+            for (node, replica) in replicas {
+                let is_intact = hosts[node.0 as usize - 1].config.directory == replica.disk;
+                reached += usize::from(is_intact && voters.contains(&replica.id) && is_linked(from.0 - 1, node.0 - 1));
+            }
+            voters.is_empty() || 2 * reached > voters.len()
+        };
+        let [voters, outgoing] = halves;
+        replicas.iter().any(|(node, replica)| {
+            let is_intact = hosts[node.0 as usize - 1].config.directory == replica.disk;
+            let votes = voters.contains(&replica.id) || outgoing.contains(&replica.id);
+            is_intact && votes && reaches_majority(node, voters) && reaches_majority(node, outgoing)
+        })
+    }
+
     /// Returns the outlook of a Raft group if the brokers with the indexes `lost` never return with their data.
     pub(crate) fn outlook(&self, id: RaftGroupId, hosts: &[Host], lost: &[u32]) -> Outlook {
         let Some(Group { latest: Some((_, latest)), committed, replicas }) = self.0.get(&id) else {

@@ -41,6 +41,7 @@ impl Network {
             return;
         };
         let rng = &mut self.client_rngs[wire.client as usize];
+        self.sent.count_between_racks(&self.net, wire.broker, CLIENTS + wire.client, bytes.len() as u64);
         let at = self.net.bandwidth.transmit(at, (wire.broker, CLIENTS + wire.client, id), || bytes.len());
         wire.down.send(at, bytes, self.net.client_latency(wire.client, wire.broker), rng);
         self.schedule(rt, id, Direction::Down);

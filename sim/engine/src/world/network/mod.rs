@@ -19,7 +19,7 @@ use super::machines::Machines;
 use super::runtime::Runtime;
 use crate::disturbances::Disturbance;
 use crate::network::connection::ClientConnection;
-use crate::network::{CLIENTS, Delivery, EndpointSet, Net, only};
+use crate::network::{CLIENTS, Delivery, Endpoint, EndpointSet, Net, only};
 use crate::random::streams;
 use crate::scenario::Scenario;
 use crate::scenario::plan::IsolationDirection;
@@ -55,12 +55,27 @@ pub(crate) struct Network {
     withheld: Vec<withheld::Withheld>,
 }
 
-/// The envelopes that have left their brokers while the lab was counting.
+/// The traffic while the lab was counting.
 #[derive(Default, Debug)]
 pub(crate) struct Sent {
     pub(super) is_counting: bool,
+    /// The envelopes that have left their brokers, and their size.
     pub(super) messages: u64,
     pub(super) bytes: u64,
+    /// The bytes of brokers and clients, by the positions of the sender's rack and of another one.
+    pub(super) rack_bytes: BTreeMap<(usize, usize), u64>,
+}
+
+impl Sent {
+    pub(super) fn count_between_racks(&mut self, net: &Net, from: Endpoint, to: Endpoint, bytes: u64) {
+        let racks = &net.bandwidth.racks;
+        if self.is_counting
+            && let (Some(near), Some(far)) = (racks.get(&from), racks.get(&to))
+            && near != far
+        {
+            *self.rack_bytes.entry((*near, *far)).or_default() += bytes;
+        }
+    }
 }
 
 /// The parts of the network that carry an envelope once it has left its broker.
@@ -75,8 +90,10 @@ impl Carrier<'_> {
     fn carry(&mut self, rt: &mut Runtime, at: u64, envelope: Envelope) {
         let (from, to) = (envelope.from.0 - 1, envelope.to.0 - 1);
         if self.sent.is_counting {
+            let bytes = envelope.encode().iter().map(|slice| slice.len() as u64).sum::<u64>();
             self.sent.messages += 1;
-            self.sent.bytes += envelope.encode().iter().map(|slice| slice.len() as u64).sum::<u64>();
+            self.sent.bytes += bytes;
+            self.sent.count_between_racks(self.net, from, to, bytes);
         }
         rt.if_recording(|scope| scope.envelope_sent(&envelope));
         let deliveries = self.net.deliveries(from, to);
