@@ -75,3 +75,21 @@ fn bound_needs_the_table_that_its_measure_is_about() {
         assert!(message.contains(table), "{message}");
     }
 }
+
+#[test]
+fn fault_with_a_count_strikes_distinct_brokers() {
+    // Each broker has one partition, with a single replica.
+    let fault = r#"{ at = "0s", kind = "pause", target = "any", count = 3 }"#;
+    let overrides = ["duration=100ms", "cluster.brokers=4", "topic.orders={ partitions = 4, replication = 1 }"];
+    assert_eq!(measure("", fault, &overrides)(Measure::WithoutMajority), 3);
+    let cases = [
+        ("kill", "any", 4, "1 to 3"),
+        ("kill", "controller", 2, "needs `target = \"any\"`"),
+        ("reset", "any", 2, "only these kinds"),
+        ("wipe", "any", 2, "can destroy a majority"),
+    ];
+    for (kind, target, count, part) in cases {
+        let message = error(&format!("[[fault]]\nat = '1s'\nkind = '{kind}'\ntarget = '{target}'\ncount = {count}"));
+        assert!(message.contains(part), "{message}");
+    }
+}

@@ -20,6 +20,9 @@ use crate::scenario::shape::BROKERS_MAX;
 /// The most faults in a file.
 const FAULTS_MAX: usize = 1_000;
 
+/// The kinds of faults that have the key `count`.
+const COUNTED_KINDS: [&str; 6] = ["kill", "power_loss", "stop", "pause", "isolate", "wipe"];
+
 /// The requests that the fault `error` can reject.
 pub(crate) const REJECTABLE: [ApiKey; 21] = [
     ApiKey::Produce,
@@ -58,6 +61,8 @@ pub(crate) struct LabFault {
     /// The record, for [`Action::BadRecord`].
     pub(crate) record: Option<BadRecord>,
     pub(crate) target: Option<LabTarget>,
+    /// The number of brokers that it strikes at once. Above 1 only for [`LabTarget::Any`].
+    pub(crate) count: u32,
     /// The value of `for`. 0 for a fault that is over at once.
     pub(crate) lasts: u64,
 }
@@ -273,16 +278,30 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> R
     };
     let (target, label) = target.unzip();
     let lasts = lasts.map(|default| section.or("for", default, |text| values::duration(text, 0, HOUR))).transpose()?;
+    let count = section.optional("count", |text| parse_count(text, kind, target.as_ref(), context.brokers))?;
+    let count = count.unwrap_or(1);
+    let label = label.unwrap_or_else(|| kind.to_owned());
     Ok(LabFault {
-        label: label.unwrap_or_else(|| kind.to_owned()),
+        label: if count > 1 { format!("{label} {count}") } else { label },
         line: section.line_of(""),
         action: read_action(section, context, &trigger)?,
         change: scaling::read(kind, section, context.topics, context.brokers, joined)?,
         record: bad_records::read(kind, section, context.topics)?,
         trigger,
         target,
+        count,
         lasts: lasts.unwrap_or(0),
     })
+}
+
+fn parse_count(text: &str, kind: &str, target: Option<&LabTarget>, brokers: u32) -> Result<u32, Invalid> {
+    if !COUNTED_KINDS.contains(&kind) {
+        return Err(Invalid(format!("only these kinds strike several brokers: {}", COUNTED_KINDS.join(", "))));
+    }
+    if target != Some(&LabTarget::Any) {
+        return Err(Invalid("it needs `target = \"any\"`".to_owned()));
+    }
+    values::integer(text, 1, brokers.into())
 }
 
 fn read_trigger(section: &mut Section<'_>, duration: u64) -> Result<Trigger, LabError> {

@@ -252,9 +252,14 @@ impl LabSpec {
         let internal = [settings.groups.offsets_replicas, options.transactions.log_replicas].map(u32::from);
         let replicas = self.topics.iter().map(|topic| self.fewest_replicas(topic)).chain(internal).min().unwrap_or(1);
         let survived = (replicas as usize - 1) / 2;
-        let mut wipes = self.faults.iter().filter(|fault| matches!(fault.action, Action::Wipe)).enumerate();
-        match wipes.find(|(earlier, fault)| *earlier >= survived || matches!(fault.trigger, Trigger::Every(_))) {
-            Some((_, fault)) if !self.allow_data_loss => Err(LabError::new(
+        let mut wiped = 0;
+        let mut wipes = self.faults.iter().filter(|fault| matches!(fault.action, Action::Wipe));
+        let fatal = wipes.find(|fault| {
+            wiped += fault.count as usize;
+            wiped > survived || matches!(fault.trigger, Trigger::Every(_))
+        });
+        match fatal {
+            Some(fault) if !self.allow_data_loss => Err(LabError::new(
                 fault.line,
                 format!(
                     "this wipe can destroy a majority: a partition with a replication factor of {replicas} survives \

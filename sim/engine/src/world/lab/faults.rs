@@ -7,7 +7,7 @@ use tidelog_core::rng::Rng;
 use super::consumers::slow_down_consumer;
 use super::measurements::FiredFault;
 use super::scaling::start_change;
-use super::targets::{Cause, Victim};
+use super::targets::{Cause, Victim, draw_brokers};
 use super::{LabEvent, LabRun, Stage};
 use crate::network::NetworkFaults;
 use crate::random::distribution::Latency;
@@ -144,7 +144,13 @@ impl LabRun {
                 // It fires only once an operation fails.
                 return self.note_missed(&cluster.rt, position, "its target did not write or sync after");
             }
-            (action, Some(Victim::Broker(index))) => self.strike_broker(cluster, nemesis, action, index, lasts),
+            (action, Some(Victim::Broker(first))) => {
+                let rng = &mut self.faults.progress[position].targets;
+                let Some(brokers) = draw_brokers(machines, first, fault.count, rng) else {
+                    return self.note_missed(rt, position, "fewer brokers than its `count` were running at");
+                };
+                brokers.into_iter().for_each(|index| self.strike_broker(cluster, nemesis, action, index, lasts));
+            }
             (action, None) => {
                 let fault = self.prepare_cluster_fault(rt, action, lasts);
                 nemesis.inject(cluster, fault);

@@ -86,6 +86,17 @@ impl LabRun {
     }
 }
 
+/// Chooses `count` distinct running brokers, starting with `first`. Returns `None` if too few are running.
+pub(super) fn draw_brokers(machines: &Machines, first: u32, count: u32, rng: &mut Rng) -> Option<Vec<u32>> {
+    let mut left: Vec<u32> = running_brokers(machines).map(|(index, _)| index).collect();
+    let mut chosen = vec![first];
+    for _ in 1..count {
+        left.retain(|index| !chosen.contains(index));
+        chosen.push(*rng.pick(&left)?);
+    }
+    Some(chosen)
+}
+
 fn running_brokers(machines: &Machines) -> impl Iterator<Item = (u32, &Broker)> {
     machines.hosts.iter().filter_map(|host| Some((host.index, &host.process.as_ref()?.broker)))
 }
