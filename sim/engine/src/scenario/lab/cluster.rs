@@ -13,9 +13,11 @@ use super::error::{Invalid, LabError, suggestion};
 use super::section::Section;
 use super::values::{self, INT_MAX};
 use crate::random::distribution::Latency;
-use crate::scenario::shape::BROKERS_MAX;
 use crate::scenario::{SECOND, TieringSpec};
 
+/// The most brokers. All found the cluster, and a real node accepts no more founders.
+pub(super) const BROKERS_MAX: u32 = 16;
+const _: () = assert!(BROKERS_MAX <= crate::network::CLIENTS, "every broker needs an endpoint");
 /// The most partitions of all topics.
 pub(super) const PARTITIONS_MAX: u32 = 1_000;
 /// Simulated disks are in memory, so journal files are smaller than a node's.

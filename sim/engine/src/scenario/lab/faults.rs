@@ -6,7 +6,7 @@
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 
 use super::bad_records::{self, BadRecord};
-use super::cluster::{NEEDS_STORE, Topic, parse_partition};
+use super::cluster::{BROKERS_MAX, NEEDS_STORE, Topic, parse_partition};
 use super::document::{Item, Value};
 use super::error::{Invalid, LabError, suggestion};
 use super::scaling::{self, Change};
@@ -15,7 +15,6 @@ use super::values::{self, HOUR, INT_MAX};
 use crate::random::distribution::Latency;
 use crate::scenario::SECOND;
 use crate::scenario::plan::IsolationDirection;
-use crate::scenario::shape::BROKERS_MAX;
 
 /// The most faults in a file.
 const FAULTS_MAX: usize = 1_000;

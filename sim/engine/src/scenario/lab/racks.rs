@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::Cluster;
+use super::cluster::{BROKERS_MAX, Cluster};
 use super::document::Value;
 use super::error::{Invalid, LabError, suggestion};
 use super::section::Section;
 use super::values;
 use crate::random::distribution::Latency;
-use crate::scenario::shape::BROKERS_MAX;
 
 const RACKS_MAX: usize = 32;
 
