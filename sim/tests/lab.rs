@@ -209,7 +209,8 @@ fn results_do_not_depend_on_threads_and_each_row_replays() {
     let row = files[0].lines().last().expect("a row");
     let trace = row.split(',').find_map(|field| field.strip_prefix("0x")).expect("a trace hash");
     assert!(row.contains(env!("CARGO_BIN_EXE_tidelog-sim")) && !row.contains("cargo run"), "{row}");
-    let (_, options) = row.split_once(" --seed ").expect("a replay command");
+    let replay = row.split(',').nth(30).expect("the replay command keeps its column");
+    let (_, options) = replay.split_once(" --seed ").expect("a replay command");
     let arguments: Vec<&str> = ["replay", &path, "--seed"].into_iter().chain(options.split(' ')).collect();
     assert!(run_command(&arguments).1.contains(&format!("PASS  seed 0x2  trace {trace}")));
     assert!(usage_error(&["replay", &path]).contains("--seed 1 --set cluster.disk_sync=1ms"));

@@ -15,13 +15,17 @@ use super::{lab_file, out, pool};
 const TIMELINE_ROWS_MAX: u64 = 10_000_000;
 
 /// The measures that are printed.
-const PRINTED: [Measure; 15] = [
+const PRINTED: &[Measure] = &[
     Measure::Unavailable,
+    Measure::WithoutMajority,
+    Measure::Outages,
+    Measure::RackBytes,
     Measure::LatencyP50,
     Measure::LatencyP99,
     Measure::DeliveryP99,
     Measure::LagMax,
     Measure::Rebalances,
+    Measure::Reassigned,
     Measure::PauseMax,
     Measure::PausedPerPartition,
     Measure::Failed,
@@ -87,7 +91,7 @@ fn print_measures(experiment: &Experiment, results: &Report<'_>, seeds: u64) {
         let name = results.point_name(point);
         let separator = if name.is_empty() { "" } else { ": " };
         println!("{name}{separator}median (range) of {seeds} {}", if seeds == 1 { "seed" } else { "seeds" });
-        for measure in PRINTED {
+        for &measure in PRINTED {
             let spread = results.spread(point, measure);
             let is_basic = matches!(measure, Measure::Lost | Measure::Duplicated);
             if spread.is_some_and(|spread| is_basic || spread.max > 0) {

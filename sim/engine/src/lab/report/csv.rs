@@ -4,12 +4,16 @@ use super::{Report, RunResult};
 use crate::scenario::lab::measures::Measure;
 use crate::world::lab::measurements::Interval;
 
+/// The later measures follow the replay command, so that every column of a release keeps its position.
+const MEASURES_BEFORE_TRACE: usize = Measure::PausedPerPartition as usize + 1;
+
 impl Report<'_> {
     /// Returns a row for each point and seed, with its verdict, its measures and its replay command.
     pub fn runs_csv(&self) -> String {
         let column = |it: &Measure| format!("{}{}", it.name(), if it.is_duration() { "_ms" } else { "" });
         let columns: Vec<String> = Measure::ALL.iter().map(column).collect();
-        let mut csv = format!("{},verdict,{},trace,replay\n", self.heading(), columns.join(","));
+        let (before, after) = columns.split_at(MEASURES_BEFORE_TRACE);
+        let mut csv = format!("{},verdict,{},trace,replay,{}\n", self.heading(), before.join(","), after.join(","));
         for run in &self.runs {
             let value = |measure: &Measure| match run.measurements.get(*measure) {
                 Some(count) if !measure.is_duration() => count.to_string(),
@@ -17,8 +21,9 @@ impl Report<'_> {
             };
             let values: Vec<String> = Measure::ALL.iter().map(value).collect();
             let RunResult { outcome, replay, .. } = run;
-            let measured = format!("{},{},{}", self.identity(run), outcome.name(), values.join(","));
-            csv += &format!("{measured},0x{:016x},{}\n", outcome.trace_hash, field(replay));
+            let (before, after) = values.split_at(MEASURES_BEFORE_TRACE);
+            let measured = format!("{},{},{}", self.identity(run), outcome.name(), before.join(","));
+            csv += &format!("{measured},0x{:016x},{},{}\n", outcome.trace_hash, field(replay), after.join(","));
         }
         csv
     }
