@@ -4,6 +4,7 @@ mod command;
 mod fixtures;
 mod focus;
 mod lab;
+mod lab_compare;
 mod lab_placement;
 mod lab_report;
 mod released;

@@ -34,6 +34,8 @@ pub(crate) enum Command {
     Run(Run),
     /// Run the experiment in a lab file, and write its results as CSV and as charts.
     Lab(Lab),
+    /// Compare two result folders of `lab`, or the points of one, seed by seed.
+    Compare(Compare),
     /// Serve the cluster of a lab file on loopback ports, to test an application in any language under its faults.
     Serve(Serve),
     /// Search for failures with a corpus, new seeds and mutated runs, and record the results in a resumable report.
@@ -219,6 +221,21 @@ pub(crate) struct Lab {
     pub(crate) jobs: Option<usize>,
     #[command(flatten)]
     pub(crate) plant: Plant,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Compare {
+    /// Read the baseline from this result folder, or from this runs.csv.
+    pub(crate) baseline: PathBuf,
+    /// Compare each point of this folder with the same point of the baseline.
+    pub(crate) other: Option<PathBuf>,
+    /// Compare only these two points, each given by its name or its swept values, as in 3 or cluster.brokers=3.
+    #[arg(long, num_args = 2, value_names = ["FROM", "TO"], action = clap::ArgAction::Set)]
+    #[arg(allow_negative_numbers = true)]
+    pub(crate) points: Vec<String>,
+    /// Write comparison.html and comparison.csv to this directory.
+    #[arg(long, short, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, clap::Args)]

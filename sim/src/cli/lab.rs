@@ -14,6 +14,9 @@ use super::{lab_file, out, pool};
 /// The most rows of `timeline.csv`, which are all kept in memory.
 const TIMELINE_ROWS_MAX: u64 = 10_000_000;
 
+/// The most pairs of points that are printed.
+const COMPARISONS_MAX: usize = 12;
+
 /// The measures that are printed.
 const PRINTED: &[Measure] = &[
     Measure::Unavailable,
@@ -67,9 +70,12 @@ pub(crate) fn lab(args: &Lab) -> Result<u8, String> {
     let results = Report::new(&experiment, runs);
     out::write(&directory.join("runs.csv"), &results.runs_csv())?;
     out::write(&directory.join("timeline.csv"), &results.timeline_csv())?;
+    out::write(&directory.join("means.csv"), &results.means_csv())?;
+    out::write(&directory.join("differences.csv"), &results.differences_csv())?;
     out::write(&directory.join("report.html"), &results.to_html(&file, env!("TIDELOG_VERSION")))?;
     print_measures(&experiment, &results, seeds);
-    println!("wrote report.html, runs.csv and timeline.csv to {}", directory.display());
+    print_differences(&results);
+    println!("wrote report.html, runs.csv, timeline.csv, means.csv and differences.csv to {}", directory.display());
     report_verdict(&experiment, &results, &args.plant, &directory.join("failure.txt"))
 }
 
@@ -95,10 +101,21 @@ fn print_measures(experiment: &Experiment, results: &Report<'_>, seeds: u64) {
             let spread = results.spread(point, measure);
             let is_basic = matches!(measure, Measure::Lost | Measure::Duplicated);
             if spread.is_some_and(|spread| is_basic || spread.max > 0) {
-                println!("  {:<13} {}", measure.name(), results.describe(point, measure).unwrap_or_default());
+                let median = results.describe(point, measure).unwrap_or_default();
+                println!("  {:<13} {median}{}", measure.name(), results.describe_mean(point, measure));
             }
         }
         results.notes(point).iter().for_each(|note| println!("  note: {}", tidelog_text::escape(note)));
+    }
+}
+
+fn print_differences(results: &Report<'_>) {
+    let comparisons = results.comparisons();
+    for comparison in comparisons.iter().take(COMPARISONS_MAX) {
+        print!("{comparison}");
+    }
+    if comparisons.len() > COMPARISONS_MAX {
+        println!("differences.csv has all {} pairs of points", comparisons.len());
     }
 }
 

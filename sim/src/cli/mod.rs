@@ -8,6 +8,7 @@ mod ablate;
 mod args;
 mod campaign;
 mod check;
+mod compare;
 #[allow(unreachable_pub, reason = "the node exports the arguments in this shared file")]
 mod completions;
 mod expect;
@@ -85,6 +86,7 @@ pub(crate) fn main() -> ExitCode {
     let result = match args.command {
         Command::Run(run) => run::run(&run),
         Command::Lab(lab) => lab::lab(&lab),
+        Command::Compare(compare) => compare::compare(&compare).map_err(|error| error.to_string()),
         Command::Serve(serve) => serve::serve(&serve),
         Command::Fuzz(fuzz) => fuzz::fuzz(&fuzz),
         Command::Merge(merge) => fuzz::merge(&merge),

@@ -8,13 +8,15 @@ use maud::{Markup, html};
 use tidelog_html::escape;
 
 use super::axis::{Axis, short_count};
+use super::samples::{Kind, Quantity};
 use super::sweep_axis::{Scale, SweepAxis, WIDTH};
 use super::{Report, Spread};
-use crate::scenario::lab::measures::Measure;
 
 const HEIGHT: u64 = 170;
 /// The number of colours in the stylesheet. More series get charts of their own.
 const COLOURS: usize = 6;
+/// The value of a chance of 1% on the vertical axis.
+const PERCENT: u64 = 1_000;
 
 /// The arrangement that all charts share.
 struct Layout<'a> {
@@ -42,10 +44,17 @@ impl<'a> Layout<'a> {
         !self.report.experiment.keys().is_empty()
     }
 
-    /// Returns the values of a measure at one position of the horizontal axis, and their text.
-    fn spread(&self, slot: usize, series: usize, measure: Measure) -> Option<(Spread, String)> {
+    /// Returns the dot and the bar at one position of the horizontal axis, and their text.
+    fn spread(&self, slot: usize, series: usize, quantity: Quantity) -> Option<(Spread, String)> {
+        let measure = quantity.measure;
         if self.is_swept() {
             let point = slot * self.series.len() + series;
+            if quantity.is_chance() {
+                let estimate = self.report.samples[point].mean(quantity)?;
+                let [low, high] = estimate.interval?;
+                let [min, median, max] = [low, estimate.mean, high].map(|it| (it * (100 * PERCENT) as f64) as u64);
+                return Some((Spread { min, median, max }, quantity.describe(estimate)));
+            }
             return self.report.spread(point, measure).zip(self.report.describe(point, measure));
         }
         let spread = Spread::of(self.report.runs[slot].value(measure))?;
@@ -65,21 +74,29 @@ impl<'a> Layout<'a> {
 }
 
 pub(super) fn render(report: &Report<'_>) -> Markup {
-    let range = |measure: &Measure| {
-        let all = Spread::of(report.runs.iter().filter_map(|run| run.value(*measure)))?;
-        (all.min < all.max).then_some((*measure, Axis::linear(all.max, HEIGHT - 22)))
-    };
-    let measures: Vec<(Measure, Axis)> = Measure::ALL.iter().filter_map(range).collect();
+    let layout = Layout::new(report);
+    let mut measures = Vec::new();
+    for &quantity in &report.quantities {
+        let values = report.runs.iter().filter_map(|run| run.value(quantity.measure));
+        let Some(all) = Spread::of(values).filter(|all| all.min < all.max) else { continue };
+        if layout.is_swept() && quantity.is_chance() {
+            measures.push((quantity, Axis::linear(100 * PERCENT, HEIGHT - 22)));
+        } else if quantity.kind != Kind::AboveZero {
+            measures.push((Quantity { kind: Kind::Amount, ..quantity }, Axis::linear(all.max, HEIGHT - 22)));
+        }
+    }
     if measures.is_empty() {
         return html! {};
     }
-    let layout = Layout::new(report);
     let all_series: Vec<usize> = (0..layout.series.len()).collect();
     html! {
         section #measures {
             h2 { "Measures by " (escape(layout.key)) }
             p.muted {
                 @if layout.is_swept() { "A dot is the median of the seeds, and a bar their range. " }
+                @if measures.iter().any(|(quantity, _)| quantity.is_chance()) {
+                    "With “> 0”, a dot is the share of such runs, and a bar its 95% interval. "
+                }
                 @if layout.horizontal.scale == Scale::Logarithmic { "The horizontal axis is logarithmic. " }
                 "A measure that is the same in all runs has no chart."
             }
@@ -93,10 +110,10 @@ pub(super) fn render(report: &Report<'_>) -> Markup {
                     }
                 }
                 div.charts {
-                    @for (measure, axis) in &measures {
+                    @for (quantity, axis) in &measures {
                         figure {
-                            figcaption { (measure.name()) span.muted { (measure.about()) } }
-                            (chart(&layout, shown, *measure, axis))
+                            figcaption { (quantity.name()) span.muted { (quantity.measure.about()) } }
+                            (chart(&layout, shown, *quantity, axis))
                         }
                     }
                 }
@@ -105,18 +122,24 @@ pub(super) fn render(report: &Report<'_>) -> Markup {
     }
 }
 
-fn chart(layout: &Layout<'_>, shown: &[usize], measure: Measure, axis: &Axis) -> Markup {
+fn chart(layout: &Layout<'_>, shown: &[usize], quantity: Quantity, axis: &Axis) -> Markup {
+    let measure = quantity.measure;
+    let label = |tick: u64| match tick {
+        _ if quantity.is_chance() => format!("{}%", tick / PERCENT),
+        _ if measure.is_duration() => measure.format(tick),
+        _ => short_count(tick),
+    };
     html! {
         svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(measure.about()) {
-            (axis.render(WIDTH, |tick| if measure.is_duration() { measure.format(tick) } else { short_count(tick) }))
+            (axis.render(WIDTH, label))
             (layout.horizontal.render(axis.bottom))
-            @for &series in shown { (marks(layout, series, measure, axis)) }
+            @for &series in shown { (marks(layout, series, quantity, axis)) }
         }
     }
 }
 
-fn marks(layout: &Layout<'_>, series: usize, measure: Measure, axis: &Axis) -> Markup {
-    let mark = |slot| Some((slot, layout.mark_x(slot, series), layout.spread(slot, series, measure)?));
+fn marks(layout: &Layout<'_>, series: usize, quantity: Quantity, axis: &Axis) -> Markup {
+    let mark = |slot| Some((slot, layout.mark_x(slot, series), layout.spread(slot, series, quantity)?));
     let marks: Vec<_> = layout.horizontal.order().into_iter().map(mark).collect();
     html! {
         g class=(format!("series-{}", series % COLOURS)) {

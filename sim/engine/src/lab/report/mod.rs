@@ -1,20 +1,31 @@
 //! The results of an experiment, as CSV files and as a page with charts. The same runs always give the same files.
 
 mod axis;
+mod comparison;
 mod csv;
+mod estimate_tables;
+mod folder;
 mod measure_chart;
 mod page;
+mod samples;
+mod spreadsheet;
+mod statistics;
 mod sweep_axis;
 mod timeline_chart;
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
-
 use super::experiment::Experiment;
 use crate::report::verdict::Outcome;
 use crate::scenario::lab::measures::Measure;
 use crate::world::lab::measurements::{Measurements, percentile};
+use samples::{Quantity, Sample};
+use statistics::Estimate;
+
+pub use comparison::Comparison;
+pub use csv::differences_csv;
+pub use folder::{CompareError, Folder};
+pub use page::comparison_page;
 
 /// The most notes that are shown for a point.
 const NOTES_MAX: usize = 4;
@@ -82,13 +93,29 @@ pub struct Report<'a> {
     experiment: &'a Experiment,
     /// Sorted by point and seed.
     runs: Vec<RunResult>,
+    /// One for each point.
+    samples: Vec<Sample>,
+    quantities: Vec<Quantity>,
+    comparisons: Vec<Comparison>,
 }
 
 impl<'a> Report<'a> {
     /// Collects runs, in any order.
     pub fn new(experiment: &'a Experiment, mut runs: Vec<RunResult>) -> Self {
         runs.sort_by_key(|run| (run.point, run.outcome.seed));
-        Self { experiment, runs }
+        let mut samples = Vec::new();
+        for point in experiment.points() {
+            let settings = experiment.keys().iter().cloned().zip(point.values.iter().cloned()).collect();
+            samples.push(Sample { settings, runs: Vec::new() });
+        }
+        for run in &runs {
+            if let Some(sample) = samples.get_mut(run.point) {
+                sample.runs.push((run.outcome.seed, Measure::ALL.iter().map(|measure| run.value(*measure)).collect()));
+            }
+        }
+        let quantities = Quantity::all_of(&[&samples]);
+        let comparisons = Comparison::of_sweep(&samples, &quantities);
+        Self { experiment, runs, samples, quantities, comparisons }
     }
 
     /// Returns the runs, by point and seed.
@@ -115,6 +142,31 @@ impl<'a> Report<'a> {
         Some(if count == runs.len() { text } else { format!("{text}, in {count} of {} runs", runs.len()) })
     }
 
+    /// Returns the means of a measure and their intervals, as clauses that follow [`Report::describe`]. The text is
+    /// empty if all runs of the point have the same value.
+    #[doc(hidden)]
+    pub fn describe_mean(&self, point: usize, measure: Measure) -> String {
+        let mut text = String::new();
+        let varies = self.spread(point, measure).is_some_and(|spread| spread.min < spread.max);
+        for &quantity in &self.quantities {
+            if varies
+                && quantity.measure == measure
+                && let Some(Estimate { mean, interval: Some([low, high]), .. }) = self.samples[point].mean(quantity)
+            {
+                let name = if quantity.is_chance() { "above 0 in" } else { "mean" };
+                let [mean, low, high] = [mean, low, high].map(|value| quantity.format(value));
+                text += &format!("; {name} {mean} (95% interval {low} to {high})");
+            }
+        }
+        text
+    }
+
+    /// Returns the paired differences between the points.
+    #[doc(hidden)]
+    pub fn comparisons(&self) -> &[Comparison] {
+        &self.comparisons
+    }
+
     /// Returns a few of the [notes](Measurements::notes) of the runs at a point.
     pub fn notes(&self, point: usize) -> Vec<&str> {
         let notes = self.runs_of(point).iter().flat_map(|run| &run.measurements.notes);
@@ -128,16 +180,8 @@ impl<'a> Report<'a> {
         self.name_from(point, 0)
     }
 
-    /// Names a point with a line for each swept key.
-    fn point_heading(&self, point: usize) -> Markup {
-        let pairs = self.experiment.keys().iter().zip(&self.experiment.points()[point].values);
-        html! { @for (key, value) in pairs { div { (tidelog_text::escape(&format!("{key} = {value}"))) } } }
-    }
-
     /// Names a point by the values of the swept keys from position `first` on.
     fn name_from(&self, point: usize, first: usize) -> String {
-        let pairs = self.experiment.keys().iter().zip(&self.experiment.points()[point].values).skip(first);
-        let name = pairs.map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join(", ");
-        tidelog_text::escape(&name).to_string()
+        self.samples[point].name_parts()[first..].join(", ")
     }
 }

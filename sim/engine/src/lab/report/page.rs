@@ -1,11 +1,12 @@
-//! `report.html`: one page without scripts that makes no request.
+//! `report.html` and `comparison.html`: pages without scripts that make no request.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use tidelog_html::{Asset, Page, STYLESHEET, escape};
 
-use super::{Report, measure_chart, timeline_chart};
+use super::comparison::Comparison;
+use super::{Report, estimate_tables, measure_chart, timeline_chart};
 use crate::page::source_hash;
 use crate::scenario::lab::measures::Measure;
 
@@ -16,31 +17,47 @@ const RUN_COLUMNS: [Measure; 4] = [Measure::Unavailable, Measure::LatencyP99, Me
 /// The most failed runs that are listed at the top.
 const FAILURES_MAX: usize = 5;
 
+/// Renders the page of `tidelog-sim compare`.
+pub fn comparison_page(comparisons: &[Comparison], notes: &[String]) -> String {
+    let body = html! {
+        main {
+            header { h1 { "Comparison" } @for note in notes { p.muted { (note) } } }
+            (estimate_tables::differences(comparisons))
+        }
+    };
+    render("tidelog-sim compare", body)
+}
+
+fn render(title: &str, body: Markup) -> String {
+    let policy = format!(
+        "default-src 'none'; style-src {} {}; base-uri 'none'; form-action 'none'",
+        source_hash(STYLESHEET),
+        source_hash(STYLE)
+    );
+    let page = Page::new(title).content_security_policy(&policy);
+    page.style(Asset::Inline(STYLESHEET)).style(Asset::Inline(STYLE)).render(body)
+}
+
 impl Report<'_> {
     /// Renders the page. `title` names the experiment, and `version` the simulator.
     pub fn to_html(&self, title: &str, version: &str) -> String {
-        let policy = format!(
-            "default-src 'none'; style-src {} {}; base-uri 'none'; form-action 'none'",
-            source_hash(STYLESHEET),
-            source_hash(STYLE)
-        );
         let body = html! {
             main {
                 (self.header(title, version))
                 (timeline_chart::render(self))
                 (measure_chart::render(self))
+                (estimate_tables::differences(&self.comparisons))
                 (self.summary())
+                (estimate_tables::means(&self.samples, &self.quantities))
                 (self.run_table())
                 (self.settings())
                 p.muted {
-                    "The simulator models the latency of networks and disks. It does not model CPU load or bandwidth, "
+                    "The simulator models networks and disks, but not CPU load, "
                     "so these figures say nothing about maximum throughput."
                 }
             }
         };
-        let title = format!("{title} - tidelog-sim lab");
-        let page = Page::new(&title).content_security_policy(&policy);
-        page.style(Asset::Inline(STYLESHEET)).style(Asset::Inline(STYLE)).render(body)
+        render(&format!("{title} - tidelog-sim lab"), body)
     }
 
     fn header(&self, title: &str, version: &str) -> Markup {
@@ -81,13 +98,11 @@ impl Report<'_> {
             section #summary {
                 h2 { "Median and range of each measure" }
                 div.scrolls tabindex="0" {
-                    table {
+                    table.results {
                         thead {
                             tr {
                                 th { "Measure" }
-                                @for point in points.clone() {
-                                    th.number { @if is_swept { (self.point_heading(point)) } @else { "All seeds" } }
-                                }
+                                @for sample in &self.samples { th.number { (estimate_tables::heading(sample)) } }
                             }
                         }
                         tbody {

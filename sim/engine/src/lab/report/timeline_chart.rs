@@ -115,7 +115,7 @@ fn section(report: &Report<'_>, kind: &Kind) -> Markup {
             div.charts.wide {
                 @for point in 0..points.len().min(CHARTS_MAX) {
                     figure {
-                        figcaption { (report.point_heading(point)) }
+                        figcaption { @for part in report.samples[point].name_parts() { div { (part) } } }
                         (chart(report, point, kind, &axis, length))
                     }
                 }

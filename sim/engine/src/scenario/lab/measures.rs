@@ -119,6 +119,11 @@ impl Measure {
         (!exists).then_some(kind)
     }
 
+    /// Returns the name of the measure's column in `runs.csv`.
+    pub(crate) fn column(self) -> String {
+        format!("{}{}", self.name(), if self.is_duration() { "_ms" } else { "" })
+    }
+
     /// Formats a value of this measure for a reader. A duration is rounded to three digits, and has a unit.
     pub fn format(self, value: u64) -> String {
         if !self.is_duration() {

@@ -33,8 +33,8 @@ use values::HOUR;
 
 use super::{SECOND, ScalingSpec, Scenario, TopicSpec, no_timestamp_limit};
 
-/// The keys of a file. `seeds` and `sweep` belong to the experiment, which removes them.
-const KEYS: &[&str] = &[
+/// The keys of a file. `seeds`, `sweep` and `point` belong to the experiment, which removes them.
+pub(crate) const KEYS: &[&str] = &[
     "duration",
     "seeds",
     "settle",
@@ -48,6 +48,7 @@ const KEYS: &[&str] = &[
     "process",
     "fault",
     "sweep",
+    "point",
     "expect",
 ];
 
@@ -84,7 +85,7 @@ impl LabSpec {
         let mut settings = Vec::new();
         let mut root = Section::root(&document, &mut settings);
         root.expect_only(KEYS)?;
-        if let Some(key) = ["seeds", "sweep"].into_iter().find(|key| root.peek(key).is_some()) {
+        if let Some(key) = ["seeds", "sweep", "point"].into_iter().find(|key| root.peek(key).is_some()) {
             return Err(root.error(key, "applies to a whole experiment, so it cannot be set for one run"));
         }
         let duration = root.or("duration", "10s", |text| values::duration(text, SECOND / 10, HOUR))?;
