@@ -5,6 +5,7 @@ mod fixtures;
 mod focus;
 mod lab;
 mod lab_compare;
+mod lab_fault_periods;
 mod lab_placement;
 mod lab_report;
 mod released;

@@ -74,8 +74,17 @@ impl Recording {
             }
         }
         let focus = Focus::new(&details, &names, &recorded.events);
-        let fault_ends = fault_ends(&recorded.events, outcome.sim_micros);
+        let count = recorded.events.len();
         let key_events = key_events::select(&mut recorded, &focus, &outcome, &details);
+        // The selection of key events needs to know that the damage of a wipe outlasts the fault.
+        for &(id, end) in &recorded.observed_ends {
+            let event = &mut recorded.events[id];
+            let planned = event.until.replace(end).filter(|until| *until != u64::MAX);
+            if planned.is_some_and(|until| end < until) && end <= outcome.sim_micros {
+                event.description.text += &format!(" (ends early, after {} ms)", (end - event.at) / 1_000);
+            }
+        }
+        let fault_ends = fault_ends(&recorded.events[..count], outcome.sim_micros);
         recorded.events.extend(fault_ends);
         Self { outcome, details, recorded, focus, key_events, clients, logs: Vec::new(), names }
     }

@@ -149,6 +149,7 @@ impl Clients {
         if state.down {
             return;
         }
+        let has_stopped = state.program.exits_for().is_some() && self.shared.lab.member_positions.contains_key(&client);
         state.incarnation += 1;
         state.down = true;
         let incarnation = state.incarnation;
@@ -157,7 +158,9 @@ impl Clients {
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();
         let wires: Vec<u64> = std::mem::take(&mut state.wires).into_values().collect();
-        rt.if_recording(|scope| scope.client_killed(client, down));
+        if !has_stopped {
+            rt.if_recording(|scope| scope.client_killed(client, down));
+        }
         for id in wires {
             let delivered = rt.rng.per_mille(500);
             if let Some(wire) = network.wires.get_mut(&id) {

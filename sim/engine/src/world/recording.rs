@@ -23,7 +23,10 @@ impl World {
     pub fn into_recording(self, outcome: Outcome) -> Recording {
         let clients = self.cluster.clients.all.iter().map(|client| client.program.label()).collect();
         let details = self.details.into_iter().next().unwrap_or_default();
-        let recorded = self.cluster.rt.recorder.unwrap_or_default().recorded;
+        let mut recorded = self.cluster.rt.recorder.unwrap_or_default().recorded;
+        if let Some(lab) = &self.lab {
+            recorded.observed_ends = lab.periods.observed_ends(self.cluster.rt.now);
+        }
         let mut recording = Recording::new(
             recorded,
             (outcome, details),

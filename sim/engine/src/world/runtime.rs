@@ -144,7 +144,15 @@ impl Runtime {
             if let (Some(target), Some(index)) = (resolved.target_mut(), broker_index) {
                 *target = Target::Node(index + 1);
             }
-            scope.fault(process(broker_index), &resolved.to_string(), duration(fault));
+            let text = match *fault {
+                // The timeline rounds the rates down to thousandths.
+                Fault::Storm { weather, lasts } if weather.duplicate == 0 && weather.late == 0 && weather.loss > 0 => {
+                    let percent = weather.loss as f64 / 10_000.0;
+                    format!("{percent}% of the peer messages are dropped for {} ms", lasts / 1_000)
+                }
+                _ => resolved.to_string(),
+            };
+            scope.fault(process(broker_index), &text, duration(fault));
         });
         let suffix = broker_index.map_or(String::new(), |index| format!(" (broker {})", index + 1));
         self.add_to_timeline_unrecorded(broker_index, format!("fault: {fault}{suffix}"));
@@ -152,9 +160,14 @@ impl Runtime {
 
     /// Adds a fault that lasts for `lasts` microseconds to the timeline.
     pub(super) fn add_lasting_fault(&mut self, broker_index: u32, text: String, lasts: u64) {
-        let broker = process(Some(broker_index));
-        self.if_recording(|scope| scope.fault(broker, text.trim_start_matches("fault: "), Some(lasts)));
-        self.add_to_timeline_unrecorded(Some(broker_index), text);
+        self.add_fault(process(Some(broker_index)), text, Some(lasts));
+    }
+
+    /// Adds a fault of any process to the timeline, and to the recording with its duration, if it has one.
+    pub(super) fn add_fault(&mut self, process: Process, text: String, lasts: Option<u64>) {
+        self.if_recording(|scope| scope.fault(process, text.trim_start_matches("fault: "), lasts));
+        let broker_index = if let Process::Broker(node) = process { Some(node - 1) } else { None };
+        self.add_to_timeline_unrecorded(broker_index, text);
     }
 
     /// Records an effect before it is carried out. Responses and envelopes are recorded as they are sent.

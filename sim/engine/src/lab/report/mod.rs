@@ -4,6 +4,7 @@ mod axis;
 mod comparison;
 mod csv;
 mod estimate_tables;
+mod fault_lanes;
 mod folder;
 mod measure_chart;
 mod page;

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use super::axis::{Axis, LEFT, RIGHT, TOP, round_step, short_count};
+use super::fault_lanes::{FaultLanes, ROWS_MAX};
 use super::{Report, Spread};
 use crate::scenario::lab::values::show_duration;
 use crate::world::lab::measurements::Interval;
@@ -70,13 +71,6 @@ impl Column<'_> {
     fn spread(&self, series: &Series) -> Option<Spread> {
         Spread::of(self.seeds.iter().filter_map(|intervals| intervals.iter().filter_map(series.value).max()))
     }
-
-    /// Returns the opacity of the shade, in percent. It is 50 with one fault in every seed, and 100 with more.
-    fn shade(&self) -> u64 {
-        let faults: u64 =
-            self.seeds.iter().filter_map(|it| it.iter().map(|interval| interval.faults.min(2)).max()).sum();
-        (50 * faults).div_ceil(self.seeds.len().max(1) as u64)
-    }
 }
 
 pub(super) fn render(report: &Report<'_>) -> Markup {
@@ -88,14 +82,17 @@ fn section(report: &Report<'_>, kind: &Kind) -> Markup {
     let length = timelines.clone().map(Vec::len).max().unwrap_or(0);
     let intervals = timelines.flatten();
     let values = intervals.clone().flat_map(|it| kind.series.iter().filter_map(move |series| (series.value)(it)));
-    let Some((min, max)) = values.clone().min().zip(values.max()).filter(|(_, max)| *max > 0) else { return html! {} };
+    let points = report.experiment.points();
+    let has_faults = points.iter().any(|point| !point.spec.faults.is_empty());
+    let (min, max) = match values.clone().min().zip(values.max()) {
+        Some((min, max)) if max > 0 => (min, max),
+        // The faults need a chart even if no record has a latency.
+        _ if kind.is_duration && has_faults && length > 0 => (0, 1_000),
+        _ => return html! {},
+    };
     // A logarithmic axis has no place for 0.
     let is_logarithmic = kind.is_duration && min > 0 && max / min >= LOGARITHMIC_RATIO;
     let axis = if is_logarithmic { Axis::logarithmic(min, max, BOTTOM) } else { Axis::linear(max, BOTTOM) };
-    let points = report.experiment.points();
-    let mut labels: Vec<&str> = points.iter().flat_map(|it| &it.spec.faults).map(|fault| &*fault.label).collect();
-    labels.sort_unstable();
-    labels.dedup();
     html! {
         section id=(kind.id) {
             h2 { (kind.title) }
@@ -110,7 +107,10 @@ fn section(report: &Report<'_>, kind: &Kind) -> Markup {
                     }
                 }
                 @if intervals.clone().any(kind.is_marked) { li { i.key.mark {} (kind.mark) } }
-                @if !labels.is_empty() { li { i.key.shade {} "Faults: " (tidelog_html::escape(&labels.join(", "))) } }
+                @if has_faults {
+                    li { i.key.shade {} "Faults, darker where they overlap" }
+                    li { i.key.period {} "Each fault, with a row for each seed up to " (ROWS_MAX) }
+                }
             }
             div.charts.wide {
                 @for point in 0..points.len().min(CHARTS_MAX) {
@@ -141,11 +141,14 @@ fn chart(report: &Report<'_>, point: usize, kind: &Kind, axis: &Axis, length: us
     let columns: Vec<Column<'_>> = (0..length).step_by(merged).map(column).collect();
     let is_marked = |column: &Column<'_>| column.seeds.iter().copied().flatten().any(kind.is_marked);
     let width = |same: &[Column<'_>]| same[same.len() - 1].right - same[0].left;
+    let runs = report.runs_of(point);
+    let faults = FaultLanes::new(&report.experiment.points()[point].spec, runs, WIDTH - LEFT - RIGHT, duration);
     html! {
-        svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(kind.title) {
-            @for same in columns.chunk_by(|one, next| one.shade() == next.shade()).filter(|it| it[0].shade() > 0) {
-                rect.shade x=(same[0].left) width=(width(same)) y=(TOP) height=(BOTTOM - TOP)
-                    opacity=(format!("{}%", same[0].shade())) {}
+        svg viewBox=(format!("0 0 {WIDTH} {}", HEIGHT + faults.height())) role="img" aria-label=(kind.title) {
+            (faults.shade(TOP, BOTTOM))
+            (faults.render(HEIGHT))
+            @if !runs.iter().any(|run| run.is_valid()) {
+                text x=(WIDTH / 2) y=(TOP + 20) text-anchor="middle" { "No run happened as written." }
             }
             @for same in columns.split(|it| !is_marked(it)).filter(|it| !it.is_empty()) {
                 rect.mark x=(same[0].left) width=(width(same)) y="1" height=(TOP - 4) {}

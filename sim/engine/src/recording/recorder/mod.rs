@@ -33,6 +33,17 @@ pub(crate) struct Recorded {
     pub(crate) states: Vec<StateChange>,
     /// The number of events that were not recorded because of [`EVENTS_MAX`].
     pub(crate) skipped: usize,
+    /// The faults whose end a lab run has observed, each with the time that replaces its planned end.
+    pub(crate) observed_ends: Vec<(EventId, u64)>,
+}
+
+impl Recorded {
+    /// Returns the last fault of a process, if it was recorded at the time `now`.
+    pub(crate) fn latest_fault(&self, process: Process, now: u64) -> Option<EventId> {
+        let mut recent = self.events.iter().enumerate().rev().take_while(|(_, event)| event.at >= now);
+        let found = recent.find(|(_, it)| it.kind == Kind::Fault && it.process == process && it.peer.is_none());
+        found.map(|(id, _)| id)
+    }
 }
 
 /// The state of a recording in progress.

@@ -9,6 +9,7 @@ use tidelog_core::kafka::batch::{Check, Record, views};
 use tidelog_core::time::Duration;
 
 use super::LabRun;
+use super::periods::Effect;
 use crate::scenario::lab::bad_records::BadRecord;
 use crate::workload::lab::own_config;
 use crate::workload::lab::record_writer::{FAULT_HEADER, RecordWriter, registration};
@@ -81,7 +82,7 @@ impl LabRun {
             let Some(BadRecord { topic, partition, schema, .. }) = &self.spec.faults[position].record else { continue };
             let kind = if schema.is_some() { "a record of another schema" } else { "a corrupt record" };
             let text = format!("fetches {kind} at offset {} of {topic}-{partition}", record.offset);
-            self.note_fired(rt, position, 0);
+            self.note_fired(rt, position, 0, &[Effect::PLANNED]);
             self.note_effect(rt, client, &text);
         }
     }

@@ -214,12 +214,12 @@ impl LabRun {
         lasts: u64,
     ) {
         rt.tally.fault("partition");
-        self.add_client_fault(
-            rt,
-            client,
-            &format!("is cut off from the brokers for {} ms", lasts / 1_000),
-            Some(lasts),
-        );
+        let verb = match direction {
+            IsolationDirection::Both => "is cut off from",
+            IsolationDirection::Mute => "cannot send to",
+            IsolationDirection::Deaf => "cannot receive from",
+        };
+        self.add_client_fault(rt, client, &format!("{verb} the brokers for {} ms", lasts / 1_000), Some(lasts));
         let id = network.new_fault_id();
         let brokers = only(CLIENTS) - 1;
         if direction != IsolationDirection::Deaf {

@@ -65,7 +65,8 @@ impl LabRun {
     }
 
     /// Makes a running consumer finish its records, commit and leave its group. It restarts `down` after that.
-    pub(super) fn stop_consumer(&self, rt: &mut Runtime, clients: &mut Clients, client: u32, down: u64) {
+    /// Returns whether it was running.
+    pub(super) fn stop_consumer(&self, rt: &mut Runtime, clients: &mut Clients, client: u32, down: u64) -> bool {
         let is_running = self.stage == Stage::Running && !clients.all[client as usize].down;
         if let Some(member) = clients.shared.lab.member_of(client)
             && is_running
@@ -75,7 +76,9 @@ impl LabRun {
             rt.tally.fault("stop");
             let action = format!("stops gracefully, and restarts after {} ms", down / 1_000);
             self.add_client_fault(rt, client, &action, Some(down));
+            return true;
         }
+        false
     }
 
     /// Stops each instance of a consumer in turn.

@@ -4,18 +4,22 @@ use std::collections::BTreeSet;
 
 use tidelog_core::rng::Rng;
 
+use super::clients::LabClients;
 use super::consumers::slow_down_consumer;
 use super::measurements::FiredFault;
+use super::periods::{Awaited, Effect, Periods};
 use super::scaling::start_change;
-use super::targets::{Cause, Victim, draw_brokers};
+use super::targets::{Cause, Victim, draw_brokers, groups_of};
 use super::{LabEvent, LabRun, Stage};
 use crate::network::NetworkFaults;
 use crate::random::distribution::Latency;
 use crate::random::streams;
+use crate::recording::event::Process;
 use crate::report::digest::Digest;
 use crate::scenario::Target;
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::{Action, LabFault, LabTarget, Trigger};
+use crate::scenario::lab::scaling::Change;
 use crate::scenario::plan::Fault;
 use crate::world::SimEvent;
 use crate::world::clients::Clients;
@@ -70,6 +74,21 @@ impl FaultSchedule {
             disk_errors: BTreeSet::new(),
         }
     }
+
+    /// Plans the turns of the fault that has just fired, if it is a rolling restart.
+    fn plan_turns(&mut self, periods: &mut Periods, fault: &LabFault, clients: &LabClients, brokers: u32) {
+        let Action::RollingRestart { gap } = fault.action else { return };
+        let victims: Vec<Victim> = match &fault.target {
+            Some(LabTarget::Client(name)) => clients.named(name).map(Victim::Client).collect(),
+            _ => (0..brokers).map(Victim::Broker).collect(),
+        };
+        let firing = self.fired.len() - 1;
+        let fired = &mut self.fired[firing];
+        for (turn, victim) in (0..).zip(victims) {
+            periods.plan_turn(firing, victim, fired.at + turn * (fault.lasts + gap));
+            fired.lasts = turn * (fault.lasts + gap) + fault.lasts;
+        }
+    }
 }
 
 impl LabRun {
@@ -111,20 +130,19 @@ impl LabRun {
         let find = |target| self.find_victim(machines, clients, target, fault.action, cause, &mut rng);
         let victim = fault.target.as_ref().map(find);
         self.faults.progress[position].targets = rng;
-        let victim = match victim {
-            Some(None) => {
-                return self.note_missed(rt, position, "no running broker or client was its target at");
-            }
-            found => found.flatten(),
-        };
+        if victim == Some(None) {
+            return self.note_missed(rt, position, "no running broker or client was its target at");
+        }
+        let victim = victim.flatten();
         let lasts = fault.lasts.min(rt.scenario.chaos.saturating_sub(rt.now));
         let is_unnoticed = self.waits_for_connection(clients, position, victim, rt.now + lasts);
+        let mut effects = effects(&fault, position, victim, machines);
         match (fault.action, victim) {
             (Action::Intercept { .. }, _) => return self.start_interception(rt, position, victim),
             (Action::Store { delay }, _) => strike_store(rt, machines, victim, delay, lasts),
             (Action::Change, _) => {
-                let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
-                rt.add_to_timeline(target, format!("the operator starts `{}`", fault.label));
+                let target = victim.and_then(Victim::broker_index);
+                rt.add_fault(effects[0].process, format!("the operator starts `{}`", fault.label), None);
                 let orders =
                     fault.change.iter().flat_map(|it| start_change(rt, machines, network, oracles, it, target));
                 clients.shared.scaling.orders.extend(orders.map(|operation| (Some(position), operation)));
@@ -149,6 +167,8 @@ impl LabRun {
                 let Some(brokers) = draw_brokers(machines, first, fault.count, rng) else {
                     return self.note_missed(rt, position, "fewer brokers than its `count` were running at");
                 };
+                let awaited = effects[0].awaited;
+                effects.extend(brokers[1..].iter().map(|index| Effect::on(Some(Victim::Broker(*index)), awaited)));
                 brokers.into_iter().for_each(|index| self.strike_broker(cluster, nemesis, action, index, lasts));
             }
             (action, None) => {
@@ -160,17 +180,8 @@ impl LabRun {
         if is_unnoticed {
             return self.note_missed(rt, position, "its target had no connection during the fault that began at");
         }
-        self.note_fired(rt, position, self.total_length(&fault));
-    }
-
-    /// Returns the time from the start of a fault to its end.
-    fn total_length(&self, fault: &LabFault) -> u64 {
-        let Action::RollingRestart { gap } = fault.action else { return fault.lasts };
-        let restarts = match &fault.target {
-            Some(LabTarget::Client(name)) => self.clients.named(name).count() as u64,
-            _ => self.spec.brokers().into(),
-        };
-        restarts * (fault.lasts + gap) - gap
+        self.note_fired(rt, position, fault.lasts, &effects);
+        self.faults.plan_turns(&mut self.periods, &fault, &self.clients, self.spec.brokers());
     }
 
     fn strike_client(
@@ -188,7 +199,7 @@ impl LabRun {
                 clients.shared.lab.suspend_client(client, rt.now);
                 clients.report_lab_news(rt);
             }
-            Action::Stop => self.stop_consumer(rt, clients, client, lasts),
+            Action::Stop => _ = self.stop_consumer(rt, clients, client, lasts),
             Action::RollingRestart { gap } => self.roll_consumer(rt, client, fault.lasts, gap),
             Action::SlowConsumer { processing_time } => {
                 slow_down_consumer(rt, clients, client, processing_time, lasts);
@@ -222,13 +233,16 @@ impl LabRun {
     }
 
     /// Counts the `disk_error` faults of a broker as fired, because one of its disk operations has failed.
-    pub(crate) fn on_disk_error(&mut self, rt: &Runtime, broker_index: u32) {
+    pub(crate) fn on_disk_error(&mut self, rt: &mut Runtime, broker_index: u32) {
         let (fired, waiting): (BTreeSet<_>, BTreeSet<_>) =
             std::mem::take(&mut self.faults.disk_errors).into_iter().partition(|(index, _)| *index == broker_index);
         self.faults.disk_errors = waiting;
         for (_, position) in fired {
             let lasts = self.spec.faults[position].lasts;
-            self.note_fired(rt, position, lasts);
+            let effect = Effect::on(Some(Victim::Broker(broker_index)), Awaited::Exit);
+            let text = format!("a write or sync of broker {} fails", broker_index + 1);
+            rt.if_recording(|scope| scope.fault(effect.process, &text, None));
+            self.note_fired(rt, position, lasts, &[effect]);
         }
     }
 
@@ -237,10 +251,14 @@ impl LabRun {
         self.faults.progress[position].missed = Some((at, reason));
     }
 
-    pub(super) fn note_fired(&mut self, rt: &Runtime, position: usize, lasts: u64) {
-        let at = rt.now;
+    /// Counts a fault as fired now. The file plans it to last for `lasts`, and its effects show how long it does.
+    pub(super) fn note_fired(&mut self, rt: &Runtime, position: usize, lasts: u64, effects: &[Effect]) {
+        for effect in effects {
+            self.periods.begin(rt, self.faults.fired.len(), *effect, lasts);
+        }
         self.faults.progress[position].has_fired = true;
-        self.faults.fired.push(FiredFault { label: self.spec.faults[position].label.clone(), at, lasts });
+        let label = self.spec.faults[position].label.clone();
+        self.faults.fired.push(FiredFault { label, at: rt.now, lasts, periods: Vec::new() });
     }
 
     fn strike_broker(
@@ -323,9 +341,34 @@ impl LabRun {
     }
 }
 
+/// Returns the effects of a fault on its first victim. The turns of a rolling restart come later.
+fn effects(fault: &LabFault, position: usize, victim: Option<Victim>, machines: &Machines) -> Vec<Effect> {
+    let awaited = match (fault.action, &fault.change) {
+        (Action::RollingRestart { .. }, _) => return Vec::new(),
+        (Action::Blackout, _) => {
+            let on = |index| Effect { process: Process::Cluster, ..Effect::on(Some(index), Awaited::Restart) };
+            return machines
+                .hosts
+                .iter()
+                .filter(|host| !host.lost)
+                .map(|host| on(Victim::Broker(host.index)))
+                .collect();
+        }
+        (Action::Kill, _) => Awaited::Kill,
+        (Action::PowerLoss | Action::Wipe | Action::Stop, _) => Awaited::Exit,
+        (Action::Pause, _) => Awaited::Resumption,
+        (_, Some(Change::Decommission)) => Awaited::Change(position, None),
+        (_, Some(Change::Move { topic, partition, .. })) => {
+            Awaited::Change(position, groups_of(machines, topic).and_then(|it| it.get(*partition as usize).copied()))
+        }
+        _ => Awaited::Nothing,
+    };
+    vec![Effect::on(victim, awaited)]
+}
+
 /// Delays or fails the requests to the object store of one broker, or of all.
 fn strike_store(rt: &mut Runtime, machines: &mut Machines, victim: Option<Victim>, delay: Option<u64>, lasts: u64) {
-    let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
+    let target = victim.and_then(Victim::broker_index);
     let until = rt.now + lasts;
     for host in machines.hosts.iter_mut().filter(|host| target.is_none_or(|index| index == host.index)) {
         host.store_delays.retain(|(_, end)| *end > rt.now);
@@ -337,5 +380,6 @@ fn strike_store(rt: &mut Runtime, machines: &mut Machines, victim: Option<Victim
     rt.tally.fault(if delay.is_some() { "store_delay" } else { "store_outage" });
     let state = if delay.is_some() { "slow" } else { "unreachable" };
     let brokers = target.map_or("all brokers".to_owned(), |index| format!("broker {}", index + 1));
-    rt.add_to_timeline(target, format!("fault: the object store is {state} for {brokers} for {} ms", lasts / 1_000));
+    let text = format!("fault: the object store is {state} for {brokers} for {} ms", lasts / 1_000);
+    rt.add_fault(victim.map_or(Process::Cluster, Victim::process), text, Some(lasts));
 }

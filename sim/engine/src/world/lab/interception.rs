@@ -12,6 +12,7 @@ use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::messages::ApiVersionsRequest;
 use tidelog_core::kafka::{ApiKey, ErrorCode, FrameReader, Request, RequestBody, RequestHeader, Response};
 
+use super::periods::{Awaited, Effect};
 use super::rejections::rejection;
 use super::targets::{Cause, Victim};
 use super::{LabEvent, LabRun, Stage};
@@ -170,7 +171,7 @@ impl LabRun {
     }
 
     /// Returns the error of the first fault that takes a request, or `Some(None)` if that fault loses the response.
-    fn take_armed(&mut self, rt: &Runtime, api: ApiKey, cause: Cause) -> Option<Option<ErrorCode>> {
+    fn take_armed(&mut self, rt: &mut Runtime, api: ApiKey, cause: Cause) -> Option<Option<ErrorCode>> {
         let now = rt.now;
         let all = &mut self.interceptions.armed;
         all.retain(|armed| armed.until.map_or(!armed.has_struck, |until| now < until));
@@ -181,9 +182,15 @@ impl LabRun {
                 && armed.client.as_deref().is_none_or(|name| self.clients.name(cause.client) == Some(name));
             takes.then_some((armed, error))
         })?;
-        let Armed { fault, until, .. } = *armed;
+        let Armed { fault, until, broker_index, .. } = *armed;
         if !std::mem::replace(&mut armed.has_struck, true) {
-            self.note_fired(rt, fault, until.map_or(0, |until| until - now));
+            let lasts = until.map(|until| until - now);
+            let effect = Effect::on(broker_index.map(Victim::Broker), Awaited::Nothing);
+            if lasts.is_some() {
+                let text = format!("`{}` takes each {api:?} request", self.spec.faults[fault].label);
+                rt.if_recording(|scope| scope.fault(effect.process, &text, lasts));
+            }
+            self.note_fired(rt, fault, lasts.unwrap_or(0), &[effect]);
         }
         Some(error)
     }

@@ -62,6 +62,17 @@ pub struct FiredFault {
     pub at: u64,
     /// How long it lasted.
     pub lasts: u64,
+    /// The periods in which it was in effect. A fault with several victims has one for each.
+    pub(crate) periods: Vec<FaultPeriod>,
+}
+
+/// A time in which a fault was in effect. It is empty for a fault that is over at once.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct FaultPeriod {
+    /// The name of the broker or client, if the fault has struck one.
+    pub(crate) victim: Option<String>,
+    pub(crate) from: u64,
+    pub(crate) to: u64,
 }
 
 /// Counts the work of the brokers during the experiment.
@@ -103,17 +114,20 @@ impl Measurements {
         let mut it = Self::default();
         let Some((start, end)) = ledger.window else { return it };
         let end = end.min(now);
-        let relative = |fault: &FiredFault| FiredFault {
-            label: fault.label.clone(),
-            at: fault.at - start,
-            lasts: fault.lasts.min(end - fault.at),
-        };
-        it.faults = fired.iter().map(relative).collect();
+        it.faults = fired.to_vec();
+        for fault in &mut it.faults {
+            fault.lasts = fault.lasts.min(end.saturating_sub(fault.at));
+            fault.at -= start;
+            for period in &mut fault.periods {
+                period.from -= start;
+                period.to = period.to.min(end) - start;
+            }
+        }
         it.timeline = timeline(ledger, counters, &it.faults, start, end);
         it.notes = ledger.notes.values().cloned().collect();
-        let cut_short = fired.iter().find(|fault| ledger.window.is_some_and(|(_, end)| fault.at + fault.lasts > end));
-        it.notes
-            .extend(cut_short.map(|fault| format!("The end of `duration` cuts the fault `{}` short.", fault.label)));
+        if ledger.window.is_some_and(|(_, end)| now >= end) {
+            it.notes.extend(note_cut_short(fired, end));
+        }
         it.measure_lag(ledger, start, end);
         it.measure_groups(ledger, start, end);
         it.measure_placement(counters, sent);
@@ -272,6 +286,18 @@ impl Measurements {
     }
 }
 
+/// Names the faults that would have lasted beyond the time `end`.
+fn note_cut_short(fired: &[FiredFault], end: u64) -> Option<String> {
+    let mut labels: Vec<&str> = Vec::new();
+    for fault in fired {
+        if fault.lasts > end.saturating_sub(fault.at) && !labels.contains(&fault.label.as_str()) {
+            labels.push(&fault.label);
+        }
+    }
+    let noun = if labels.len() == 1 { "fault" } else { "faults" };
+    (!labels.is_empty()).then(|| format!("The end of `duration` cuts the {noun} `{}` short.", labels.join("`, `")))
+}
+
 /// Returns the nearest-rank percentile of sorted values.
 pub(crate) fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
@@ -327,8 +353,13 @@ fn timeline(ledger: &Ledger, counters: &Counters, faults: &[FiredFault], start: 
     }
     counters.elections.iter().for_each(|at| update(index(*at), &|it| it.elections += 1));
     for fault in faults {
-        let last = start + fault.at + fault.lasts.saturating_sub(1);
-        (index(start + fault.at)..=index(last)).for_each(|index| update(index, &|it| it.faults += 1));
+        // The periods start in order, and a fault counts once in an interval that several of them touch.
+        let mut uncounted = 0;
+        for period in &fault.periods {
+            let after = index(start + period.to.saturating_sub(1).max(period.from)) + 1;
+            (index(start + period.from).max(uncounted)..after).for_each(|index| update(index, &|it| it.faults += 1));
+            uncounted = after.max(uncounted);
+        }
     }
     for (interval, mut latencies) in timeline.iter_mut().zip(latencies) {
         latencies.sort_unstable();

@@ -14,6 +14,7 @@ mod interception;
 mod majorities;
 pub(crate) mod measurements;
 pub(crate) mod outside;
+mod periods;
 mod registry;
 mod rejections;
 mod scaling;
@@ -48,9 +49,10 @@ use faults::FaultSchedule;
 use interception::Interceptions;
 use measurements::Counters;
 use outside::Outside;
+use periods::Periods;
 use registry::RegistryPort;
 use scaling::{pending_change, remove_throttle};
-use targets::Cause;
+use targets::{Cause, Victim};
 
 /// The interval between checks of the run's progress before and after the start, in microseconds.
 const SETUP_INTERVAL: u64 = 10_000;
@@ -110,6 +112,7 @@ pub(crate) struct LabRun {
     deadline: u64,
     clients: LabClients,
     faults: FaultSchedule,
+    pub(super) periods: Periods,
     interceptions: Interceptions,
     pub(super) counters: Counters,
     /// The condition that the setup was still waiting for at its deadline.
@@ -139,7 +142,9 @@ impl LabRun {
             LabEvent::ResumeClient { client } => self.resume_client_if_due(&mut cluster.rt, client),
             LabEvent::EndMessageLoss => self.resume_message_loss(&mut cluster.rt, &mut cluster.network),
             LabEvent::StopConsumer { client, down } => {
-                self.stop_consumer(&mut cluster.rt, &mut cluster.clients, client, down);
+                if self.stop_consumer(&mut cluster.rt, &mut cluster.clients, client, down) {
+                    self.periods.begin_turn(&cluster.rt, Victim::Client(client));
+                }
             }
             LabEvent::End => self.end_experiment(cluster),
         }
@@ -312,6 +317,7 @@ impl LabRun {
         end_all_faults(rt, machines, network, oracles);
         self.update_disk_latencies(rt, machines);
         self.restore_clients(cluster);
+        self.periods.observe(&cluster.rt, &cluster.machines, &cluster.clients);
         remove_throttle(&cluster.rt, &mut cluster.clients);
     }
 
@@ -358,6 +364,7 @@ impl World {
             deadline: 0,
             clients: LabClients::default(),
             faults: FaultSchedule::new(spec, seed),
+            periods: Periods::default(),
             interceptions: Interceptions::default(),
             counters: Counters::default(),
             setup_failure: None,

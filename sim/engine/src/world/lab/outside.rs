@@ -13,6 +13,7 @@ use tidelog_properties::Details;
 use tidelog_text::escape;
 
 use super::application::ApplicationFailure;
+use super::periods;
 use super::targets::Victim;
 use super::{LabRun, Stage};
 use crate::machine::clock::EPOCH_MS;
@@ -254,7 +255,7 @@ impl LabRun {
         let now = rt.now;
         let ended: Vec<_> = self.outside_mut().unnoticed.extract_if(.., |(target, ..)| *target == client).collect();
         for (_, position, until) in ended.into_iter().filter(|(.., until)| now < *until) {
-            self.note_fired(rt, position, until - now);
+            self.note_fired(rt, position, until - now, &[periods::Effect::PLANNED]);
         }
         if clients.all[client as usize].down {
             return clients.shared.outside.outputs.push(Output::Close { conn });

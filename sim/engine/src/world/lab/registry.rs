@@ -9,6 +9,8 @@ use tidelog_registry::{BODY_BYTES_MAX, Call, Request, Response};
 use tidelog_text::escape;
 
 use super::LabRun;
+use super::periods;
+use crate::recording::event::Process;
 use crate::scenario::lab::faults::{LabTarget, OutageResponse};
 use crate::workload::lab::own_config;
 use crate::workload::lab::registry::{LabRegistry, http_response};
@@ -74,7 +76,8 @@ impl LabRun {
     pub(super) fn start_outage(&mut self, rt: &mut Runtime, fault: usize, response: OutageResponse) {
         let lasts = self.spec.faults[fault].lasts.min(rt.scenario.chaos.saturating_sub(rt.now));
         rt.tally.fault("registry_outage");
-        rt.add_to_timeline(None, format!("fault: the schema registry is unavailable for {} ms", lasts / 1_000));
+        let text = format!("fault: the schema registry is unavailable for {} ms", lasts / 1_000);
+        rt.add_fault(self.registry.client.map_or(Process::Cluster, Process::Client), text, Some(lasts));
         self.registry.outages.retain(|outage| outage.until > rt.now);
         self.registry.outages.push(Outage { fault, response, until: rt.now + lasts, has_struck: false });
         let reason = match self.counts_only_processes() {
@@ -128,7 +131,7 @@ impl LabRun {
         let Outage { fault, response, until, has_struck } = *outage;
         outage.has_struck |= counts;
         if counts && !has_struck {
-            self.note_fired(rt, fault, until - rt.now);
+            self.note_fired(rt, fault, until - rt.now, &[periods::Effect::PLANNED]);
         }
         Some((response, until))
     }

@@ -6,6 +6,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
 
 use super::LabRun;
+use crate::recording::event::Process;
 use crate::scenario::lab::faults::{Action, LabTarget};
 use crate::world::clients::Clients;
 use crate::world::machines::Machines;
@@ -24,6 +25,30 @@ pub(crate) struct Cause {
 pub(super) enum Victim {
     Broker(u32),
     Client(u32),
+}
+
+impl Victim {
+    pub(super) fn broker_index(self) -> Option<u32> {
+        if let Self::Broker(index) = self { Some(index) } else { None }
+    }
+
+    pub(super) fn process(self) -> Process {
+        match self {
+            Self::Broker(index) => Process::Broker(index + 1),
+            Self::Client(client) => Process::Client(client),
+        }
+    }
+
+    pub(super) fn name(self, clients: &Clients) -> String {
+        let ledger = &clients.shared.lab;
+        match self {
+            Self::Broker(index) => format!("broker {}", index + 1),
+            Self::Client(client) => match ledger.member_positions.get(&client) {
+                Some(member) => ledger.members[*member].name.clone(),
+                None => clients.all[client as usize].program.label(),
+            },
+        }
+    }
 }
 
 impl LabRun {
@@ -101,7 +126,7 @@ fn running_brokers(machines: &Machines) -> impl Iterator<Item = (u32, &Broker)> 
     machines.hosts.iter().filter_map(|host| Some((host.index, &host.process.as_ref()?.broker)))
 }
 
-fn groups_of(machines: &Machines, topic: &str) -> Option<Vec<RaftGroupId>> {
+pub(super) fn groups_of(machines: &Machines, topic: &str) -> Option<Vec<RaftGroupId>> {
     running_brokers(machines).find_map(|(_, broker)| broker.inspect().topic(topic)).map(|(_, groups)| groups)
 }
 

@@ -69,11 +69,13 @@ impl World {
     pub fn measurements(&self) -> Option<Measurements> {
         let lab = self.lab.as_ref()?;
         let was_read = lab.stage == Stage::Finished;
+        let clients = &self.cluster.clients;
+        let end = clients.shared.lab.window.map_or(0, |(_, end)| end);
         Some(Measurements::new(
             &self.cluster.clients.shared.lab,
             &lab.counters,
             &self.cluster.network.sent,
-            &lab.faults.fired,
+            &lab.periods.resolve(&lab.faults.fired, clients, end),
             self.cluster.rt.now,
             was_read,
         ))
