@@ -7,6 +7,8 @@ use crate::controller::command::Defaults;
 use crate::controller::configs::{Overrides, TopicConfig};
 use crate::controller::describe::StartupSetting;
 use crate::controller::group_configs::GroupProtocolSettings;
+use crate::controller::placement_policy::Placer;
+use crate::coordinator::groups::assignors::AddedAssignors;
 use crate::id::{DirectoryId, NodeId};
 use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
@@ -107,6 +109,12 @@ pub struct Options {
     /// store it.
     #[doc(hidden)]
     pub internal_checks: bool,
+    /// The placement policy. Only the simulator changes it, and recordings do not store it.
+    #[doc(hidden)]
+    pub placer: Placer,
+    /// Further assignors that members may request. Only the simulator adds any, and recordings do not store them.
+    #[doc(hidden)]
+    pub added_assignors: AddedAssignors,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -186,6 +194,8 @@ impl Default for Options {
             fetch_session_slots: None,
             election_timeout: None,
             internal_checks: false,
+            placer: Placer::default(),
+            added_assignors: AddedAssignors::default(),
         }
     }
 }

@@ -18,6 +18,7 @@ use super::image::{
     Applied, BrokerInfo, Controller, Image, OriginWindow, PartitionInfo, Rejection, Tombstone, TopicInfo,
     first_producer_id,
 };
+use super::placement_policy::Placer;
 use super::{
     BROKER_NAME_BYTES_MAX, BROKERS_MAX, PARTITIONS_TOTAL_MAX, PRODUCER_IDS_PER_BLOCK, configs, names, placement,
     snapshot,
@@ -48,16 +49,37 @@ pub(super) enum Layout {
     Manual(Vec<Vec<NodeId>>),
 }
 
+impl Layout {
+    /// Returns the brokers of each new partition. `index` is the log index of the command that creates them.
+    fn place(self, image: &Image, index: Index, topic: &str, placer: Placer) -> Vec<Vec<NodeId>> {
+        match self {
+            Self::Manual(layout) => layout,
+            Self::Automatic { partitions, replication_factor } if image.level < FeatureLevel::BROKER_STATE => {
+                let brokers: Vec<NodeId> = image.brokers.keys().copied().collect();
+                placement::place(&brokers, partitions, replication_factor, index.0)
+            }
+            Self::Automatic { partitions, replication_factor } => {
+                placer.place(image, index, topic, partitions, replication_factor)
+            }
+        }
+    }
+}
+
 impl Image {
     /// Applies the command at `index`. The image advances to `index` even if the command is rejected.
     ///
     /// # Panics
     /// If `index` was already applied.
     pub fn apply(&mut self, index: Index, command: Command) -> Result<Applied, Rejection> {
+        self.apply_with(index, command, Placer::default())
+    }
+
+    /// Like [`Image::apply`], with the cluster's placement policy.
+    pub(crate) fn apply_with(&mut self, index: Index, command: Command, placer: Placer) -> Result<Applied, Rejection> {
         let digest = self.advance(index).bytes(&command.encode());
         let result = match command {
             Command::RegisterBroker(register) => self.register(register),
-            Command::CreateTopic(create) => self.create(index, create),
+            Command::CreateTopic(create) => self.create(index, create, placer),
             Command::DeleteTopic(delete) => self.delete(index, delete),
             Command::AllocateProducerIds(allocate) => self.allocate(index, &allocate),
             Command::AdmitBroker(admit) => self.admit_broker(&admit),
@@ -69,7 +91,7 @@ impl Image {
             Command::AlterGroupConfigs(alter) => {
                 self.admit(alter.origin).and_then(|()| self.alter_group_configs(alter))
             }
-            Command::CreatePartitions(create) => self.create_partitions(index, &create),
+            Command::CreatePartitions(create) => self.create_partitions(index, &create, placer),
             Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
             Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
@@ -252,33 +274,6 @@ impl Image {
         Ok(Applied::BrokerFenced { node, fenced, repeated })
     }
 
-    /// Returns the brokers of each new partition. `index` is the log index of the command that creates them.
-    fn place(&self, layout: Layout, index: Index) -> Vec<Vec<NodeId>> {
-        match layout {
-            Layout::Manual(layout) => layout,
-            Layout::Automatic { partitions, replication_factor } if self.level < FeatureLevel::BROKER_STATE => {
-                let brokers: Vec<NodeId> = self.brokers.keys().copied().collect();
-                placement::place(&brokers, partitions, replication_factor, index.0)
-            }
-            Layout::Automatic { partitions, replication_factor } => {
-                let brokers = self.brokers.iter().filter(|(node, _)| self.accepts_replicas(**node));
-                let brokers = brokers.map(|(node, broker)| placement::Candidate {
-                    node: *node,
-                    rack: broker.rack.as_deref(),
-                    fenced: broker.fenced,
-                });
-                let brokers: Vec<_> = brokers.collect();
-                placement::place_across_racks(
-                    &brokers,
-                    &self.members.broken_links,
-                    partitions,
-                    replication_factor,
-                    index.0,
-                )
-            }
-        }
-    }
-
     /// Binds a broker to a new data directory and gives it a new replica id in each of its Raft groups.
     fn admit_broker(&mut self, admit: &AdmitBroker) -> Result<Applied, Rejection> {
         let AdmitBroker { origin, node, directory } = *admit;
@@ -426,10 +421,15 @@ impl Image {
         Ok(Applied::BrokerConfigsAltered { broker: alter.broker })
     }
 
-    fn create_partitions(&mut self, index: Index, create: &CreatePartitions) -> Result<Applied, Rejection> {
+    fn create_partitions(
+        &mut self,
+        index: Index,
+        create: &CreatePartitions,
+        placer: Placer,
+    ) -> Result<Applied, Rejection> {
         self.admit(create.origin)?;
         let (id, layout) = self.added_partitions(create)?;
-        let layout = self.place(layout, index);
+        let layout = layout.place(self, index, &create.topic, placer);
         let added = (0..).zip(layout).map(|(nth, nodes)| PartitionInfo::new(Self::group_id(index, nth), nodes));
         let added: Vec<PartitionInfo> = added.collect();
         if !create.assignment.is_empty() {
@@ -562,14 +562,14 @@ impl Image {
         Err(Rejection::new(ErrorCode::RequestTimedOut, "The command was received before; its outcome is not known."))
     }
 
-    fn create(&mut self, index: Index, create: CreateTopic) -> Result<Applied, Rejection> {
+    fn create(&mut self, index: Index, create: CreateTopic, placer: Placer) -> Result<Applied, Rejection> {
         if let Some(topic) = self.topic_named(&create.name)
             && topic.origin == create.origin
         {
             return Ok(Applied::TopicCreated { id: topic.id, repeated: true });
         }
         self.admit(create.origin)?;
-        let layout = self.place(self.layout(&create)?, index);
+        let layout = self.layout(&create)?.place(self, index, &create.name, placer);
         let partitions =
             (0..).zip(layout).map(|(partition, nodes)| PartitionInfo::new(Self::group_id(index, partition), nodes));
         let partitions: Vec<PartitionInfo> = partitions.collect();

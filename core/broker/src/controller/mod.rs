@@ -42,6 +42,7 @@ pub mod moves;
 pub mod names;
 mod origin;
 pub mod placement;
+pub(crate) mod placement_policy;
 mod rejection;
 pub mod responses;
 mod security;

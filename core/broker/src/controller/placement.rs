@@ -10,6 +10,18 @@ use super::members::BrokenLinks;
 use crate::id::NodeId;
 use crate::rng::mix;
 
+/// A broker that may receive replicas.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Candidate<'a> {
+    /// The broker's id.
+    pub id: NodeId,
+    /// The broker's rack. Brokers without one count as one rack.
+    pub rack: Option<&'a str>,
+    /// Whether the controller considers the broker down.
+    pub is_fenced: bool,
+}
+
 /// Returns the brokers of each partition, preferred leader first.
 ///
 /// `seed` selects the first broker of the round-robin, so that small topics do not all start on the same one.
@@ -36,15 +48,6 @@ pub fn place(brokers: &[NodeId], partitions: u32, replication_factor: usize, see
         .collect()
 }
 
-/// A broker that may receive replicas.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Candidate<'a> {
-    pub(super) node: NodeId,
-    /// Brokers without a rack count as one rack.
-    pub(super) rack: Option<&'a str>,
-    pub(super) fenced: bool,
-}
-
 /// Returns the brokers of each partition, preferred leader first. The other arguments are those of [`place`].
 ///
 /// Preferred leaders go round-robin over the unfenced brokers. Followers are chosen by these criteria, in order: an
@@ -60,10 +63,10 @@ pub(super) fn place_across_racks(
 ) -> Vec<Vec<NodeId>> {
     assert!((1..=brokers.len()).contains(&replication_factor), "each replica needs a broker of its own");
     let count = brokers.len();
-    let all_fenced = brokers.iter().all(|broker| broker.fenced);
-    let leaders: Vec<usize> = (0..count).filter(|at| all_fenced || !brokers[*at].fenced).collect();
-    let nodes: Vec<NodeId> = leaders.iter().map(|at| brokers[*at].node).collect();
-    let is_apart = |at: usize, others: &[NodeId]| broken_links.separates(brokers[at].node, others.iter().copied());
+    let all_fenced = brokers.iter().all(|broker| broker.is_fenced);
+    let leaders: Vec<usize> = (0..count).filter(|at| all_fenced || !brokers[*at].is_fenced).collect();
+    let nodes: Vec<NodeId> = leaders.iter().map(|at| brokers[*at].id).collect();
+    let is_apart = |at: usize, others: &[NodeId]| broken_links.separates(brokers[at].id, others.iter().copied());
     let is_alike = |at: &usize| brokers[*at].rack == brokers[leaders[0]].rack && !is_apart(*at, &nodes);
     if replication_factor <= leaders.len() && leaders.iter().all(is_alike) {
         return place(&nodes, partitions, replication_factor, seed);
@@ -85,12 +88,12 @@ pub(super) fn place_across_racks(
         loop {
             taken[next] = true;
             in_rack[racks[next]] += 1;
-            replicas.push(brokers[next].node);
+            replicas.push(brokers[next].id);
             if replicas.len() == replication_factor {
                 return replicas;
             }
             let free = (first..first + count).map(|at| at % count).filter(|at| !taken[*at]);
-            let cost = |at: &usize| (brokers[*at].fenced, is_apart(*at, &replicas), in_rack[racks[*at]], load[*at]);
+            let cost = |at: &usize| (brokers[*at].is_fenced, is_apart(*at, &replicas), in_rack[racks[*at]], load[*at]);
             next = free.min_by_key(cost).expect("a broker is free");
             load[next] += 1;
         }
@@ -137,9 +140,9 @@ mod tests {
     fn candidates(brokers: &[(usize, bool)]) -> Vec<Candidate<'static>> {
         let racks = [None, Some("a"), Some("b"), Some("c")];
         let candidate = |(node, (rack, fenced)): (u32, &(usize, bool))| Candidate {
-            node: NodeId(node),
+            id: NodeId(node),
             rack: racks[*rack],
-            fenced: *fenced,
+            is_fenced: *fenced,
         };
         (1..).zip(brokers).map(candidate).collect()
     }
@@ -153,12 +156,12 @@ mod tests {
             seed: u64,
         ) {
             let (brokers, factor) = (candidates(&brokers), factor.min(brokers.len()));
-            let unfenced: Vec<_> = brokers.iter().filter(|broker| !broker.fenced).collect();
+            let unfenced: Vec<_> = brokers.iter().filter(|broker| !broker.is_fenced).collect();
             let racks: BTreeSet<_> = unfenced.iter().map(|broker| broker.rack).collect();
             for replicas in place_across_racks(&brokers, &BrokenLinks::default(), partitions, factor, seed) {
                 prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor);
                 let chosen: Vec<_> = replicas.iter().map(|node| brokers[node.0 as usize - 1]).collect();
-                let live: Vec<_> = chosen.iter().take_while(|broker| !broker.fenced).collect();
+                let live: Vec<_> = chosen.iter().take_while(|broker| !broker.is_fenced).collect();
                 prop_assert_eq!(live.len(), factor.min(unfenced.len()));
                 let used: BTreeSet<_> = live.iter().map(|broker| broker.rack).collect();
                 prop_assert_eq!(used.len(), factor.min(racks.len()));
@@ -172,9 +175,9 @@ mod tests {
             let partitions = rounds * brokers.len() as u32;
             let placed = place_across_racks(&brokers, &BrokenLinks::default(), partitions, factor, seed);
             for broker in &brokers {
-                prop_assert_eq!(placed.iter().filter(|replicas| replicas[0] == broker.node).count(), rounds as usize);
-                let held = placed.iter().filter(|replicas| replicas.contains(&broker.node)).count();
-                prop_assert!(held.abs_diff(rounds as usize * factor) <= 2, "{} holds {}", broker.node, held);
+                prop_assert_eq!(placed.iter().filter(|replicas| replicas[0] == broker.id).count(), rounds as usize);
+                let held = placed.iter().filter(|replicas| replicas.contains(&broker.id)).count();
+                prop_assert!(held.abs_diff(rounds as usize * factor) <= 2, "{} holds {}", broker.id, held);
             }
         }
     }

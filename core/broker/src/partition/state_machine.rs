@@ -17,6 +17,7 @@ use super::entry::{EntryHead, EntryKind};
 use super::share::{Operation, OperationResult};
 use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied as ImageApplied, Image, Rejection};
+use crate::controller::placement_policy::Placer;
 use crate::coordinator::Coordinator;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::groups::write::{GroupWrite, WriteId};
@@ -199,6 +200,7 @@ pub(crate) struct Machine {
     newest: FeatureLevel,
     /// The validation result of the last applied entry's batch, for events.
     pub(crate) last_batch: Option<AppliedBatch>,
+    pub(crate) placer: Placer,
     mutants: Mutants,
 }
 
@@ -223,6 +225,7 @@ impl Machine {
             bounds,
             newest,
             last_batch: None,
+            placer: Placer::default(),
             mutants,
         }
     }
@@ -551,7 +554,7 @@ impl Machine {
             image.forget_commands();
         }
         let origin = command.origin();
-        let result = image.apply(index, command);
+        let result = image.apply_with(index, command, self.placer);
         if self.mutants.planted(Mutant::GenerationReused) {
             image.reuse_generation();
         }

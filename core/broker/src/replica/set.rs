@@ -24,6 +24,7 @@ use super::transfer::{Pulls, Throttles};
 use super::{Checkpoint, Cx, Recovering, Replica, Tokens};
 use crate::config::Config;
 use crate::controller::image::Image;
+use crate::controller::placement_policy::Placer;
 use crate::coverage;
 use crate::disk::DiskCommand;
 use crate::effect::Effects;
@@ -169,6 +170,7 @@ pub(crate) struct Replicas {
     pub(super) unneeded: Vec<FileId>,
     /// Whether the assertions for tests are on.
     pub(crate) checks: bool,
+    pub(crate) placer: Placer,
     /// Planted bug: the producer tables of deleted topics, by topic name and partition. Otherwise empty.
     by_name: BTreeMap<(String, usize), Producers>,
 }

@@ -52,7 +52,7 @@ fn log_settings(config: &Config) -> log::Settings {
 }
 
 /// Returns a state machine with no entries applied.
-fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecord, checks: bool) -> Machine {
+fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecord, replicas: &Replicas) -> Machine {
     let bounds = config.settings.producers();
     let fold = if group == RaftGroupId::CONTROLLER {
         let founding = bootstrap.members.iter().map(|voter| {
@@ -65,8 +65,10 @@ fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecor
         ReplicatedState::Partition(producers(Producers::default(), bounds, config.mutants).into())
     };
     let mut log = Log::new(log_settings(config));
-    log.checks = checks;
-    Machine::new(log, fold, bounds, config.newest_level, config.mutants)
+    log.checks = replicas.checks;
+    let mut machine = Machine::new(log, fold, bounds, config.newest_level, config.mutants);
+    machine.placer = replicas.placer;
+    machine
 }
 
 impl Replicas {
@@ -85,7 +87,7 @@ impl Replicas {
         bootstrap: &BootstrapRecord,
     ) -> Result<(), Halt> {
         let mark = recovered.mark.take();
-        let mut recovering = Recovering::new(empty_machine(group, config, bootstrap, self.checks), recovered);
+        let mut recovering = Recovering::new(empty_machine(group, config, bootstrap, self), recovered);
         recovering.deferred_last = deferred_last;
         let decoded = mark.as_ref().map(|mark| CheckpointBody::decode(mark.body.clone(), config.newest_level));
         let (owner, body) = (decoded.transpose())
@@ -140,7 +142,7 @@ impl Replicas {
         config: &Config,
         bootstrap: &BootstrapRecord,
     ) -> Result<(), String> {
-        let mut machine = empty_machine(group, config, bootstrap, self.checks);
+        let mut machine = empty_machine(group, config, bootstrap, self);
         let recovering = self.recovering.get_mut(&group).expect("only a recovering replica reads its state file");
         if group == RaftGroupId::CONTROLLER && recovering.conf.as_ref().is_none_or(|conf| conf.is_alone(own)) {
             return Err(format!("the state file of the controller: {detail}"));
@@ -178,7 +180,7 @@ impl Replicas {
         let known = found.is_some();
         let mut recovering = found.unwrap_or_else(|| {
             let empty = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
-            Recovering::new(empty_machine(group, cx.config, bootstrap, self.checks), empty)
+            Recovering::new(empty_machine(group, cx.config, bootstrap, self), empty)
         });
         recovering.owner = assignment.owner;
         if !known && let Some(replica) = assignment.owner.0 {

@@ -14,7 +14,7 @@ impl Planner<'_> {
             return Some(Pause::NetworkFault);
         }
         let is_rebuilding = self.rebuild();
-        if is_settled {
+        if is_settled && self.policy.placer.policy.allows_balancing() {
             self.relieve_disks();
         }
         is_rebuilding.then_some(Pause::Rebuilding)

@@ -23,6 +23,7 @@ use super::configs::dynamic::{
 };
 use super::image::Image;
 use super::moves::MoveChange;
+use super::placement_policy::Placer;
 use crate::collections::VecMap;
 use crate::id::{NodeId, RaftGroupId};
 use crate::level::FeatureLevel;
@@ -44,6 +45,7 @@ pub(crate) struct Policy {
     /// Whether the replication factors of `__consumer_offsets` and `__transaction_state` follow the cluster's size.
     pub(crate) grows_offsets: bool,
     pub(crate) grows_transactions: bool,
+    pub(crate) placer: Placer,
 }
 
 impl Policy {
@@ -63,6 +65,7 @@ impl Policy {
             has_own_disk_limit: number(BALANCER_DISK_PERCENT).is_some(),
             grows_offsets: true,
             grows_transactions: true,
+            placer: Placer::default(),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::collections::{SharedSort, VecMap};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::moves::{Cause, MoveChange, PARTITIONS_PER_COMMAND_MAX};
+use crate::controller::placement_policy::{Replacement, candidates};
 use crate::id::{NodeId, RaftGroupId, TopicId};
 
 /// The replication factor that the internal topics get once the cluster is large enough.
@@ -80,7 +81,7 @@ impl<'a> Planner<'a> {
             self.brokers.all.iter().find(|(node, it)| it.is_host && it.is_fenced && !self.is_written_off(**node));
         let is_host = |node| self.brokers.all.get(node).is_some_and(|broker| broker.can_receive());
         let mut links = self.image.members.broken_links.pairs().iter();
-        if !self.policy.is_enabled {
+        if !self.policy.is_enabled || !self.policy.placer.policy.allows_balancing() {
             Some(Pause::Off)
         } else if let Some((node, _)) = fenced {
             Some(Pause::Fenced(*node))
@@ -226,7 +227,7 @@ impl<'a> Planner<'a> {
             if !leaving(node) {
                 return Ok(node);
             }
-            let choose = |excluded| self.brokers.destination(topic.kind, &kept, size, excluded);
+            let choose = |excluded| self.replacement((topic, partition), node, &kept, size, excluded);
             let destination = choose(&avoided).or_else(|_| choose(self.unfit_for(topic)))?;
             kept.push(destination);
             Ok(destination)
@@ -240,6 +241,31 @@ impl<'a> Planner<'a> {
             target.swap(0, best);
         }
         Ok(target)
+    }
+
+    /// Returns the broker that the placement policy chooses for the replica on `leaving`, apart from those `excluded`.
+    fn replacement(
+        &self,
+        (topic, partition): Partition<'_>,
+        leaving: NodeId,
+        kept: &[NodeId],
+        size: u64,
+        excluded: &[NodeId],
+    ) -> Result<NodeId, Obstacle> {
+        let suggested = self.brokers.destination(topic.kind, kept, size, excluded)?;
+        let is_free = |node| !kept.contains(&node) && !excluded.contains(&node);
+        let fits = |node| self.brokers.all[&node].can_receive() && self.brokers.has_space(node, size);
+        let placer = self.policy.placer;
+        let request = Replacement {
+            topic: &topic.name,
+            partition: self.image.partition_of(partition.group).map_or(0, |(_, index, _)| index.unsigned_abs()),
+            leaving,
+            kept: &candidates(self.image, &|node| kept.contains(&node)),
+            brokers: &candidates(self.image, &|node| is_free(node) && fits(node)),
+            suggested,
+            seed: placer.seed,
+        };
+        Ok(placer.policy.replace(&request, &mut placer.rng(&topic.name, request.partition)))
     }
 
     fn grow_internal_topics(&mut self) {

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::assignors::{Assignor, MemberSpec, Spec, simple};
+use super::assignors::{GroupSpec, MemberSpec, NamedAssignor, SubscribedTopic, simple};
 use super::entries::{Matches, Member};
 use super::partitions::Partitions;
 use super::pattern;
 use super::share_topics::ShareTopics;
 use crate::collections::{CollectTree, SharedSort, VecMap, sorted_distinct};
 use crate::id::{Index, TopicId};
+use crate::rng::Rng;
 
 /// A computation for a group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,10 +40,11 @@ pub(crate) enum Computed {
 /// A snapshot of a group. Taking it costs little, because it shares the group's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentInput {
-    pub(crate) assignor: Assignor,
+    pub(crate) assignor: NamedAssignor,
+    /// The seed of the assignor's random choices in this group.
+    pub(crate) seed: u64,
     pub(crate) epoch: i32,
-    /// The id, name and partition count of each topic to assign.
-    pub(crate) topics: Vec<(TopicId, String, i32)>,
+    pub(crate) topics: Vec<SubscribedTopic>,
     /// Set for a share group, which has its own assignor and is assigned only the partitions that are ready.
     pub(crate) share_topics: Option<ShareTopics>,
     pub(crate) patterns: BTreeMap<String, Arc<Matches>>,
@@ -73,22 +75,22 @@ impl GroupJob {
 
 impl AssignmentInput {
     pub(crate) fn assign(mut self) -> Targets {
-        self.topics.shared_sort();
+        self.topics.shared_sort_by_key(|topic| topic.id);
         let targets = match &self.share_topics {
             Some(known) => {
                 let ready = |id: TopicId| known.get(id).into_iter().flat_map(|it| it.ready()).map(move |it| (id, *it));
-                let ready: Vec<Vec<_>> = self.topics.iter().map(|(id, ..)| ready(*id).collect()).collect();
+                let ready: Vec<Vec<_>> = self.topics.iter().map(|topic| ready(topic.id).collect()).collect();
                 simple::assign(&self.spec(), &ready)
             }
-            None => self.assignor.assign(&self.spec()),
+            None => self.assignor.policy.assign(&self.spec(), &mut Rng::stream(self.seed, &[self.epoch as u64])),
         };
         let members = self.members.into_iter().zip(targets);
         let changed = members.filter(|((.., previous), target)| previous.as_deref() != Some(target));
         Targets { epoch: self.epoch, changed: changed.map(|((id, ..), target)| (id, Arc::new(target))).collect() }
     }
 
-    fn spec(&self) -> Spec {
-        let positions: VecMap<&String, usize> = self.topics.iter().map(|(_, name, _)| name).zip(0..).collect();
+    fn spec(&self) -> GroupSpec {
+        let positions: VecMap<&String, usize> = self.topics.iter().map(|topic| &topic.name).zip(0..).collect();
         // Most members have the same subscription, which is resolved only once.
         let mut subscriptions: BTreeMap<(&String, &BTreeSet<String>), Arc<[usize]>> = BTreeMap::new();
         let mut members = Vec::new();
@@ -101,10 +103,12 @@ impl AssignmentInput {
             members.push(MemberSpec {
                 id: id.clone(),
                 instance: member.instance.clone(),
+                client_id: member.client_id.clone(),
+                rack: member.rack.clone(),
                 topics: Arc::clone(topics),
                 current: previous.clone().unwrap_or_default(),
             });
         }
-        Spec { topics: self.topics.iter().map(|(id, _, count)| (*id, *count)).collect(), members }
+        GroupSpec { topics: self.topics.clone(), members }
     }
 }

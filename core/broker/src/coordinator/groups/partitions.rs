@@ -7,7 +7,8 @@ use crate::id::TopicId;
 /// A topic id and a partition index.
 pub(crate) type Partition = (TopicId, i32);
 
-pub(crate) type Partitions = BTreeSet<Partition>;
+/// A set of partitions, each as its topic's id and its index.
+pub type Partitions = BTreeSet<Partition>;
 
 /// Collects the values of each run of items that have the same topic.
 pub(crate) fn by_topic<T>(items: impl IntoIterator<Item = (TopicId, T)>) -> Vec<(TopicId, Vec<T>)> {

@@ -14,7 +14,7 @@ use crate::requests::unsupported::build;
 
 /// Describes a group, apart from its id and the authorized operations.
 pub(super) fn group(cx: &Cx<'_>, name: &str, state: &State) -> DescribedConsumerGroup {
-    let default_assignor = modern_config(cx, GroupType::Consumer, name).assignor.name();
+    let default_assignor = modern_config(cx, GroupType::Consumer, name).assignor.name;
     build::<DescribedConsumerGroup>(|it| {
         it.group_state = state.name().to_owned();
         it.group_epoch = state.epoch();

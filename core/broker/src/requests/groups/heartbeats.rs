@@ -64,7 +64,8 @@ pub(super) fn parse(
     if let Some(message) = flaw(&request, caller.header.api_version) {
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     }
-    let offered = || cx.options.groups.consumer.assignors.iter().map(|assignor| assignor.name());
+    let added = || cx.options.added_assignors.all.iter().map(|assignor| assignor.name);
+    let offered = || cx.options.groups.consumer.assignors.iter().map(|assignor| assignor.name()).chain(added());
     if let Some(name) = request.server_assignor.as_ref().filter(|name| offered().all(|it| it != *name)) {
         let offered = offered().collect::<Vec<_>>().join(", ");
         let message = format!("Unknown assignor {name:.100}. Set group.remote.assignor to one of: {offered}.");

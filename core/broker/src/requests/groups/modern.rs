@@ -15,7 +15,7 @@ use super::{Caller, Cx, GroupCoordinator, Key, Kind, Parked, Wait, Waiter, serve
 use crate::compute::{GroupJob, GroupJobOutput, Job};
 use crate::controller::command::TopicKind;
 use crate::controller::image::Rejection;
-use crate::coordinator::groups::assignors::Assignor;
+use crate::coordinator::groups::assignors::NamedAssignor;
 use crate::coordinator::groups::classic::{self, Ticket};
 use crate::coordinator::groups::jobs::{Computed, Task};
 use crate::coordinator::groups::kind::GroupType;
@@ -78,14 +78,16 @@ pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config 
         GroupType::Share => (config.share, &settings.share.members),
         GroupType::Classic | GroupType::Consumer => (config.consumer, &settings.consumer.members),
     };
-    let assignor = settings.consumer.assignors.first().and_then(|assignor| Assignor::named(assignor.name()));
+    let added_assignors = cx.options.added_assignors;
+    let assignor = settings.consumer.assignors.first().and_then(|assignor| added_assignors.find(assignor.name()));
     Config {
         session_timeout: timers.session_timeout,
         heartbeat_interval: timers.heartbeat_interval,
         assignment_interval: timers.assignment_interval,
         size_max: members.size_max as usize,
         inline_work_max: cx.options.scaled(1_000),
-        assignor: assignor.unwrap_or(Assignor::Uniform),
+        assignor: assignor.unwrap_or(NamedAssignor::UNIFORM),
+        added_assignors,
         auto_offset_reset: config.auto_offset_reset,
         may_upgrade: settings.consumer.migration_policy.allows_upgrade(),
         may_downgrade: settings.consumer.migration_policy.allows_downgrade(),

@@ -1,10 +1,10 @@
 //! The `range` assignor. It splits each topic into consecutive ranges, and the first members get the longer ones.
 
-use super::Spec;
+use super::{GroupSpec, SubscribedTopic};
 use crate::collections::SharedSort;
 use crate::coordinator::groups::partitions::Partitions;
 
-pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
+pub(super) fn assign(spec: &GroupSpec) -> Vec<Partitions> {
     let mut waiting = vec![0_i32; spec.topics.len()];
     for topic in spec.members.iter().flat_map(|member| member.topics.iter()) {
         waiting[*topic] += 1;
@@ -16,7 +16,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); spec.members.len()];
     for (at, member) in order {
         for &topic in member.topics.iter() {
-            let (id, count) = spec.topics[topic];
+            let SubscribedTopic { id, partitions: count, .. } = spec.topics[topic];
             let length = (count - next[topic] + waiting[topic] - 1) / waiting[topic];
             targets[at].extend((next[topic]..next[topic] + length).map(|index| (id, index)));
             next[topic] += length;

@@ -7,12 +7,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::Spec;
+use super::GroupSpec;
 use crate::collections::{SharedSort, VecMap};
 use crate::coordinator::groups::partitions::{Partition, Partitions};
 
-/// Returns the partitions of each member. `ready` holds the partitions to assign, for each of [`Spec::topics`].
-pub(crate) fn assign(spec: &Spec, ready: &[Vec<Partition>]) -> Vec<Partitions> {
+/// Returns the partitions of each member. `ready` holds the partitions to assign, for each of [`GroupSpec::topics`].
+pub(crate) fn assign(spec: &GroupSpec, ready: &[Vec<Partition>]) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); spec.members.len()];
     let Some(first) = spec.members.first() else { return targets };
     if spec.members.iter().all(|member| member.topics == first.topics) {
@@ -31,7 +31,7 @@ pub(crate) fn assign(spec: &Spec, ready: &[Vec<Partition>]) -> Vec<Partitions> {
 }
 
 /// Adds `partitions`, which are in order, to the targets of `members`.
-fn share_out(spec: &Spec, partitions: &[Partition], mut members: Vec<usize>, targets: &mut [Partitions]) {
+fn share_out(spec: &GroupSpec, partitions: &[Partition], mut members: Vec<usize>, targets: &mut [Partitions]) {
     let Some((first, last)) = partitions.first().zip(partitions.last()) else { return };
     if members.is_empty() {
         return;
@@ -75,7 +75,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use super::super::MemberSpec;
+    use super::super::{MemberSpec, SubscribedTopic};
     use super::*;
     use crate::id::TopicId;
 
@@ -84,11 +84,12 @@ mod tests {
         let ready: Vec<Vec<_>> = topics.iter().map(|(id, count)| (0..*count).map(|it| (*id, it)).collect()).collect();
         let members = subscriptions.iter().enumerate().map(|(index, topics)| MemberSpec {
             id: format!("{index:03}"),
-            instance: None,
             topics: Arc::from(*topics),
             current: Arc::new(previous.get(index).cloned().unwrap_or_default()),
+            ..MemberSpec::default()
         });
-        assign(&Spec { topics, members: members.collect() }, &ready)
+        let topics = topics.into_iter().map(|(id, count)| SubscribedTopic::unnamed(id, count)).collect();
+        assign(&GroupSpec { topics, members: members.collect() }, &ready)
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Spec;
+use super::GroupSpec;
 use crate::collections::{CollectTree, SharedSort};
 use crate::coordinator::groups::partitions::Partitions;
 
@@ -17,7 +17,7 @@ const PASSES_MAX: usize = 16;
 /// For each topic and partition, the index of its member.
 type Owners = Vec<Vec<Option<usize>>>;
 
-pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
+pub(super) fn assign(spec: &GroupSpec) -> Vec<Partitions> {
     let Some(first) = spec.members.first() else { return Vec::new() };
     let mut owners = previous_owners(spec);
     if spec.members.iter().all(|member| Arc::ptr_eq(&member.topics, &first.topics) || member.topics == first.topics) {
@@ -26,10 +26,10 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
         balance(spec, &mut owners);
     }
     let mut targets = vec![Partitions::new(); spec.members.len()];
-    for ((id, _), owners) in spec.topics.iter().zip(owners) {
+    for (topic, owners) in spec.topics.iter().zip(owners) {
         for (index, owner) in (0..).zip(owners) {
             if let Some(owner) = owner {
-                targets[owner].insert((*id, index));
+                targets[owner].insert((topic.id, index));
             }
         }
     }
@@ -37,11 +37,11 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
 }
 
 /// The previous target, without the partitions that their members cannot keep.
-fn previous_owners(spec: &Spec) -> Owners {
-    let mut owners: Owners = spec.topics.iter().map(|(_, count)| vec![None; count.unsigned_abs() as usize]).collect();
+fn previous_owners(spec: &GroupSpec) -> Owners {
+    let mut owners: Owners = spec.topics.iter().map(|it| vec![None; it.partitions.unsigned_abs() as usize]).collect();
     for (at, member) in spec.members.iter().enumerate() {
         for (id, index) in member.current.iter() {
-            if let Ok(topic) = spec.topics.binary_search_by_key(id, |(id, _)| *id)
+            if let Ok(topic) = spec.topics.binary_search_by_key(id, |topic| topic.id)
                 && member.topics.binary_search(&topic).is_ok()
                 && let Some(owner) = usize::try_from(*index).ok().and_then(|index| owners[topic].get_mut(index))
             {
@@ -91,7 +91,7 @@ fn fill_quotas(owners: &mut Owners, topics: &[usize], members: usize) {
 }
 
 /// Assigns topics that have different subscribers.
-fn balance(spec: &Spec, owners: &mut Owners) {
+fn balance(spec: &GroupSpec, owners: &mut Owners) {
     let mut subscribers = vec![Vec::new(); spec.topics.len()];
     for (at, member) in spec.members.iter().enumerate() {
         member.topics.iter().for_each(|topic| subscribers[*topic].push(at));
