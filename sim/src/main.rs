@@ -1,23 +1,20 @@
 //! The `tidelog-sim` command: searches for failing seeds, replays and shrinks them, and measures how quickly planted
 //! bugs are detected.
-//!
-//! All use of clocks, threads, files and the terminal is in this binary, which keeps the library deterministic.
 
-#![allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "the command line does the I/O that the simulation must not do"
-)]
-
+// The library has the command line. Its unit tests belong to this target, because cargo can select one library only
+// with `-p`, which resolves other features and builds the dependencies again.
+#[cfg(test)]
+#[allow(dead_code, reason = "the tests do not run the commands")]
 mod cli;
 
 use std::process::ExitCode;
+
+use tidelog_sim::policy::Policies;
 
 /// With the system allocator, a seed spends an eighth of its time allocating.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    cli::main()
+    tidelog_sim::main(Policies::new())
 }

@@ -133,7 +133,7 @@ fn report_verdict(experiment: &Experiment, results: &Report<'_>, plant: &Plant, 
     out::write(file, &source.text())?;
     let name = results.point_name(worst.point);
     println!("\n{} of {} runs failed{}{name}", failed.count(), runs.len(), if name.is_empty() { "" } else { "; at " });
-    if outcome.failed_expectation() || outcome.verdict == Verdict::Vacuous {
+    if outcome.failed_expectation() || outcome.failed_policy() || outcome.verdict == Verdict::Vacuous {
         print!("{}", report::failure(&outcome, None));
         outcome.findings.iter().skip(1).for_each(|finding| println!("{} [{}]", finding.sentence, finding.property));
     } else {

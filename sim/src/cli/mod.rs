@@ -1,4 +1,13 @@
 //! Parses the arguments and dispatches to the subcommands.
+//!
+//! All use of clocks, threads, files and the terminal is in this module, which keeps the engine deterministic.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "the command line does the I/O that the simulation must not do"
+)]
 
 #[macro_use]
 mod out;
@@ -43,6 +52,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
+use tidelog_sim::policy::Policies;
 
 use args::{Args, Command};
 
@@ -51,12 +61,24 @@ pub(crate) const USAGE: u8 = 1;
 
 fn report_unoptimized() {
     if cfg!(unoptimized) {
-        let command = "cargo run --profile sim --bin tidelog-sim";
-        let _ = writeln!(std::io::stderr(), "This build is unoptimized. For many seeds, run: {command} -- run");
+        let advice = if report::is_outside_program() {
+            "build it with --release"
+        } else {
+            "run: cargo run --profile sim --bin tidelog-sim -- run"
+        };
+        eprintln!("This build is unoptimized. For many seeds, {advice}");
     }
 }
 
-pub(crate) fn main() -> ExitCode {
+pub(crate) fn main(policies: Policies) -> ExitCode {
+    if let Err(error) = policies.install() {
+        eprintln!("tidelog-sim: {error}");
+        return ExitCode::from(USAGE);
+    }
+    run_command()
+}
+
+fn run_command() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {

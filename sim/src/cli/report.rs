@@ -24,7 +24,7 @@ impl Commands {
 
     /// The path is quoted if necessary.
     pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
-        let program = if is_installed() { program_name() } else { None };
+        let program = if is_installed() || is_outside_program() { program_name() } else { None };
         Self { program, needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
     }
 
@@ -55,6 +55,11 @@ impl Commands {
 /// Returns this program as the user has typed it, quoted for a shell.
 fn program_name() -> Option<String> {
     std::env::args_os().next().map(|program| shell_word(&program.to_string_lossy()))
+}
+
+/// Whether this is a user's program that calls `tidelog_sim::main`, which `cargo run --bin tidelog-sim` would not start.
+pub(super) fn is_outside_program() -> bool {
+    !cfg!(test) && std::env::current_exe().is_ok_and(|program| !program.ends_with("tidelog-sim"))
 }
 
 /// Whether this program is from the archive or from `cargo install`, so that its user may have no sources.

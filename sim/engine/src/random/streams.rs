@@ -142,6 +142,8 @@ pub(crate) const VOLUMES: u64 = 162;
 /// The clients that the lab adds itself: `[LAB, 0]`. Those of its file: `[LAB, 1]`. Its operator: `[LAB, 2]`. The
 /// times of a fault: `[LAB, 3, fault, twin]`. Its targets: `[LAB, 4, fault, twin]`.
 pub(crate) const LAB: u64 = 640;
+/// The seed of a lab's placement policy: `[POLICIES, 0]`. That of its assignors: `[POLICIES, 1]`.
+pub(crate) const POLICIES: u64 = 645;
 /// The clients of a Rust application in the lab: `[APPLICATION]`.
 pub(crate) const APPLICATION: u64 = 650;
 /// Whether a run is perturbed: `[PERTURBATIONS]`. The perturbations: `[PERTURBATIONS, 1]`. Whether a site is enabled:

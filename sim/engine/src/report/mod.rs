@@ -5,7 +5,6 @@ pub(crate) mod explanation;
 pub(crate) mod finding;
 pub(crate) mod invariants;
 pub(crate) mod objects;
-pub(crate) mod panics;
 pub(crate) mod partition_names;
 pub(crate) mod story;
 pub(crate) mod tally;

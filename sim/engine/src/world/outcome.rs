@@ -1,6 +1,6 @@
 //! Runs the final checks and builds the outcome of a run.
 
-use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::World;
 use super::attribution::{attribute, describe_panic, subjects_of};
@@ -9,9 +9,11 @@ use super::checks::consumer_groups::check_consumer_groups;
 use super::checks::notify_run;
 use super::clients::Clients;
 use super::cluster::Cluster;
+use super::lab::verdict::POLICY;
 use super::loops::{Actor, Cause};
 use super::robustness_tests::run_robustness_tests;
 use super::runtime::Runtime;
+use crate::policy::checked::failure_in;
 use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
 
@@ -75,6 +77,12 @@ impl World {
         let Cluster { rt, machines, network, clients, .. } = &mut self.cluster;
         rt.tally.acked = clients.record.acked();
         rt.tally.polled = clients.record.records_polled();
+        if let Some(sentence) = failure_in(message) {
+            let problem = sentence.split_once(": ").map_or(sentence, |(_, problem)| problem);
+            let details = Details::new("the policy gives a valid answer", problem).fact(Fact::new(rt.now, sentence));
+            let violation = DetailedViolation::new(POLICY, format!("{sentence}."), details);
+            return self.build_outcome(Verdict::History, vec![violation]);
+        }
         let finding = describe_panic(rt, machines, network, message);
         self.build_outcome(Verdict::Panic, vec![finding])
     }

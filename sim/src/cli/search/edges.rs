@@ -18,13 +18,13 @@ thread_local! {
     static NEW: RefCell<Vec<u32>> = const { RefCell::new(Vec::new()) };
 }
 
-#[unsafe(no_mangle)]
+#[cfg_attr(not(test), unsafe(no_mangle))]
 extern "C" fn __sanitizer_cov_trace_pc_guard_init(first: *const u32, end: *const u32) {
     assert!((end.addr() - first.addr()) / size_of::<u32>() <= EDGES_MAX, "raise EDGES_MAX");
     FIRST_GUARD.store(first.addr(), Ordering::Relaxed);
 }
 
-#[unsafe(no_mangle)]
+#[cfg_attr(not(test), unsafe(no_mangle))]
 extern "C" fn __sanitizer_cov_trace_pc_guard(guard: *const u32) {
     if !IS_TAKEN.with(|is_taken| is_taken[guard.addr() / size_of::<u32>() % EDGES_MAX].replace(true)) {
         add_new(guard);

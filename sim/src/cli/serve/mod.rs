@@ -106,7 +106,7 @@ fn report_failure(source: Source, outcome: &Outcome, directory: &Path) -> Result
         return Err(format!("the recording in {} does not replay, which is a bug in tidelog-sim", directory.display()));
     }
     print!("{}", report::failure(outcome, Some(&run.recording)));
-    if !outcome.failed_expectation() {
+    if !outcome.failed_expectation() && !outcome.failed_policy() {
         println!("This is a bug in tidelog, not in the application. Please report it with the recording.");
     }
     run.write_page(&directory.join("failure.html"), None)?;

@@ -268,7 +268,7 @@ impl Test<'_> {
         };
         let faults = first.world.measurements().unwrap_or_default().faults.len();
         let mut report = failure_text(outcome, (outcome.verdict != Verdict::Vacuous).then_some(&recording));
-        if !outcome.failed_expectation() && outcome.verdict != Verdict::Vacuous {
+        if !outcome.failed_expectation() && !outcome.failed_policy() && outcome.verdict != Verdict::Vacuous {
             report += "This is a bug in tidelog, not in the application. Please report it with the page.\n";
         }
         report += &summary.unwrap_or_default();

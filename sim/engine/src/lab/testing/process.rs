@@ -16,7 +16,7 @@ use tidelog_core::time::{Duration, Instant, Now};
 use tidelog_properties::Details;
 
 use super::journal::{Journal, Status};
-use crate::report::panics::catch_panic;
+use crate::panics::catch_panic;
 use crate::report::trace::clipped;
 use crate::scenario::SECOND;
 use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};

@@ -8,9 +8,11 @@ use tidelog_core::time::Duration;
 use super::cluster::{Cluster, Topic, find_topic};
 use super::error::{Invalid, LabError};
 use super::load::{Keys, Schedule};
+use super::policies;
 use super::racks::{Location, Racks};
 use super::section::Section;
 use super::values::{self, HOUR, INT_MAX};
+use crate::policy::partitioner::NamedPartitioner;
 use crate::random::distribution::Latency;
 
 /// The most producers and consumer instances. The network has room for some more clients, which the lab adds itself.
@@ -35,6 +37,7 @@ pub(crate) struct Producer {
     pub(crate) schedule: Schedule,
     /// `None` if each record has a key of its own.
     pub(crate) keys: Option<Keys>,
+    pub(crate) partitioner: NamedPartitioner,
     /// The size of a record's value, in bytes.
     pub(crate) size: usize,
     /// The number of records after which it stops, if any.
@@ -109,6 +112,7 @@ impl Producer {
             );
         }
         let keys = Keys::read(section, &context.topics[topic])?;
+        let partitioner = section.or("partitioner", "default", policies::partitioner)?;
         let size = section.or("size", 100, |text| values::integer(text, 8, 8 << 20))?;
         let records = section.optional("records", |text| values::integer(text, 0, INT_MAX))?;
         let (config, transaction) = section.table("config", |config| read_producer_config(name, config))?;
@@ -122,7 +126,8 @@ impl Producer {
             }
             None => None,
         };
-        Ok(Self { name: name.to_owned(), topic, location, schedule, keys, size, records, config, transactions })
+        let name = name.to_owned();
+        Ok(Self { name, topic, location, schedule, keys, partitioner, size, records, config, transactions })
     }
 
     /// Returns the number of records that are due within `duration` microseconds.
@@ -250,8 +255,7 @@ impl Group {
                     it.error(key, "needs group.protocol = \"classic\"; the brokers decide it for other members")
                 );
             }
-            let assignors = ["uniform", "range"].map(|name| (name, name));
-            remote_assignor = it.optional("group.remote.assignor", |text| values::choice(text, &assignors))?;
+            remote_assignor = it.optional("group.remote.assignor", policies::assignor)?;
             it.millis("max.poll.interval.ms", &mut config.rebalance, 1)?;
         }
         let resets = [("earliest", OffsetSpec::Earliest), ("latest", OffsetSpec::Latest)];

@@ -10,6 +10,7 @@ use tidelog_core::store::StoreSettings;
 use tidelog_core::time::Duration;
 
 use super::error::{Invalid, LabError, suggestion};
+use super::policies;
 use super::section::Section;
 use super::values::{self, INT_MAX};
 use crate::random::distribution::Latency;
@@ -100,6 +101,7 @@ impl Cluster {
             settings,
             options: Options::default(),
         };
+        cluster.options.placer = section.or("placement", "default", policies::placement)?;
         section.table("config", |config| cluster.read_config(config))?;
         Ok(cluster)
     }

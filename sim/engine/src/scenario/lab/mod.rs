@@ -11,6 +11,7 @@ pub(crate) mod error;
 pub(crate) mod faults;
 pub(crate) mod load;
 pub(crate) mod measures;
+mod policies;
 pub(crate) mod processes;
 pub(crate) mod racks;
 pub(crate) mod scaling;

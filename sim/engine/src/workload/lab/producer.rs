@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, BytesMut};
-use tidelog_core::client::{
-    CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure, partition_of,
-};
+use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure};
 use tidelog_core::rng::Rng;
 use tidelog_properties::history::{self, OpId};
 
 use super::RETRY_BACKOFF;
 use super::keys::KeySource;
+use crate::policy::NewRecord;
 use crate::scenario::SECOND;
 use crate::scenario::lab::clients::Producer;
 use crate::scenario::lab::cluster::Topic;
@@ -107,10 +106,7 @@ impl RateProducer {
             }
             self.report_burst(due - start, cx);
             let key = self.keys.as_mut().map(KeySource::draw);
-            let index = match key {
-                Some(_) => partition_of(ledger::key(0, key).as_bytes(), self.topic.partitions),
-                None => (self.next % self.topic.partitions as u64) as i32,
-            };
+            let index = self.next_partition(key);
             self.next += 1;
             if !skips {
                 let id = cx.recorder.value();
@@ -120,6 +116,21 @@ impl RateProducer {
                 self.queued.push_back((id, index));
             }
         }
+    }
+
+    /// Returns the partition of the next record. `key` is the rank of its key, if the producer has `keys`.
+    fn next_partition(&self, key: Option<u64>) -> i32 {
+        let text = key.map(|_| ledger::key(0, key));
+        let record = NewRecord {
+            producer: &self.spec.name,
+            topic: &self.topic.name,
+            partitions: self.topic.partitions,
+            key: text.as_ref().map(String::as_bytes),
+            sequence: self.next,
+            seed: Rng::stream(self.spec.config.seed, &[super::STREAM_PROGRAM, 1]).next_u64(),
+        };
+        let mut rng = Rng::stream(record.seed, &[super::STREAM_PROGRAM, record.sequence]);
+        self.spec.partitioner.policy.partition(&record, &mut rng)
     }
 
     /// Adds a note if the last record was due before the first burst.

@@ -22,6 +22,7 @@ mod shortfalls;
 mod targets;
 pub(crate) mod verdict;
 
+use tidelog_core::broker;
 use tidelog_core::rng::Rng;
 use tidelog_properties::Details;
 
@@ -36,6 +37,7 @@ use super::network::transport::Transport;
 use super::runtime::Runtime;
 use super::{Options, Phase, SimEvent, World};
 use crate::oracle::Oracles;
+use crate::policy::Policies;
 use crate::random::streams;
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::Action;
@@ -51,7 +53,7 @@ use measurements::Counters;
 use outside::Outside;
 use periods::Periods;
 use registry::RegistryPort;
-use scaling::{pending_change, remove_throttle};
+use scaling::{note_unbalanced_join, pending_change, remove_throttle};
 use targets::{Cause, Victim};
 
 /// The interval between checks of the run's progress before and after the start, in microseconds.
@@ -319,6 +321,7 @@ impl LabRun {
         self.restore_clients(cluster);
         self.periods.observe(&cluster.rt, &cluster.machines, &cluster.clients);
         remove_throttle(&cluster.rt, &mut cluster.clients);
+        note_unbalanced_join(&self.spec, &mut cluster.clients);
     }
 
     /// Topics are spread only over the brokers that have registered.
@@ -345,7 +348,7 @@ impl World {
         world.cluster.rt.digest.word(seed);
         for host in &mut world.cluster.machines.hosts {
             host.config.settings = cluster.settings.clone();
-            host.options = cluster.options.clone();
+            host.options = broker_options(spec, seed);
             host.sync_latency = cluster.disk_sync;
             host.config.rack = spec.racks.name_of(host.index + 1).map(str::to_owned);
             for peer in 0..host.index {
@@ -383,6 +386,15 @@ impl World {
     fn lab(&self) -> &LabRun {
         self.lab.as_ref().expect("only a lab run has lab events")
     }
+}
+
+/// Returns the file's options, with the policies of this program and their seeds.
+fn broker_options(spec: &LabSpec, seed: u64) -> broker::Options {
+    let mut options = spec.cluster.options.clone();
+    options.placer.seed = Rng::stream(seed, &[streams::POLICIES, 0]).next_u64();
+    options.added_assignors.all = Policies::current().added_assignors();
+    options.added_assignors.seed = Rng::stream(seed, &[streams::POLICIES, 1]).next_u64();
+    options
 }
 
 fn limit_bandwidth(network: &mut Network, scenario: &Scenario, spec: &LabSpec) {

@@ -5,6 +5,7 @@ use tidelog_core::id::NodeId;
 use tidelog_properties::Details;
 
 use crate::oracle::Oracles;
+use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::scaling::Change;
 use crate::workload::scaling::{configure_balancer, set_throttle};
 use crate::world::clients::Clients;
@@ -44,6 +45,16 @@ pub(super) fn start_change(
         }
     }
     orders
+}
+
+/// Adds a note if a broker has joined, and the placement policy keeps the balancer from filling it.
+pub(super) fn note_unbalanced_join(spec: &LabSpec, clients: &mut Clients) {
+    let placer = spec.cluster.options.placer;
+    if spec.brokers() > spec.cluster.brokers && !placer.policy.allows_balancing() {
+        let name = placer.name;
+        let note = format!("The balancer moves nothing to a new broker, because the policy {name} does not allow it.");
+        clients.shared.lab.notes.insert("placement policy".to_owned(), note);
+    }
 }
 
 /// Removes the throttle at the end of the experiment, so that the moves can finish.

@@ -16,7 +16,10 @@ use crate::world::faults::nemesis::Nemesis;
 /// The start of the property of a finding that is a failed expectation of the user, not a failure of tidelog.
 const EXPECTATION: &str = "expect:";
 
-/// The exit code for a failed expectation.
+/// The property of a finding about a user's policy, and the name of such a result.
+pub(crate) const POLICY: &str = "policy";
+
+/// The exit code for a failed expectation or policy.
 const EXPECTATION_CODE: u8 = 8;
 
 impl Outcome {
@@ -26,13 +29,22 @@ impl Outcome {
         self.findings.first().is_some_and(|finding| finding.property.starts_with(EXPECTATION))
     }
 
-    /// Returns the simulator's exit code for this outcome: 8 for a failed expectation, or else that of the verdict.
-    pub fn code(&self) -> u8 {
-        if self.failed_expectation() { EXPECTATION_CODE } else { self.verdict.code() }
+    /// Whether a user's [policy](crate::policy) ended this run with a panic or an invalid answer. The verdict is then
+    /// [`Verdict::History`].
+    pub fn failed_policy(&self) -> bool {
+        self.findings.first().is_some_and(|finding| finding.property == POLICY)
     }
 
-    /// Returns the name of the result in reports: `expectation`, or that of the verdict.
+    /// Returns the simulator's exit code for this outcome: 8 for a failed expectation or policy, or else that of the verdict.
+    pub fn code(&self) -> u8 {
+        if self.failed_expectation() || self.failed_policy() { EXPECTATION_CODE } else { self.verdict.code() }
+    }
+
+    /// Returns the name of the result in reports: `expectation`, `policy`, or that of the verdict.
     pub fn name(&self) -> &'static str {
+        if self.failed_policy() {
+            return POLICY;
+        }
         if self.failed_expectation() { "expectation" } else { self.verdict.name() }
     }
 }
