@@ -5,6 +5,7 @@ mod consuming;
 mod coordinator_lookup;
 mod exactly_once;
 mod fake;
+mod handover;
 mod orders;
 mod producing;
 mod share_consumer;

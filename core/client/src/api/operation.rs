@@ -56,7 +56,8 @@ pub enum Operation {
         /// The consumer group's settings.
         group: GroupConfig,
     },
-    /// Commits offsets for the consumer group. Returns [`Outcome::Committed`].
+    /// Commits offsets for the consumer group. Returns [`Outcome::Committed`]. A member that keeps partitions during a
+    /// rebalance commits after it.
     Commit {
         /// The offsets to commit. `None` commits everything that polls have returned.
         at: Option<Vec<OffsetToCommit>>,

@@ -55,7 +55,7 @@ enum Stage {
 struct Commit {
     call: CallId,
     until: Instant,
-    /// The offsets to commit, with their leader epochs. `None` means the current positions.
+    /// The offsets to commit, with their leader epochs. `None` means the current positions, until they are read.
     at: Option<Vec<(OffsetToCommit, i32)>>,
     metadata: BTreeMap<TopicPartition, String>,
 }
@@ -72,8 +72,12 @@ pub(super) struct GroupConsumer {
     /// first gets [`Outcome::Rebalances`], which `rebalance_reported` records.
     needs_rejoin: bool,
     rebalance_reported: bool,
+    /// Whether a classic member has rejoined and awaits its assignment.
+    is_joining: bool,
     /// The assigned partitions, each with its topic id.
     owned: BTreeMap<TopicPartition, TopicId>,
+    /// The owned partitions that a cooperative assignor has taken away. The member gives them up when it rejoins.
+    revoked: BTreeSet<TopicPartition>,
     /// Assigned partitions whose position is out of range. They restart from `out_of_range_reset`.
     out_of_range: BTreeSet<TopicPartition>,
     pub(super) out_of_range_reset: OffsetSpec,
@@ -135,7 +139,9 @@ impl GroupConsumer {
             stage: Stage::Consuming,
             needs_rejoin: true,
             rebalance_reported: false,
+            is_joining: false,
             owned: BTreeMap::new(),
+            revoked: BTreeSet::new(),
             out_of_range: BTreeSet::new(),
             leader_state: LeaderState::default(),
             call: Some((call, now + client.delivery_timeout)),
@@ -200,7 +206,8 @@ impl GroupConsumer {
         }
         let commit = self.commit.take().map(|commit| commit.call);
         done.extend(commit.map(|call| (call, Err(Failure::unknown("the consumer left the group")))));
-        self.end(for_good);
+        // Revoked partitions need another rebalance, and the return of a static member would start none.
+        self.end(for_good || !self.revoked.is_empty());
     }
 
     /// Stops assigning and accepting partitions, and leaves the group.
@@ -243,6 +250,25 @@ impl GroupConsumer {
         is_same.then_some((Progress { topic: tp.0, partition, position, high_watermark: None }, epoch))
     }
 
+    /// Returns the offsets of the pending `Commit` call. Positions are read only once, because a later attempt would
+    /// otherwise include records that the caller is still processing.
+    fn offsets_to_commit(&mut self, consumer: &Consumer) -> Vec<(Progress, i32)> {
+        if let Some(at) = self.commit.as_ref().and_then(|commit| commit.at.clone()) {
+            return at.into_iter().filter_map(|offset| self.committable(offset)).collect();
+        }
+        let positions = self.positions(consumer);
+        let mut offsets = Vec::new();
+        for (at, epoch) in &positions {
+            let topic_id = self.owned[&(at.topic.clone(), at.partition)];
+            let topic = at.topic.clone();
+            offsets.push((OffsetToCommit { topic, topic_id, partition: at.partition, next: at.position }, *epoch));
+        }
+        if let Some(commit) = &mut self.commit {
+            commit.at = Some(offsets);
+        }
+        positions
+    }
+
     /// Advances the state machine and sends the requests that are due.
     pub(super) fn drive(
         &mut self,
@@ -266,8 +292,10 @@ impl GroupConsumer {
             self.follow_topics(now, consumer, metadata);
         }
         self.begin_revocation(consumer, done);
+        if self.stage == Stage::Revoking && self.committing.is_empty() {
+            self.join(now, consumer, metadata, done);
+        }
         match &self.stage {
-            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, metadata, done),
             Stage::Revoking => self.send_commit(now, (metadata, net), out),
             Stage::FetchingOffsets(new) => {
                 if let Some(node) = self.member.link_mut().reach(now, GroupApi::OffsetFetch, (metadata, net), out) {
@@ -277,15 +305,14 @@ impl GroupConsumer {
             }
             Stage::Consuming if self.commit.is_some() => {
                 if self.committing.is_empty() {
-                    let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
-                    self.committing = match at {
-                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
-                        None => self.positions(consumer),
-                    };
+                    self.committing = self.offsets_to_commit(consumer);
                 }
                 if self.committing.is_empty() {
                     let commit = self.commit.take();
                     done.extend(commit.map(|it| (it.call, Ok(Outcome::Committed { positions: Vec::new() }))));
+                } else if self.is_joining {
+                    // The generation is about to end, and the coordinator would reject the commit.
+                    self.committing.clear();
                 } else {
                     self.send_commit(now, (metadata, net), out);
                 }
@@ -404,26 +431,29 @@ impl GroupConsumer {
         self.stage = Stage::Consuming;
         match &mut self.member {
             AnyMember::Classic(member) => {
-                if !is_cooperative(&self.config) && !self.owned.is_empty() {
-                    self.owned.clear();
-                    consumer.assign_for_group(now, Vec::new(), done);
-                }
+                let before = self.owned.len();
+                let revoked = std::mem::take(&mut self.revoked);
+                self.owned.retain(|tp, _| is_cooperative(&self.config) && !revoked.contains(tp));
+                self.is_joining = true;
                 let owned = self.owned.keys().cloned().collect_set();
                 let subscription =
                     Subscription { topics: self.topics.clone(), owned, generation: member.generation() }.encode();
                 let assignors = self.config.assignors.iter();
                 member.join(assignors.map(|assignor| (assignor.name().to_owned(), subscription.clone())).collect());
+                if self.owned.len() == before {
+                    return;
+                }
             }
             AnyMember::Consumer(member) => {
                 let (assigned, _) = member.named_assignment(metadata);
                 self.owned.retain(|tp, id| assigned.get(tp) == Some(&*id));
                 self.needs_rejoin = false;
                 member.join();
-                let mut kept = consumer.assignments();
-                kept.retain(|it| self.owned.contains_key(&(it.topic.clone(), it.partition)));
-                consumer.assign_for_group(now, kept, done);
             }
         }
+        let mut kept = consumer.assignments();
+        kept.retain(|it| self.owned.contains_key(&(it.topic.clone(), it.partition)));
+        consumer.assign_for_group(now, kept, done);
     }
 
     /// Reacts to topics that were created, expanded or recreated, and to positions that are out of range.
@@ -472,6 +502,7 @@ impl GroupConsumer {
             }
             (_, result) => self.member.on_result(now, result),
         };
+        self.is_joining &= matches!(event, None | Some(Event::ElectedLeader { .. } | Event::ResumedAsLeader));
         match event {
             Some(Event::ElectedLeader { protocol, members }) => {
                 self.leader_state.on_elected(&protocol, members);
@@ -545,10 +576,10 @@ impl GroupConsumer {
         // A returning static member gets its old assignment, which may include topics that it no longer subscribes to.
         let mut assignment = decode_assignment(bytes);
         assignment.retain(|(topic, _)| self.topics.contains(topic));
-        let before = self.owned.len();
-        self.owned.retain(|tp, _| assignment.contains(tp));
-        // Revoked partitions reach their new owner only in another rebalance (KIP-429).
-        self.needs_rejoin |= is_cooperative(&self.config) && self.owned.len() < before;
+        // A cooperative member has consumed during the rebalance, so it keeps the revoked partitions until their
+        // offsets are committed. They reach their new owner only in another rebalance (KIP-429).
+        self.revoked = self.owned.keys().filter(|tp| !assignment.contains(*tp)).cloned().collect_set();
+        self.needs_rejoin |= !self.revoked.is_empty();
         let new = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect_set();
         if new.is_empty() {
             self.read(now, Vec::new(), consumer, done);
