@@ -48,7 +48,11 @@ fn isolated_leader_is_replaced_after_the_election_timeout() {
     let fault = r#"{ at = "200ms", kind = "isolate", target = "leader:orders-0", for = "2s" }"#;
     for (timeout, micros) in [("100ms", 100_000), ("600ms", 600_000)] {
         let timeout = format!("cluster.election_timeout={timeout}");
-        let get = measure("", fault, &[&timeout, "producer.shop.config.request.timeout.ms=50"]);
+        let get = measure(
+            "",
+            fault,
+            &[&timeout, "producer.shop.config={ request.timeout.ms = 50, retry.backoff.max.ms = 100 }"],
+        );
         let unavailable = get(Measure::Unavailable);
         assert!((micros * 3 / 4..2 * micros + 300_000).contains(&unavailable), "{timeout}: {unavailable}");
     }

@@ -106,6 +106,7 @@ impl Delivery {
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
         let mut by_leader: VecMap<Node, Vec<TopicPartition>> = VecMap::new();
         self.producer.close_flushed_batches();
+        self.producer.follow_leaders(now, metadata);
         self.unadded.clear();
         let mut rejected = Vec::new();
         for tp in self.producer.due(now) {

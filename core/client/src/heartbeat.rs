@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::api::{Config, ConsumerGroupConfig, Effect, Failure, Rejection};
+use super::api::{Config, ConsumerGroupConfig, Effect, Failure, Rejection, ShareConfig};
 use super::connections::{Connections, GroupApi, Lost, Outgoing};
 use super::coordinator_link::{CoordinatorLink, error_of};
 use super::member::Event;
@@ -37,7 +37,7 @@ pub(super) type PartitionId = (TopicId, i32);
 #[derive(Debug)]
 pub(super) enum Subscription {
     Consumer(Box<ConsumerGroupConfig>),
-    Share(Vec<String>),
+    Share(ShareConfig),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -197,12 +197,12 @@ impl HeartbeatMember {
         let is_full = self.needs_full && epoch >= JOIN_EPOCH;
         let config = match &self.subscription {
             Subscription::Consumer(config) => config,
-            Subscription::Share(topics) => {
+            Subscription::Share(config) => {
                 let mut request = ShareGroupHeartbeatRequest::default();
                 request.group_id.clone_from(&self.group);
                 request.member_id.clone_from(&self.id);
                 request.member_epoch = epoch;
-                request.subscribed_topic_names = is_full.then(|| topics.clone());
+                request.subscribed_topic_names = is_full.then(|| config.topics.clone());
                 return Outgoing::new(request);
             }
         };
@@ -266,7 +266,11 @@ impl HeartbeatMember {
         self.link.last_error = None;
         let event = reply.assignment.and_then(|assignment| self.on_assignment(&assignment));
         let mut interval = Duration::from_millis(reply.interval_ms.try_into().unwrap_or(0)).max(INTERVAL_MIN);
-        if self.assignment.as_ref().is_none_or(BTreeSet::is_empty) {
+        let keeps_interval = match &self.subscription {
+            Subscription::Consumer(config) => config.keeps_heartbeat_interval,
+            Subscription::Share(config) => config.keeps_heartbeat_interval,
+        };
+        if !keeps_interval && self.assignment.as_ref().is_none_or(BTreeSet::is_empty) {
             interval = interval.min(self.waiting_interval);
             self.waiting_interval = Duration(interval.0 * 2);
         }

@@ -35,6 +35,7 @@ mod api;
 mod application;
 mod assignors;
 mod authenticator;
+mod backoff;
 pub mod call;
 mod call_set;
 mod calls;
@@ -189,6 +190,14 @@ impl Client {
     /// Sets the compression of the batches that have not been sent yet. By default they are not compressed.
     pub fn set_compressor(&mut self, compressor: Compressor) {
         self.delivery.producer().set_compressor(compressor);
+    }
+
+    /// Makes the delay before each retry of a batch or a Metadata request double up to `max`, as `retry.backoff.max.ms`
+    /// does in Kafka's clients. A new leader then ends the delay of its batches.
+    #[doc(hidden)]
+    pub fn set_retry_backoff_max(&mut self, max: tidelog_protocol::time::Duration) {
+        self.delivery.producer().backoff.max = max;
+        self.metadata.backoff.max = max;
     }
 
     /// Overrides [`Config::fetch_partition_max_bytes`].

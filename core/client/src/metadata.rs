@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::api::{Config, Effect, Rejection, RetriableError};
+use super::backoff::Backoff;
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
 use tidelog_protocol::collections::{CollectTree, VecMap};
@@ -34,7 +35,9 @@ struct Topic {
 
 #[derive(Debug)]
 pub(super) struct Metadata {
-    retry_backoff: Duration,
+    pub(super) backoff: Backoff,
+    /// The number of refreshes since one has found a new leader, or since the cache has expired.
+    attempts: u32,
     age_max: Duration,
     auto_create: bool,
     brokers: VecMap<Node, (String, u16)>,
@@ -108,7 +111,8 @@ impl BrokerRotation {
 impl Metadata {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            retry_backoff: config.retry_backoff,
+            backoff: Backoff::new(config, super::STREAM_METADATA),
+            attempts: 0,
             age_max: config.metadata_max_age,
             auto_create: config.allow_auto_topic_creation,
             brokers: VecMap::new(),
@@ -303,7 +307,10 @@ impl Metadata {
     pub(super) fn drive(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
         self.rejection = None;
         self.denied.clear();
-        self.needed |= self.expires_at().is_some_and(|at| at <= now);
+        if self.expires_at().is_some_and(|at| at <= now) {
+            self.needed = true;
+            self.attempts = 0;
+        }
         if !(self.needed || self.wanted) || self.in_flight || now < self.not_before {
             return;
         }
@@ -345,7 +352,7 @@ impl Metadata {
         let missing = self.topics.values().filter(|topic| topic.partitions.is_empty());
         let missed = missing.map(|topic| fetched_at.since(topic.wanted_since)).min();
         let age = missed.map_or(self.age_max, |missed| {
-            missed.clamp(self.retry_backoff, limits::MISSING_TOPIC_REFRESH_MAX.max(self.retry_backoff))
+            missed.clamp(self.backoff.first, limits::MISSING_TOPIC_REFRESH_MAX.max(self.backoff.first))
         });
         Some(fetched_at + age.min(self.age_max))
     }
@@ -358,7 +365,8 @@ impl Metadata {
         out: &mut Vec<Effect>,
     ) {
         self.in_flight = false;
-        self.not_before = now + self.retry_backoff;
+        self.attempts = self.attempts.saturating_add(1);
+        let mut delay_min = Duration::ZERO;
         match result {
             Ok(ResponseBody::Metadata(response)) if response.error_code == 0 => {
                 self.fetched_at = Some(now);
@@ -367,10 +375,11 @@ impl Metadata {
             Err(Lost::Rejected(rejection)) => {
                 (self.rejection, self.fetched_at) = (Some(rejection), Some(now));
                 // This result needs no round trip, so a backoff of zero would repeat the request forever.
-                self.not_before = self.not_before.max(now + Duration::from_millis(1));
+                delay_min = Duration::from_millis(1);
             }
             _ => self.needed = true,
         }
+        self.not_before = now + self.backoff.after(self.attempts).max(delay_min);
     }
 
     /// Merges a Metadata response into the cache. Admin calls pass their responses here too.
@@ -419,6 +428,9 @@ impl Metadata {
             for partition in &entry.partitions {
                 let node = Some(partition.leader_id).filter(|id| *id >= 0);
                 let new = Leader { node, epoch: partition.leader_epoch };
+                if known.get(&partition.partition_index).is_none_or(|old| old.epoch < new.epoch) {
+                    self.attempts = 0;
+                }
                 let old = known.get(&partition.partition_index).filter(|old| same_topic && old.epoch > new.epoch);
                 topic.partitions.insert(partition.partition_index, old.copied().unwrap_or(new));
             }

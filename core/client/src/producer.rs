@@ -23,7 +23,9 @@ use bytes::Bytes;
 use super::api::{
     CallId, Config, Failure, Outcome, Record, Rejection, RetriableError, concerns_records, depends_on_records,
 };
+use super::backoff::Backoff;
 use super::limits;
+use super::metadata::Metadata;
 use super::partitioner::Partitioner;
 use super::settle::{Disposition, Reply, classify};
 use tidelog_protocol::id::{Offset, ProducerId};
@@ -112,6 +114,8 @@ struct Queue {
     epoch_acked: bool,
     draining: bool,
     retry_at: Instant,
+    /// The epoch of the leader that received the oldest batch. Only a growing backoff needs it.
+    leader_epoch: i32,
     split_bytes: Option<usize>,
     rewind_to: Option<i32>,
 }
@@ -136,6 +140,7 @@ pub(super) enum Hold {
 #[derive(Debug)]
 pub(super) struct Producer {
     config: Config,
+    pub(super) backoff: Backoff,
     compressor: Compressor,
     in_flight_max: usize,
     queues: BTreeMap<TopicPartition, Queue>,
@@ -157,6 +162,7 @@ impl Producer {
         Self {
             in_flight_max: config.max_in_flight.clamp(1, window),
             config: config.clone(),
+            backoff: Backoff::new(config, super::STREAM_PRODUCER),
             compressor: Compressor::default(),
             queues: BTreeMap::new(),
             unassigned: BTreeMap::new(),
@@ -351,6 +357,21 @@ impl Producer {
         })
     }
 
+    /// Ends a growing backoff once its partition has a new leader (KIP-951).
+    pub(super) fn follow_leaders(&mut self, now: Instant, metadata: &mut Metadata) {
+        if !self.backoff.grows() {
+            return;
+        }
+        for ((topic, partition), queue) in &mut self.queues {
+            if queue.batches.front().is_some_and(|batch| !batch.in_flight)
+                && let Some((_, epoch)) = metadata.leader(now, topic, *partition)
+                && std::mem::replace(&mut queue.leader_epoch, epoch) < epoch
+            {
+                queue.retry_at = now;
+            }
+        }
+    }
+
     /// Returns the partitions that have a batch to send, given a leader and a producer id.
     pub(super) fn due(&self, now: Instant) -> impl Iterator<Item = &TopicPartition> {
         let due = move |queue: &Queue| queue.due(now, &self.config, self.in_flight_max).is_some();
@@ -444,7 +465,7 @@ impl Producer {
                 let detail = if broken { format!("{SEQUENCE_BROKEN} ({message})") } else { message };
                 batch.last_error = Some((error, detail));
                 queue.draining |= broken;
-                queue.retry_at = now + self.config.retry_backoff;
+                queue.retry_at = now + self.backoff.after(batch.attempts);
                 batch.entries.is_empty() || batch.attempts > self.config.retries
             }
             Disposition::Rejected { error, .. } if batch.entries.len() > 1 && splits(error) => {

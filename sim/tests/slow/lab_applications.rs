@@ -101,6 +101,40 @@ fn rolling_restart_of_consumers_repeats_and_misses_nothing() {
 }
 
 #[test]
+fn busy_members_hand_over_without_repeating_records() {
+    let fault = "{ at = '100ms', kind = 'stop', target = 'client:c', for = '500ms' }";
+    let file = format!("{FAST}[consumer.c]\ninstances = 2\nprocessing_time = '70ms'\n{COOPERATIVE}");
+    assert_eq!([Received, Redelivered].map(measure(&file, fault, &["duration=3s", "cluster.brokers=1"])), [60, 0]);
+}
+
+#[test]
+fn last_commit_is_retried() {
+    let faults = "{ at = '1s', kind = 'stop', target = 'client:c', for = '100ms' },
+                  { on.request = 'OffsetCommit', kind = 'error', error = 'NOT_COORDINATOR' }";
+    assert_eq!(measure(&format!("{FAST}[consumer.c]\n{RANGE}"), faults, &["cluster.brokers=1"])(Redelivered), 0);
+}
+
+#[test]
+fn new_member_gets_its_partitions_with_its_second_heartbeat() {
+    let file = format!("{FAST}[consumer.old]\n{KIP_848}\n[consumer.new]\njoin_at = '400ms'\n{KIP_848}");
+    let overrides = ["cluster.brokers=1", "cluster.config.group.consumer.heartbeat.interval.ms=1500", "duration=3s"];
+    let mut world = World::with_lab(&spec(&file, &overrides), 1, Options::default());
+    world.run();
+    let at = |part: &str| world.story().moments().iter().find(|it| it.text.contains(part)).expect(part).at;
+    let waited = at("consumer new reads") - at("consumer new starts");
+    assert!((1_450_000..1_600_000).contains(&waited), "{waited}");
+}
+
+#[test]
+fn producer_doubles_its_backoff() {
+    let fault = "{ at = '500ms', kind = 'error', request = 'Produce', error = 'NOT_ENOUGH_REPLICAS', for = '1s' }";
+    // The delays are about 100, 200, 400 and 800 ms.
+    assert_within(&measure("", fault, &["cluster.brokers=1"]), Unavailable, 1_200_000..=1_820_000);
+    let constant = ["cluster.brokers=1", "producer.shop.config.retry.backoff.max.ms=100"];
+    assert_within(&measure("", fault, &constant), Unavailable, 950_000..=1_120_000);
+}
+
+#[test]
 fn static_member_pauses_its_partitions_without_a_rebalance() {
     let fault = "{ at = '200ms', kind = 'stop', target = 'client:c' }";
     let file = format!("{FAST}[consumer.c]\ninstances = 2\n{RANGE}");

@@ -46,12 +46,15 @@ pub struct ConsumerGroupConfig {
     pub assignor: Option<String>,
     /// The other settings. `session`, `heartbeat` and `assignors` are not used, because the coordinator decides them.
     pub group: GroupConfig,
+    /// Whether the member keeps the coordinator's heartbeat interval while it has no partitions, as Kafka's clients do.
+    #[doc(hidden)]
+    pub keeps_heartbeat_interval: bool,
 }
 
 impl ConsumerGroupConfig {
     /// Creates a subscription to `topics`.
     pub fn new(topics: Vec<String>, group: GroupConfig) -> Self {
-        Self { topics, pattern: None, assignor: None, group }
+        Self { topics, pattern: None, assignor: None, group, keeps_heartbeat_interval: false }
     }
 }
 

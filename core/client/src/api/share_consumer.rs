@@ -54,12 +54,15 @@ pub struct ShareConfig {
     /// Whether a leader may lock more records than a poll asks for, in order to complete a batch
     /// (`share.acquire.mode=batch_optimized`). Later polls return them. Brokers without ShareFetch version 2 always may.
     pub acquires_whole_batches: bool,
+    /// Whether the member keeps the coordinator's heartbeat interval while it has no partitions, as Kafka's clients do.
+    #[doc(hidden)]
+    pub keeps_heartbeat_interval: bool,
 }
 
 impl ShareConfig {
     /// Creates the settings of a consumer that locks only as many records as it polls.
     pub fn new(group: impl Into<String>, topics: Vec<String>) -> Self {
-        Self { group: group.into(), topics, acquires_whole_batches: false }
+        Self { group: group.into(), topics, acquires_whole_batches: false, keeps_heartbeat_interval: false }
     }
 }
 

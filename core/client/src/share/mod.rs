@@ -105,7 +105,7 @@ impl ShareConsumer {
     }
 
     fn new(now: Now, call: CallId, config: ShareConfig, client: &Config) -> Self {
-        let subscription = Subscription::Share(config.topics.clone());
+        let subscription = Subscription::Share(config.clone());
         let mut member = HeartbeatMember::new(now, config.group.clone(), subscription, client);
         member.join();
         Self {

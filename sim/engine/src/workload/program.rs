@@ -76,6 +76,10 @@ impl WorkloadContext<'_> {
 pub(crate) trait Program: std::fmt::Debug {
     /// Returns the configuration of the program's Kafka client.
     fn config(&self) -> Config;
+    /// Applies the settings that [`Config`] lacks to a new Kafka client.
+    fn configure_client(&self, client: &mut tidelog_core::client::Client) {
+        let _ = client;
+    }
     /// Returns the credentials with which the program's Kafka client logs in.
     fn credentials(&self) -> Option<Credentials> {
         None

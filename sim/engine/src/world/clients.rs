@@ -99,10 +99,12 @@ impl Clients {
         }
         network.client_rngs.push(rng);
         rt.loops.name_client(client, program.label());
+        let mut kafka = client::Client::new(client::Config { mutants: self.mutants, ..program.config() });
+        program.configure_client(&mut kafka);
         self.all.push(Client {
             incarnation: 0,
             down: false,
-            client: client::Client::new(client::Config { mutants: self.mutants, ..program.config() }),
+            client: kafka,
             raw: program.is_raw(),
             user: crate::workload::security::accounts::user_of(&rt.scenario, &program.config().client_id),
             program,
@@ -155,6 +157,7 @@ impl Clients {
         let incarnation = state.incarnation;
         let config = state.program.restarted(incarnation);
         state.client = client::Client::new(client::Config { mutants: self.mutants, ..config });
+        state.program.configure_client(&mut state.client);
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();
         let wires: Vec<u64> = std::mem::take(&mut state.wires).into_values().collect();

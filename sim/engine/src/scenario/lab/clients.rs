@@ -43,6 +43,7 @@ pub(crate) struct Producer {
     /// The number of records after which it stops, if any.
     pub(crate) records: Option<u64>,
     pub(crate) config: Config,
+    pub(crate) retry_backoff_max: Duration,
     pub(crate) transactions: Option<Transactions>,
 }
 
@@ -68,6 +69,7 @@ pub(crate) struct Consumer {
     pub(crate) join_at: Option<u64>,
     pub(crate) leave_at: Option<u64>,
     pub(crate) config: Config,
+    pub(crate) retry_backoff_max: Duration,
     pub(crate) isolation: IsolationLevel,
     pub(crate) poll_records: usize,
     pub(crate) group: Option<Group>,
@@ -100,6 +102,13 @@ fn read_common(name: &str, section: &mut Section<'_>) -> Result<Config, LabError
     Ok(config)
 }
 
+/// The default is that of Kafka's clients. It does not shorten a longer `retry.backoff.ms`.
+fn read_backoff_max(section: &mut Section<'_>, config: &Config) -> Result<Duration, LabError> {
+    let mut max = config.retry_backoff.max(Duration::from_secs(1));
+    section.millis("retry.backoff.max.ms", &mut max, 1)?;
+    Ok(max)
+}
+
 impl Producer {
     pub(super) fn read(name: &str, section: &mut Section<'_>, context: Context<'_>) -> Result<Self, LabError> {
         let topic = read_topic(section, context.topics)?;
@@ -115,7 +124,10 @@ impl Producer {
         let partitioner = section.or("partitioner", "default", policies::partitioner)?;
         let size = section.or("size", 100, |text| values::integer(text, 8, 8 << 20))?;
         let records = section.optional("records", |text| values::integer(text, 0, INT_MAX))?;
-        let (config, transaction) = section.table("config", |config| read_producer_config(name, config))?;
+        let (retry_backoff_max, config, transaction) = section.table("config", |it| {
+            let (config, transaction) = read_producer_config(name, it)?;
+            Ok((read_backoff_max(it, &config)?, config, transaction))
+        })?;
         let transactions = match transaction {
             Some(config) => {
                 let commit_every = section.or("commit_every", "100ms", |text| values::duration(text, 0, HOUR))?;
@@ -127,7 +139,19 @@ impl Producer {
             None => None,
         };
         let name = name.to_owned();
-        Ok(Self { name, topic, location, schedule, keys, partitioner, size, records, config, transactions })
+        Ok(Self {
+            name,
+            topic,
+            location,
+            schedule,
+            keys,
+            partitioner,
+            size,
+            records,
+            config,
+            retry_backoff_max,
+            transactions,
+        })
     }
 
     /// Returns the number of records that are due within `duration` microseconds.
@@ -185,6 +209,7 @@ impl Consumer {
         }
         section.table("config", |it| {
             let mut config = read_common(name, it)?;
+            let retry_backoff_max = read_backoff_max(it, &config)?;
             it.millis("fetch.max.wait.ms", &mut config.fetch_max_wait, 1)?;
             it.number("fetch.min.bytes", &mut config.fetch_min_bytes, 1, INT_MAX)?;
             it.number("fetch.max.bytes", &mut config.fetch_max_bytes, 1, INT_MAX)?;
@@ -213,6 +238,7 @@ impl Consumer {
                 join_at,
                 leave_at,
                 config,
+                retry_backoff_max,
                 isolation,
                 poll_records,
                 group,

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{
-    Assignment, CallId, Config, ConsumerGroupConfig, Failure, GroupProtocol, OffsetSpec, Operation, Outcome, Progress,
+    Assignment, CallId, Client, Config, ConsumerGroupConfig, Failure, GroupProtocol, OffsetSpec, Operation, Outcome,
+    Progress,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
@@ -20,6 +21,8 @@ use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_fo
 
 /// How long a poll waits for a record.
 const POLL_WAIT: Duration = Duration::from_millis(200);
+/// How long the last commit is retried, in microseconds. Kafka's Java client takes as long to close.
+const CLOSE_TIMEOUT: u64 = 30_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Call {
@@ -45,6 +48,8 @@ pub(super) struct SteadyConsumer {
     has_subscribed: bool,
     /// When the next commit is due. `None` while one is pending.
     commit_at: Option<u64>,
+    /// When it gives up on the last commit, once that has failed.
+    close_at: Option<u64>,
     positions: BTreeMap<i32, Offset>,
     /// When the latest poll returned, and the positions that count once its records are processed.
     polled_at: u64,
@@ -62,6 +67,7 @@ impl SteadyConsumer {
             next: Some(Call::SetIsolation),
             has_subscribed: false,
             commit_at: None,
+            close_at: None,
             positions: BTreeMap::new(),
             polled_at: 0,
             progress: Vec::new(),
@@ -77,6 +83,7 @@ impl SteadyConsumer {
             }
             let mut config = ConsumerGroupConfig::new(vec![topic.clone()], group.config.clone());
             config.assignor = group.remote_assignor.map(str::to_owned);
+            config.keeps_heartbeat_interval = true;
             return config.into();
         }
         let assignment = |partition| {
@@ -176,10 +183,15 @@ impl Program for SteadyConsumer {
         self.spec.config.clone()
     }
 
+    fn configure_client(&self, client: &mut Client) {
+        client.set_retry_backoff_max(self.spec.retry_backoff_max);
+    }
+
     fn restarted(&mut self, incarnation: u64) -> Config {
         self.pending = PendingCalls::default();
         self.next = Some(Call::SetIsolation);
         self.commit_at = None;
+        self.close_at = None;
         self.progress.clear();
         self.instance.restarted();
         config_for_incarnation(&self.spec.config, incarnation)
@@ -220,6 +232,11 @@ impl Program for SteadyConsumer {
         }
         cx.wake = Some(if result.is_ok() { cx.now } else { cx.now + RETRY_BACKOFF });
         self.next = Some(match (call, result) {
+            (Call::FinalCommit, Err(Failure::Unknown { .. }))
+                if cx.now < *self.close_at.get_or_insert(cx.now + CLOSE_TIMEOUT) =>
+            {
+                Call::FinalCommit
+            }
             (Call::FinalCommit, _) => Call::Close,
             (Call::Close | Call::Exit, _) => Call::Exit,
             (_, Err(failure)) => self.on_failure(call, failure, cx),

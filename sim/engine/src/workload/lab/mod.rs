@@ -108,7 +108,8 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
             let topic = spec.topics[consumer.topic].clone();
             let program: Box<dyn Program> = match &consumer.share_group {
                 Some(group) => {
-                    let config = ShareConfig::new(group, vec![topic.name]);
+                    let mut config = ShareConfig::new(group, vec![topic.name]);
+                    config.keeps_heartbeat_interval = true;
                     Box::new(share_consumer::SteadyShareConsumer::new(member, own, config))
                 }
                 None => Box::new(consumer::SteadyConsumer::new(member, own, topic)),

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, BytesMut};
-use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure};
+use tidelog_core::client::{
+    CallId, Client, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure,
+};
 use tidelog_core::rng::Rng;
 use tidelog_properties::history::{self, OpId};
 
@@ -257,6 +259,10 @@ impl Program for RateProducer {
 
     fn config(&self) -> Config {
         self.spec.config.clone()
+    }
+
+    fn configure_client(&self, client: &mut Client) {
+        client.set_retry_backoff_max(self.spec.retry_backoff_max);
     }
 
     fn restarted(&mut self, incarnation: u64) -> Config {

@@ -1,7 +1,7 @@
 //! A member of a share group that processes the records of a poll, accepts them all, and polls again.
 
 use tidelog_core::client::{
-    AcknowledgeType, Acknowledgement, CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareConfig,
+    AcknowledgeType, Acknowledgement, CallId, Client, Config, Failure, GroupOperation, Operation, Outcome, ShareConfig,
     ShareConsumerOperation,
 };
 use tidelog_core::time::Duration;
@@ -58,7 +58,7 @@ impl SteadyShareConsumer {
         }
     }
 
-    fn configure(&self) -> GroupOperation {
+    fn group_configs(&self) -> GroupOperation {
         let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", self.spec.isolation.name())];
         let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
         GroupOperation::AlterConfigs(self.config.group.clone(), configs.into())
@@ -81,6 +81,10 @@ impl Program for SteadyShareConsumer {
 
     fn config(&self) -> Config {
         self.spec.config.clone()
+    }
+
+    fn configure_client(&self, client: &mut Client) {
+        client.set_retry_backoff_max(self.spec.retry_backoff_max);
     }
 
     fn restarted(&mut self, incarnation: u64) -> Config {
@@ -107,7 +111,7 @@ impl Program for SteadyShareConsumer {
             call = Call::Leave;
         }
         let operation = match call {
-            Call::Configure => Operation::Groups(Box::new(self.configure())),
+            Call::Configure => Operation::Groups(Box::new(self.group_configs())),
             Call::Subscribe => ShareConsumerOperation::Subscribe(self.config.clone()).into(),
             Call::Poll | Call::Acknowledge => {
                 ShareConsumerOperation::Poll { max_records: self.spec.poll_records, max_wait: POLL_WAIT }.into()
