@@ -57,7 +57,7 @@ fn program_name() -> Option<String> {
     std::env::args_os().next().map(|program| shell_word(&program.to_string_lossy()))
 }
 
-/// Whether this is a user's program that calls `tidelog_sim::main`, which `cargo run --bin tidelog-sim` would not start.
+/// Whether this is a user's program that calls `tidelog_sim::main`, so that commands must name it.
 pub(super) fn is_outside_program() -> bool {
     !cfg!(test) && std::env::current_exe().is_ok_and(|program| !program.ends_with("tidelog-sim"))
 }

@@ -35,7 +35,7 @@ impl Outcome {
         self.findings.first().is_some_and(|finding| finding.property == POLICY)
     }
 
-    /// Returns the simulator's exit code for this outcome: 8 for a failed expectation or policy, or else that of the verdict.
+    /// Returns the simulator's exit code: 8 for a failed expectation or policy, or else that of the verdict.
     pub fn code(&self) -> u8 {
         if self.failed_expectation() || self.failed_policy() { EXPECTATION_CODE } else { self.verdict.code() }
     }

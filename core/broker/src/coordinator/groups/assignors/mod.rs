@@ -19,8 +19,8 @@ use crate::rng::Rng;
 
 /// Computes the target assignment of a consumer group (KIP-848). Equal arguments must give equal answers.
 pub trait Assignor: Send + Sync {
-    /// Returns the partitions of each member, in the order of `group.members`. Every partition of `group.topics` must go
-    /// to exactly one member that subscribes to its topic.
+    /// Returns the partitions of each member, in the order of `group.members`. Every partition of `group.topics` must
+    /// go to exactly one member that subscribes to its topic.
     ///
     /// `rng` depends only on the seed, the group's id and its epoch.
     fn assign(&self, group: &GroupSpec, rng: &mut Rng) -> Vec<Partitions>;
