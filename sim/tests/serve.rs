@@ -237,6 +237,57 @@ fn serve_script(scratch: &Scratch, file: &str, script: &str) -> (Option<i32>, St
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
 }
 
+/// Serves a file with a process `app`. Time starts once the file `events` has `starts` lines, and ends at `lines`.
+/// Returns these lines and the output of `serve`, after it has checked the replay.
+fn serve_events(file: &str, app: &str, starts: usize, lines: usize) -> (String, String) {
+    let scratch = Scratch::new();
+    let log = "log() { echo $1 $TIDELOG_LAB_INSTANCE >> events; }";
+    fs::write(scratch.join("app.sh"), format!("{log}\n{app}\nlog start\nsleep 300 & wait\nsleep 300"))
+        .expect("written");
+    // The shell stays the parent of the program, and SIGTERM ends it at once.
+    let file = format!("duration = '1h'\nprocess.app.command = 'sh app.sh; true'\n{file}");
+    let wait = |lines: usize| format!("until [ $(wc -l < events) -ge {lines} ]; do sleep 0.02; done");
+    let script = format!("touch events; {}; {CONNECT}; {}", wait(starts), wait(lines));
+    let (code, text) = serve_script(&scratch, &file, &script);
+    assert_eq!(code, Some(0), "{text}");
+    let trace = text.split("  ").find(|part| part.starts_with("trace ")).expect("the trace hash is printed");
+    let (_, replayed, _) = run_command(&["replay", scratch.join("out/seed-1/run.txt").to_str().expect("text")]);
+    assert!(replayed.contains(trace), "{replayed}");
+    (fs::read_to_string(scratch.join("events")).expect("the file is written").replace('\n', ", "), text)
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn rolling_restart_lets_each_process_clean_up_in_turn() {
+    let file = "process.app.instances = 2
+        fault = [{ at = '0s', kind = 'rolling_restart', target = 'client:app', for = '10ms', gap = '100ms' }]";
+    let (events, text) = serve_events(file, "trap 'log term; sleep 0.3; log clean; exit' TERM", 2, 8);
+    let stops = events.replace("start 1, ", "").replace("start 2, ", "");
+    assert_eq!(stops, "term 1, clean 1, term 2, clean 2, ");
+    assert!(!text.contains("failed"), "{text}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn process_that_ignores_sigterm_is_killed_after_its_grace_period() {
+    let file = "process.app.grace_period = '500ms'
+        fault = [{ at = '0s', kind = 'stop', target = 'client:app', for = '10ms' }]";
+    let (events, text) = serve_events(file, "trap '' TERM", 1, 2);
+    assert_eq!(events, "start 1, start 1, ");
+    assert!(text.contains("the process app-1 exceeds its `grace_period` of 500ms, and is killed"), "{text}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn processes_join_and_leave() {
+    let file = "process.app.leave_at = '0s'
+        process.new = { command = 'echo join >> events', join_at = '300ms' }
+        process.late = { command = 'echo late >> events', join_at = '30m' }";
+    let (events, text) = serve_events(file, "trap 'log term; exit' TERM", 1, 3);
+    assert!(events.starts_with("start 1, ") && events.contains("term 1") && events.contains("join"), "{events}");
+    assert!(text.contains("the process late-1 has not reached its `join_at`"), "{text}");
+}
+
 #[test]
 fn impossible_faults_are_refused_with_their_cause() {
     let cases = [
@@ -245,6 +296,8 @@ fn impossible_faults_are_refused_with_their_cause() {
         ("on = { request = 'Fetch', before = true, client = 'b' }, kind = 'kill', target = 'client:a'", "the sender"),
         ("on = { request = 'Fetch', befor = true }, kind = 'kill', target = 'client:a'", "did you mean `before`"),
         ("at = '0s', kind = 'kill', target = 'client:a-1'", "name its process, `a`"),
+        ("at = '0s', kind = 'stop', target = 'client:rdkafka'", "the name of a [consumer] or a [process]"),
+        ("at = '0s', kind = 'slow_consumer', target = 'client:a', processing_time = '1s'", "use `pause`"),
         ("at = '0s', kind = 'other_schema'", "needs `schema_registry = true`"),
         ("at = '0s', kind = 'registry_outage'", "needs `schema_registry = true`"),
         ("at = '0s', kind = 'registry_outage', response = 200", "an HTTP status from 400 to 599"),

@@ -135,6 +135,15 @@ fn producer_doubles_its_backoff() {
 }
 
 #[test]
+fn consumer_that_exceeds_its_grace_period_is_killed() {
+    let file = "[consumer.c]\nprocessing_time = '400ms'\ngrace_period = '100ms'";
+    let fault = "fault=[{ at = '500ms', kind = 'stop', target = 'client:c' }]";
+    let (outcome, measured) = run(&spec(file, &[fault, "cluster.brokers=1", "producer.shop.records=8"]));
+    assert_eq!((outcome.code(), measured.get(Missed)), (0, Some(0)));
+    assert_eq!(measured.notes, ["The consumer c exceeds its `grace_period` of 100ms, and is killed."]);
+}
+
+#[test]
 fn static_member_pauses_its_partitions_without_a_rebalance() {
     let fault = "{ at = '200ms', kind = 'stop', target = 'client:c' }";
     let file = format!("{FAST}[consumer.c]\ninstances = 2\n{RANGE}");
@@ -255,7 +264,7 @@ fn impossible_applications_are_refused() {
         ("[consumer.c]\n[expect]\npause_max = '1s'", "with a `group`"),
         ("[sweep]\n'producer.shop.rate' = [1, 2]\n'producer.shop' = [{}]", "put it first"),
         (&fault("kind = 'stop'\ntarget = 'client:shop'"), "needs the name of a [consumer]"),
-        (&fault("kind = 'rolling_restart'\ntarget = 'any'"), "needs a consumer as its target"),
+        (&fault("kind = 'rolling_restart'\ntarget = 'any'"), "needs a consumer or a process as its target"),
         (&fault("kind = 'rolling_restart'\ntarget = 'client:c'"), "stops its last instance at 4s"),
     ] {
         assert!(error(more).contains(part), "{more}: {}", error(more));

@@ -16,6 +16,8 @@ pub enum Output {
     Close { conn: u64 },
     /// Tell the user why a broker has closed a connection.
     Rejected { message: String },
+    /// Send SIGTERM to a process instance, unless it has been killed more than `kills` times by now.
+    Stop { instance: String, kills: u64 },
 }
 
 /// The sender of a request to the registry.

@@ -147,11 +147,15 @@ impl Clients {
 
     /// Kills a client process and restarts it after `down` microseconds. The results of its pending calls stay unknown.
     pub(super) fn kill(&mut self, rt: &mut Runtime, network: &mut Network, client: u32, down: u64) {
-        let state = &mut self.all[client as usize];
-        if state.down {
-            return;
+        if !self.all[client as usize].down {
+            rt.if_recording(|scope| scope.client_killed(client, down));
+            self.exit(rt, network, client, down);
         }
-        let has_stopped = state.program.exits_for().is_some() && self.shared.lab.member_positions.contains_key(&client);
+    }
+
+    /// Like [`Clients::kill`], for a running process that has stopped gracefully.
+    pub(super) fn exit(&mut self, rt: &mut Runtime, network: &mut Network, client: u32, down: u64) {
+        let state = &mut self.all[client as usize];
         state.incarnation += 1;
         state.down = true;
         let incarnation = state.incarnation;
@@ -161,9 +165,6 @@ impl Clients {
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();
         let wires: Vec<u64> = std::mem::take(&mut state.wires).into_values().collect();
-        if !has_stopped {
-            rt.if_recording(|scope| scope.client_killed(client, down));
-        }
         for id in wires {
             let delivered = rt.rng.per_mille(500);
             if let Some(wire) = network.wires.get_mut(&id) {

@@ -1,6 +1,7 @@
 //! Keeps the instances of each `[process.NAME]` in the state that the faults require, and restarts those that fail.
 
 use std::fs::File;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -34,6 +35,10 @@ struct Instance {
     starts_at: Option<Instant>,
     /// Whether it has exited by itself, and has not restarted since.
     has_exited: bool,
+    /// The number of kills at the latest request to stop. Another kill ends that request.
+    stops_at: Option<u64>,
+    /// Whether it has received SIGTERM since its start.
+    is_stopping: bool,
     has_connected: bool,
     started: Instant,
     failure: Option<Failure>,
@@ -51,6 +56,15 @@ struct Failure {
 }
 
 impl Instance {
+    fn stop_if_due(&mut self) {
+        if let Some(group) = &mut self.group
+            && self.stops_at == Some(self.state.kills)
+            && !std::mem::replace(&mut self.is_stopping, true)
+        {
+            group.signal(Signal::TERM);
+        }
+    }
+
     fn spawn(&self, directory: &Path, environment: &Environment) -> Result<ProcessGroup, String> {
         let log = || File::options().create(true).append(true).open(&self.log);
         let spawn = || {
@@ -85,6 +99,8 @@ impl Processes {
                 state: ProcessState::default(),
                 starts_at: Some(Instant::now()),
                 has_exited: false,
+                stops_at: None,
+                is_stopping: false,
                 has_connected: false,
                 started: Instant::now(),
                 failure: None,
@@ -111,32 +127,52 @@ impl Processes {
             if it.group.is_none() && is_due && !wanted.is_down && !wanted.is_paused {
                 it.group = Some(it.spawn(&self.directory, &self.environment)?);
                 it.started = Instant::now();
+                it.is_stopping = false;
                 if std::mem::take(&mut it.has_exited) {
                     restarted.push(it.name.clone());
                 }
             }
+            it.stop_if_due();
         }
         Ok(restarted)
     }
 
-    /// Returns the name and a description of each instance that has exited by itself since the last call.
+    /// Starts the graceful stop of an instance.
+    pub(super) fn stop(&mut self, name: &str, kills: u64) {
+        if let Some(it) = self.instances.iter_mut().find(|it| it.name == name) {
+            it.stops_at = Some(kills);
+            it.stop_if_due();
+        }
+    }
+
+    /// Returns the name and a description of each instance that has exited since the last call.
     pub(super) fn exits(&mut self) -> Result<Vec<(String, String)>, String> {
         let mut exits = Vec::new();
         for it in &mut self.instances {
-            let Some(status) = it.group.as_mut().and_then(ProcessGroup::status) else { continue };
+            let Some(group) = &mut it.group else { continue };
+            let Some(status) = group.status() else { continue };
+            // SIGTERM ends a shell at once, while the program that it has started is still cleaning up.
+            if it.is_stopping && !group.has_ended() {
+                continue;
+            }
             it.group = None;
-            it.has_exited = true;
             if status.code().is_some_and(|code| NOT_STARTED.contains(&code)) {
                 return Err(format!("the `command` of the process {} cannot run; see {}", it.name, it.log.display()));
             }
-            it.starts_at = (!status.success()).then(|| Instant::now() + RESTART_DELAY);
-            if !status.success() {
+            let has_failed = !(status.success() || it.is_stopping && is_terminated(status));
+            if has_failed {
                 let count = it.failure.as_ref().map_or(0, |failure| failure.count) + 1;
                 it.failure = Some(Failure { count, after: it.started.elapsed(), lines: logs::last_lines(&it.log) });
             }
-            let next = match status.success() {
-                true => String::new(),
-                false => format!(", and restarts in a second; see {}", it.log.display()),
+            if !it.is_stopping {
+                it.has_exited = true;
+                it.starts_at = has_failed.then(|| Instant::now() + RESTART_DELAY);
+            }
+            let next = match (it.is_stopping, has_failed) {
+                (false, false) => String::new(),
+                (false, true) => format!(", and restarts in a second; see {}", it.log.display()),
+                (true, false) => " in a graceful stop".to_owned(),
+                (true, true) => format!(" in a graceful stop; see {}", it.log.display()),
             };
             exits.push((it.name.clone(), format!("the process {} {}{next}", it.name, describe(status))));
         }
@@ -186,9 +222,15 @@ impl Processes {
     }
 }
 
+/// Whether SIGTERM has ended a program. Shells and the JVM report that with the status 128 + 15.
+fn is_terminated(status: ExitStatus) -> bool {
+    let term = Signal::TERM.as_raw();
+    status.signal() == Some(term) || status.code() == Some(128 + term)
+}
+
 /// Describes how a program has ended, as a clause that follows its name.
 pub(super) fn describe(status: ExitStatus) -> String {
-    match (status.code(), std::os::unix::process::ExitStatusExt::signal(&status)) {
+    match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited with status {code}"),
         (None, signal) => format!("was ended by signal {}", signal.unwrap_or(0)),
     }

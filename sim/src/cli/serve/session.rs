@@ -213,6 +213,7 @@ impl Session<'_> {
             match output {
                 Output::Bytes { conn, bytes } => self.sockets.send(conn, &bytes),
                 Output::Close { conn } => self.sockets.close(conn),
+                Output::Stop { instance, kills } => self.processes.stop(&instance, kills),
                 Output::Rejected { message } => {
                     if self.warnings.len() < WARNINGS_MAX && self.warnings.insert(message.clone()) {
                         eprintln!("warning: {message}");

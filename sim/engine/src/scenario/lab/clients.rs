@@ -7,6 +7,7 @@ use tidelog_core::time::Duration;
 
 use super::cluster::{Cluster, Topic, find_topic};
 use super::error::{Invalid, LabError};
+use super::life::Life;
 use super::load::{Keys, Schedule};
 use super::policies;
 use super::racks::{Location, Racks};
@@ -65,9 +66,7 @@ pub(crate) struct Consumer {
     pub(crate) location: Location,
     /// The time that it spends on each record.
     pub(crate) processing_time: Latency,
-    /// When it starts and when it stops for good, in microseconds since the start of the experiment.
-    pub(crate) join_at: Option<u64>,
-    pub(crate) leave_at: Option<u64>,
+    pub(crate) life: Life,
     pub(crate) config: Config,
     pub(crate) retry_backoff_max: Duration,
     pub(crate) isolation: IsolationLevel,
@@ -193,11 +192,7 @@ impl Consumer {
         let topic = read_topic(section, context.topics)?;
         let location = context.racks.read_location(section)?;
         let processing_time = section.or("processing_time", "0s", values::processing_time)?;
-        let join_at = section.optional("join_at", |text| values::moment(text, context.duration))?;
-        let leave_at = section.optional("leave_at", |text| values::moment(text, context.duration))?;
-        if leave_at.is_some() && leave_at <= join_at {
-            return Err(section.error("leave_at", "must be later than `join_at`"));
-        }
+        let life = Life::read(section, context.duration, None)?;
         let group = section.optional("group", values::name)?;
         let share_group = section.optional("share_group", values::name)?;
         if group.is_some() && share_group.is_some() {
@@ -226,7 +221,7 @@ impl Consumer {
                 (None, None) => None,
             };
             // Any other member that the brokers refuse keeps the experiment from starting.
-            if let (Some(group), Some(_)) = (&group, join_at) {
+            if let (Some(group), Some(_)) = (&group, life.join_at) {
                 group.check_session(it, context.cluster)?;
             }
             Ok(Self {
@@ -235,8 +230,7 @@ impl Consumer {
                 instances,
                 location,
                 processing_time,
-                join_at,
-                leave_at,
+                life,
                 config,
                 retry_backoff_max,
                 isolation,

@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 pub(crate) mod document;
 pub(crate) mod error;
 pub(crate) mod faults;
+pub(crate) mod life;
 pub(crate) mod load;
 pub(crate) mod measures;
 mod policies;
@@ -104,7 +105,7 @@ impl LabSpec {
         let producers = root.named("producer", |name, section| Producer::read(name, section, context))?;
         let consumers = root.named("consumer", |name, section| Consumer::read(name, section, context))?;
         check_clients(&root, &producers, &consumers, duration)?;
-        let processes = root.named("process", ProcessSpec::read)?;
+        let processes = root.named("process", |name, section| ProcessSpec::read(name, section, context))?;
         let has_store = cluster.options.store.is_some();
         let faults =
             faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, has_store, topics: &topics })?;
@@ -191,7 +192,7 @@ impl LabSpec {
         Ok(())
     }
 
-    /// Checks the target of a fault that only the file's own consumers can carry out.
+    /// Checks the target of a fault that only the file's own consumers or processes can carry out.
     fn check_consumer_fault(&self, fault: &LabFault) -> Result<(), LabError> {
         let fail = |problem: String| Err(LabError::new(fault.line, format!("{} {problem}", quoted(&fault.label))));
         let name = match (fault.action, &fault.target) {
@@ -199,17 +200,30 @@ impl LabSpec {
                 Action::Stop | Action::RollingRestart { .. } | Action::SlowConsumer { .. },
                 Some(LabTarget::Client(name)),
             ) => name,
-            (Action::RollingRestart { .. } | Action::SlowConsumer { .. }, Some(_)) => {
+            (Action::RollingRestart { .. }, Some(_)) => {
+                return fail("needs a consumer or a process as its target; write `client:NAME`".to_owned());
+            }
+            (Action::SlowConsumer { .. }, Some(_)) => {
                 return fail("needs a consumer as its target; write `client:NAME`".to_owned());
             }
             _ => return Ok(()),
         };
-        let Some(consumer) = self.consumers.iter().find(|consumer| consumer.name == *name) else {
-            let names: Vec<&str> = self.consumers.iter().map(|consumer| consumer.name.as_str()).collect();
-            return fail(format!("needs the name of a [consumer]; {}", suggestion(name, &names)));
+        let takes_process = !matches!(fault.action, Action::SlowConsumer { .. });
+        if !takes_process && self.is_process(name) {
+            return fail("cannot set the speed of a process; use `pause` or `slow_network`".to_owned());
+        }
+        let mut names: Vec<&str> = self.consumers.iter().map(|it| it.name.as_str()).collect();
+        let mut instances: Vec<u32> = self.consumers.iter().map(|it| it.instances).collect();
+        for process in if takes_process { &self.processes[..] } else { &[] } {
+            names.push(&process.name);
+            instances.push(process.instances);
+        }
+        let Some(position) = names.iter().position(|known| known == name) else {
+            let tables = if takes_process { "[consumer] or a [process]" } else { "[consumer]" };
+            return fail(format!("needs the name of a {tables} in the file; {}", suggestion(name, &names)));
         };
         if let (Action::RollingRestart { gap }, Trigger::At(_, latest)) = (fault.action, &fault.trigger) {
-            let last = latest + u64::from(consumer.instances - 1) * (fault.lasts + gap);
+            let last = latest + u64::from(instances[position] - 1) * (fault.lasts + gap);
             if last >= self.duration {
                 let [last, end] = [last, self.duration].map(values::show_duration);
                 return fail(format!(

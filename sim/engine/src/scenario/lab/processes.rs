@@ -1,8 +1,10 @@
-//! The tables `[process.NAME]`: the programs that `tidelog-sim serve` starts, and that faults can kill and pause.
+//! The tables `[process.NAME]`: the programs that `tidelog-sim serve` starts, and that faults can stop, kill and pause.
 
-use super::clients::CLIENTS_MAX;
+use super::clients::{CLIENTS_MAX, Context};
 use super::document::Value;
 use super::error::LabError;
+use super::life::Life;
+use super::racks::Location;
 use super::section::Section;
 use super::values;
 
@@ -16,12 +18,16 @@ pub struct ProcessSpec {
     pub command: Vec<String>,
     /// The number of instances.
     pub instances: u32,
+    pub(crate) life: Life,
+    pub(crate) location: Location,
     pub(crate) line: usize,
 }
 
 impl ProcessSpec {
-    pub(super) fn read(name: &str, section: &mut Section<'_>) -> Result<Self, LabError> {
+    pub(super) fn read(name: &str, section: &mut Section<'_>, context: Context<'_>) -> Result<Self, LabError> {
         let instances = section.or("instances", 1, |text| values::integer(text, 1, CLIENTS_MAX.into()))?;
+        let life = Life::read(section, context.duration, Some("10s"))?;
+        let location = context.racks.read_location(section)?;
         let Some(item) = section.item("command") else {
             return Err(section.missing(&["command"], section.error("command", "is missing")));
         };
@@ -34,7 +40,7 @@ impl ProcessSpec {
         let command = command.ok_or_else(|| {
             section.error("command", "must be a line for the shell, or a list of a program and its arguments")
         })?;
-        Ok(Self { name: name.to_owned(), command, instances, line: section.line_of("") })
+        Ok(Self { name: name.to_owned(), command, instances, life, location, line: section.line_of("") })
     }
 
     /// Returns the names of the instances: `NAME-1`, `NAME-2` and so on.

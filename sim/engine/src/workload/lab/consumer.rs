@@ -198,7 +198,7 @@ impl Program for SteadyConsumer {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.instance.is_present(cx) {
+        if self.instance.member(cx).is_absent {
             return;
         }
         self.work(cx);
@@ -206,7 +206,7 @@ impl Program for SteadyConsumer {
             return self.check_poll_interval(cx);
         }
         let Some(mut call) = self.next.take() else { return };
-        if self.instance.must_stop(cx) {
+        if self.instance.member(cx).must_stop {
             call = self.step_of_stop(call);
         }
         let operation = match call {
@@ -217,7 +217,7 @@ impl Program for SteadyConsumer {
             // The client takes one commit at a time.
             Call::FinalCommit if !self.pending.is_idle() => return self.next = Some(call),
             Call::FinalCommit => Operation::Commit { at: None },
-            Call::Exit => return self.instance.exit(cx),
+            Call::Exit => return self.instance.member(cx).has_closed = true,
         };
         self.pending.begin(call, operation, cx);
     }
@@ -259,10 +259,6 @@ impl Program for SteadyConsumer {
         });
     }
 
-    fn exits_for(&self) -> Option<u64> {
-        self.instance.exits_for
-    }
-
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
@@ -271,7 +267,7 @@ impl Program for SteadyConsumer {
     }
 
     fn ready(&self) -> bool {
-        self.has_subscribed || self.instance.joins_later()
+        self.has_subscribed || self.spec.life.join_at.is_some()
     }
 
     fn waiting_for(&self) -> String {

@@ -1,4 +1,4 @@
-//! The life of one consumer instance, whatever its kind of group: it joins, spends time on each record, and stops.
+//! The work of one consumer instance, whatever its kind of group: it spends time on each record.
 
 use std::collections::VecDeque;
 
@@ -16,17 +16,12 @@ pub(super) struct Instance {
     /// Its position in the ledger's members.
     member: usize,
     processing_time: Latency,
-    /// When it joins, unless it has.
-    join_at: Option<u64>,
-    leave_at: Option<u64>,
     /// Whether time starts only after its first fetches. An empty fetch returns after its wait, which may be too long.
     pub(super) awaits_first_fetch: bool,
     rng: Rng,
     /// The polled records that it has not finished, and when it finishes the first.
     backlog: VecDeque<Consumed>,
     done_at: u64,
-    /// The downtime, once it has closed its client.
-    pub(super) exits_for: Option<u64>,
 }
 
 impl Instance {
@@ -34,22 +29,15 @@ impl Instance {
         Self {
             member,
             processing_time: spec.processing_time,
-            join_at: spec.join_at,
-            leave_at: spec.leave_at,
             awaits_first_fetch: spec.config.fetch_max_wait <= Duration::from_secs(10),
             rng: Rng::stream(spec.config.seed, &[super::STREAM_PROGRAM]),
             backlog: VecDeque::new(),
             done_at: 0,
-            exits_for: None,
         }
     }
 
     pub(super) fn member<'a>(&self, cx: &'a mut WorkloadContext<'_>) -> &'a mut Member {
         &mut cx.shared.lab.members[self.member]
-    }
-
-    pub(super) fn joins_later(&self) -> bool {
-        self.join_at.is_some()
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -74,42 +62,8 @@ impl Instance {
         self.report_problem(name, &format!("gets an error: {failure}"), cx);
     }
 
-    /// Whether the instance runs now. If its time to join is still to come, it wakes then.
-    pub(super) fn is_present(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
-        if let (Some(after), Some((start, _))) = (self.join_at, cx.shared.lab.window) {
-            if cx.now < start + after {
-                cx.wake = Some(start + after);
-                return false;
-            }
-            self.join_at = None;
-            self.member(cx).is_absent = false;
-            self.report("starts", cx);
-        }
-        !self.member(cx).is_absent
-    }
-
-    fn must_leave(&self, cx: &WorkloadContext<'_>) -> bool {
-        self.leave_at.zip(cx.shared.lab.window).is_some_and(|(after, (start, _))| cx.now >= start + after)
-    }
-
-    /// Whether the instance should close its client and [exit](Instance::exit), once it is not busy.
-    pub(super) fn must_stop(&self, cx: &mut WorkloadContext<'_>) -> bool {
-        self.must_leave(cx) || self.member(cx).stop.is_some()
-    }
-
-    pub(super) fn exit(&mut self, cx: &mut WorkloadContext<'_>) {
-        let leaves = self.must_leave(cx);
-        let left = cx.faults_end.saturating_sub(cx.now);
-        let member = self.member(cx);
-        member.is_absent = leaves;
-        let down = member.stop.take().unwrap_or(0).min(left);
-        self.exits_for = Some(if leaves { u64::MAX } else { down });
-        self.report(if leaves { "has left" } else { "has stopped" }, cx);
-    }
-
     pub(super) fn restarted(&mut self) {
         self.backlog.clear();
-        self.exits_for = None;
     }
 
     /// Returns the number of records that the instance processes in `time` microseconds at worst, and at least 1.

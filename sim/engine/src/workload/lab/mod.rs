@@ -18,6 +18,7 @@ use tidelog_core::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::lab::LabSpec;
+use crate::scenario::lab::life::Life;
 use crate::scenario::lab::racks::Location;
 use crate::workload::ledger::groups::{Member, Ownership};
 use crate::workload::ledger::{Ledger, Subscriber};
@@ -34,8 +35,8 @@ pub(crate) struct NamedProgram {
     pub(crate) name: String,
     pub(crate) program: Box<dyn Program>,
     pub(crate) location: Location,
-    /// A consumer's position in [`Ledger::members`].
-    pub(crate) member: Option<usize>,
+    /// A consumer's position in [`Ledger::members`], and its life cycle.
+    pub(crate) member: Option<(usize, Life)>,
 }
 
 /// Adds the bootstrap servers and a seed to a client's config.
@@ -102,7 +103,7 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
                 name: if consumer.instances > 1 { format!("{}-{instance}", own.name) } else { own.name.clone() },
                 subscriber,
                 group: consumer.group_id().map(str::to_owned),
-                is_absent: consumer.join_at.is_some(),
+                is_absent: consumer.life.join_at.is_some(),
                 ..Member::default()
             });
             let topic = spec.topics[consumer.topic].clone();
@@ -118,7 +119,7 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
                 name: consumer.name.clone(),
                 program,
                 location: consumer.location,
-                member: Some(member),
+                member: Some((member, consumer.life)),
             });
         }
     }

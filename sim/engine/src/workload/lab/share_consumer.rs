@@ -96,7 +96,7 @@ impl Program for SteadyShareConsumer {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !self.instance.is_present(cx) {
+        if self.instance.member(cx).is_absent {
             return;
         }
         self.work(cx);
@@ -104,9 +104,9 @@ impl Program for SteadyShareConsumer {
             return;
         }
         let Some(mut call) = self.next.take() else { return };
-        if self.instance.must_stop(cx) {
+        if self.instance.member(cx).must_stop {
             if matches!(call, Call::Configure | Call::Subscribe) {
-                return self.instance.exit(cx);
+                return self.instance.member(cx).has_closed = true;
             }
             call = Call::Leave;
         }
@@ -162,10 +162,6 @@ impl Program for SteadyShareConsumer {
         });
     }
 
-    fn exits_for(&self) -> Option<u64> {
-        self.instance.exits_for
-    }
-
     fn drain(&mut self) {
         self.draining = true;
     }
@@ -176,7 +172,7 @@ impl Program for SteadyShareConsumer {
     }
 
     fn ready(&self) -> bool {
-        (self.has_partitions && self.has_fetched) || self.instance.joins_later()
+        (self.has_partitions && self.has_fetched) || self.spec.life.join_at.is_some()
     }
 
     fn waiting_for(&self) -> String {

@@ -25,8 +25,9 @@ pub(crate) struct Member {
     pub(crate) group: Option<String>,
     /// Whether it has yet to join, or has left for good.
     pub(crate) is_absent: bool,
-    /// A fault's request to stop gracefully, and to stay down for this long.
-    pub(crate) stop: Option<u64>,
+    /// Whether it must stop gracefully, and whether it has then closed its client.
+    pub(crate) must_stop: bool,
+    pub(crate) has_closed: bool,
     /// The processing times of faults, each with the fault's end.
     pub(crate) slowdowns: Vec<(Latency, u64)>,
     /// When it finishes the latest record that takes any time.

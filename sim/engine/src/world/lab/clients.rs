@@ -11,6 +11,8 @@ use super::{LabEvent, LabRun};
 use crate::network::connection::Direction;
 use crate::network::{CLIENTS, EndpointSet, only};
 use crate::recording::event::Process;
+use crate::scenario::lab::LabSpec;
+use crate::scenario::lab::life::Kind;
 use crate::scenario::lab::racks::Location;
 use crate::scenario::plan::IsolationDirection;
 use crate::workload;
@@ -77,18 +79,13 @@ impl LabRun {
             let client = self
                 .add_client(rt, network, clients, &named.name, named.program)
                 .expect("a file has few enough clients");
-            if let Location::Rack(rack) = named.location {
-                network.net.bandwidth.racks.insert(CLIENTS + client, rack);
-            }
-            for broker_index in 0..spec.brokers() {
-                if let Some(latency) = spec.racks.latency(named.location, broker_index + 1) {
-                    network.net.set_link_latency(broker_index, CLIENTS + client, latency);
-                }
-            }
-            match named.member {
-                Some(member) => drop(clients.shared.lab.member_positions.insert(client, member)),
-                None => self.clients.producers.push(client),
-            }
+            locate_client(network, &spec, client, named.location);
+            let Some((member, life)) = named.member else {
+                self.clients.producers.push(client);
+                continue;
+            };
+            clients.shared.lab.member_positions.insert(client, member);
+            self.life_cycle.add(client, &named.name, Kind::Consumer, &clients.shared.lab.members[member].name, life);
         }
         self.prefetch_producer_ids(clients);
     }
@@ -172,7 +169,7 @@ impl LabRun {
         if let Some(producer) = self.clients.producers.iter().position(|producer| *producer == client) {
             clients.shared.lab.abandon(producer, rt.now);
         }
-        clients.shared.lab.member_of(client).into_iter().for_each(|member| member.stop = None);
+        self.life_cycle.end_stop(rt, clients, client, down);
         clients.shared.lab.suspend_client(client, rt.now);
         clients.report_lab_news(rt);
         clients.kill(rt, network, client, down);
@@ -265,6 +262,18 @@ impl LabRun {
         for client in 0..cluster.clients.all.len() as u32 {
             self.resume_client(&mut cluster.rt, client);
             cluster.restart_client(client, cluster.clients.all[client as usize].incarnation);
+        }
+    }
+}
+
+/// Gives a client the latencies and the bandwidth of its location.
+pub(super) fn locate_client(network: &mut Network, spec: &LabSpec, client: u32, location: Location) {
+    if let Location::Rack(rack) = location {
+        network.net.bandwidth.racks.insert(CLIENTS + client, rack);
+    }
+    for broker_index in 0..spec.brokers() {
+        if let Some(latency) = spec.racks.latency(location, broker_index + 1) {
+            network.net.set_link_latency(broker_index, CLIENTS + client, latency);
         }
     }
 }

@@ -1,14 +1,13 @@
-//! Watches the consumers of a lab file, and carries out the faults that need their cooperation.
+//! Watches the consumers of a lab file, and carries out the fault `slow_consumer`.
 
 use tidelog_core::id::ConnId;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_properties::Details;
 
+use super::LabRun;
 use super::clients::record_client_fault;
-use super::{LabEvent, LabRun, Stage};
 use crate::random::distribution::Latency;
 use crate::scenario::lab::values::{show_duration, show_rounded};
-use crate::world::SimEvent;
 use crate::world::clients::Clients;
 use crate::world::machines::Machines;
 use crate::world::network::Network;
@@ -62,30 +61,6 @@ impl LabRun {
             show_duration(self.spec.settle)
         );
         Some(Details::new("every consumer catches up", observed))
-    }
-
-    /// Makes a running consumer finish its records, commit and leave its group. It restarts `down` after that.
-    /// Returns whether it was running.
-    pub(super) fn stop_consumer(&self, rt: &mut Runtime, clients: &mut Clients, client: u32, down: u64) -> bool {
-        let is_running = self.stage == Stage::Running && !clients.all[client as usize].down;
-        if let Some(member) = clients.shared.lab.member_of(client)
-            && is_running
-            && !member.is_absent
-        {
-            member.stop = Some(down);
-            rt.tally.fault("stop");
-            let action = format!("stops gracefully, and restarts after {} ms", down / 1_000);
-            self.add_client_fault(rt, client, &action, Some(down));
-            return true;
-        }
-        false
-    }
-
-    /// Stops each instance of a consumer in turn.
-    pub(super) fn roll_consumer(&self, rt: &mut Runtime, instance: u32, down: u64, gap: u64) {
-        for (turn, client) in (0..).zip(self.clients.named(self.clients.name(instance).unwrap_or_default())) {
-            rt.queue.push(rt.now + turn * (down + gap), SimEvent::Lab(LabEvent::StopConsumer { client, down }));
-        }
     }
 }
 

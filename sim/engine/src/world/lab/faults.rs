@@ -6,6 +6,7 @@ use tidelog_core::rng::Rng;
 
 use super::clients::LabClients;
 use super::consumers::slow_down_consumer;
+use super::life_cycle::Stop;
 use super::measurements::FiredFault;
 use super::periods::{Awaited, Effect, Periods};
 use super::scaling::start_change;
@@ -199,8 +200,10 @@ impl LabRun {
                 clients.shared.lab.suspend_client(client, rt.now);
                 clients.report_lab_news(rt);
             }
-            Action::Stop => _ = self.stop_consumer(rt, clients, client, lasts),
-            Action::RollingRestart { gap } => self.roll_consumer(rt, client, fault.lasts, gap),
+            Action::Stop => self.life_cycle.stop(rt, clients, client, Stop { down: lasts, gap: None }),
+            Action::RollingRestart { gap } => {
+                self.life_cycle.roll(rt, client, Stop { down: fault.lasts, gap: Some(gap) })
+            }
             Action::SlowConsumer { processing_time } => {
                 slow_down_consumer(rt, clients, client, processing_time, lasts);
             }

@@ -11,6 +11,7 @@ mod clients;
 pub(super) mod consumers;
 mod faults;
 mod interception;
+mod life_cycle;
 mod majorities;
 pub(crate) mod measurements;
 pub(crate) mod outside;
@@ -49,12 +50,13 @@ use bad_records::BadRecords;
 use clients::{LabClients, busy_client, unready_client};
 use faults::FaultSchedule;
 use interception::Interceptions;
+use life_cycle::{LifeCycle, LifeEvent};
 use measurements::Counters;
 use outside::Outside;
 use periods::Periods;
 use registry::RegistryPort;
 use scaling::{note_unbalanced_join, pending_change, remove_throttle};
-use targets::{Cause, Victim};
+use targets::Cause;
 
 /// The interval between checks of the run's progress before and after the start, in microseconds.
 const SETUP_INTERVAL: u64 = 10_000;
@@ -87,7 +89,7 @@ pub(crate) enum LabEvent {
     EndSlowDisk,
     EndMessageLoss,
     ResumeClient { client: u32 },
-    StopConsumer { client: u32, down: u64 },
+    Life { client: u32, event: LifeEvent },
     End,
 }
 
@@ -113,6 +115,7 @@ pub(crate) struct LabRun {
     /// When the current stage fails.
     deadline: u64,
     clients: LabClients,
+    pub(super) life_cycle: LifeCycle,
     faults: FaultSchedule,
     pub(super) periods: Periods,
     interceptions: Interceptions,
@@ -143,9 +146,11 @@ impl LabRun {
             LabEvent::EndSlowDisk => self.update_disk_latencies(&cluster.rt, &mut cluster.machines),
             LabEvent::ResumeClient { client } => self.resume_client_if_due(&mut cluster.rt, client),
             LabEvent::EndMessageLoss => self.resume_message_loss(&mut cluster.rt, &mut cluster.network),
-            LabEvent::StopConsumer { client, down } => {
-                if self.stop_consumer(&mut cluster.rt, &mut cluster.clients, client, down) {
-                    self.periods.begin_turn(&cluster.rt, Victim::Client(client));
+            LabEvent::Life { client, event } => {
+                let Cluster { rt, network, clients, .. } = cluster;
+                if let Some(down) = self.life_cycle.on_event(rt, clients, &mut self.periods, client, event) {
+                    clients.shared.outside.close_all_of(client);
+                    self.kill_client(rt, network, clients, client, down);
                 }
             }
             LabEvent::End => self.end_experiment(cluster),
@@ -297,6 +302,7 @@ impl LabRun {
         self.counters.has_racks = !self.spec.racks.brokers.is_empty();
         self.counters.majorities.start(machines, &self.spec.topics);
         self.wake_declared_clients(rt, clients);
+        self.life_cycle.start(rt);
         self.schedule_faults(rt);
         rt.queue.push(end, SimEvent::Lab(LabEvent::End));
     }
@@ -310,6 +316,7 @@ impl LabRun {
         rt.scenario.chaos = rt.now;
         clients.shared.lab.window = clients.shared.lab.window.map(|(start, _)| (start, rt.now));
         clients.shared.lab.note_late_members();
+        self.life_cycle.on_faults_end(clients);
         self.counters.is_counting = false;
         self.counters.majorities.stop();
         self.counters.shares.push(balance::leaders(machines, &self.spec.topics));
@@ -366,6 +373,7 @@ impl World {
             stage: Stage::FormingCluster,
             deadline: 0,
             clients: LabClients::default(),
+            life_cycle: LifeCycle::default(),
             faults: FaultSchedule::new(spec, seed),
             periods: Periods::default(),
             interceptions: Interceptions::default(),

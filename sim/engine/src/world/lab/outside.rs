@@ -13,6 +13,7 @@ use tidelog_properties::Details;
 use tidelog_text::escape;
 
 use super::application::ApplicationFailure;
+use super::clients::locate_client;
 use super::periods;
 use super::targets::Victim;
 use super::{LabRun, Stage};
@@ -20,6 +21,7 @@ use crate::machine::clock::EPOCH_MS;
 use crate::recording::LogExcerpt;
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::Action;
+use crate::scenario::lab::life::Kind;
 use crate::workload::outside_connections::Output;
 use crate::workload::program::{Program, WorkloadContext};
 use crate::world::clients::Clients;
@@ -51,7 +53,7 @@ pub enum Input {
     Close { conn: u64 },
     /// Something has happened to a process that belongs in the timeline.
     Note { text: String },
-    /// A process instance has exited by itself, so no fault can strike it.
+    /// A process instance has exited, by itself or in a graceful stop.
     Exit { instance: String },
     /// A process instance has started again after its own exit.
     Restart { instance: String },
@@ -84,9 +86,9 @@ impl Traffic {
 /// The state that the faults require of a process instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ProcessState {
-    /// The number of times that it was killed.
+    /// The number of times that it was killed or has stopped.
     pub kills: u64,
-    /// Whether it has not been restarted since.
+    /// Whether it must not run now.
     pub is_down: bool,
     /// Whether it is paused.
     pub is_paused: bool,
@@ -99,8 +101,6 @@ pub(super) struct Outside {
     unplayed: Vec<(u64, Input)>,
     /// The index of each process instance and `client.id`.
     clients: BTreeMap<String, u32>,
-    /// The process instances that have exited by themselves, and have not restarted since.
-    exited: BTreeSet<String>,
     /// The faults that have struck a client without a connection: the client, the fault's position, and its end.
     unnoticed: Vec<(u32, usize, u64)>,
     /// The clients that have connected to a broker.
@@ -173,13 +173,10 @@ impl LabRun {
         self.outside.as_mut().expect("the run has outside clients")
     }
 
-    /// Whether a client with this name cannot be the target of a fault: it has exited, or only its `client.id` is the
-    /// name of a process.
+    /// Whether a client with this name cannot be the target of a fault: only its `client.id` is the name of a process.
     pub(super) fn is_out_of_reach(&self, name: &str, client: u32) -> bool {
         let Some(outside) = &self.outside else { return false };
-        outside
-            .name_of(client)
-            .is_some_and(|own| outside.exited.contains(own) || own == name && self.spec.is_process(name))
+        outside.name_of(client).is_some_and(|own| own == name && self.spec.is_process(name))
     }
 
     /// Whether a client is under test. Beside processes, the other clients belong to the user's check.
@@ -206,6 +203,7 @@ impl LabRun {
         let needs_connection = match self.spec.faults[position].action {
             Action::Kill | Action::Pause => !is_process,
             Action::Isolate { .. } => true,
+            Action::Stop | Action::RollingRestart { .. } => false,
             _ => return false,
         };
         let waits =
@@ -309,6 +307,7 @@ impl LabRun {
             cluster.rt.phase = Phase::Done;
         }
         self.end_experiment(cluster);
+        self.life_cycle.on_command_exit(&mut cluster.clients);
     }
 }
 
@@ -345,9 +344,12 @@ impl World {
         for process in &spec.processes {
             for name in process.instance_names() {
                 let program = Box::new(OutsideClient { name: name.clone() });
-                let client =
-                    LabRun::of(&mut world.lab).add_application_client(rt, network, clients, &process.name, program);
-                outside.clients.insert(name, client.expect("a file has few enough clients"));
+                let lab = LabRun::of(&mut world.lab);
+                let client = lab.add_application_client(rt, network, clients, &process.name, program);
+                let client = client.expect("a file has few enough clients");
+                locate_client(network, spec, client, process.location);
+                lab.life_cycle.add(client, &process.name, Kind::Process, &name, process.life);
+                outside.clients.insert(name, client);
             }
         }
         LabRun::of(&mut world.lab).outside = Some(outside);
@@ -381,9 +383,14 @@ impl World {
 
     /// Returns the state that a process instance must be in.
     pub fn process_state(&self, instance: &str) -> ProcessState {
-        let client = self.lab().outside().clients[instance];
+        let lab = self.lab();
+        let client = lab.outside().clients[instance];
         let state = &self.cluster.clients.all[client as usize];
-        ProcessState { kills: state.incarnation, is_down: state.down, is_paused: self.lab().clients.is_paused(client) }
+        ProcessState {
+            kills: state.incarnation,
+            is_down: state.down || lab.life_cycle.is_absent(client),
+            is_paused: lab.clients.is_paused(client),
+        }
     }
 
     /// Returns what the host must do since the last call.
@@ -434,10 +441,15 @@ impl World {
             Input::Close { conn } => submit(&mut self.cluster, conn, Effect::Disconnect { conn }),
             Input::Note { text } => self.cluster.rt.add_to_timeline(None, escape(&text).to_string()),
             Input::Exit { instance } => {
-                LabRun::of(&mut self.lab).outside_mut().exited.insert(instance);
+                let lab = LabRun::of(&mut self.lab);
+                let Some(&client) = lab.outside().clients.get(&instance) else { return };
+                let Cluster { rt, network, clients, .. } = &mut self.cluster;
+                lab.life_cycle.on_exit(rt, network, clients, client);
             }
             Input::Restart { instance } => {
-                LabRun::of(&mut self.lab).outside_mut().exited.remove(&instance);
+                let lab = LabRun::of(&mut self.lab);
+                let Some(&client) = lab.outside().clients.get(&instance) else { return };
+                lab.life_cycle.on_restart(client);
             }
             Input::Finish { failure } => LabRun::of(&mut self.lab).finish_outside(&mut self.cluster, failure),
         }

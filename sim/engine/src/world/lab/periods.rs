@@ -94,7 +94,10 @@ impl Periods {
     /// Starts the turn of a victim that has just been asked to stop.
     pub(super) fn begin_turn(&mut self, rt: &Runtime, victim: Victim) {
         for (position, period) in self.all.iter_mut().enumerate().rev() {
-            if period.awaited == Awaited::Turn && period.victim == Some(victim) && period.from == rt.now {
+            // The turn of a client depends on how long the previous one took to stop.
+            let is_due = period.from == rt.now || matches!(victim, Victim::Client(_));
+            if period.awaited == Awaited::Turn && period.victim == Some(victim) && is_due {
+                period.from = rt.now;
                 period.awaited = Awaited::Exit;
                 period.event = latest_fault(rt, victim.process());
                 return self.watched.push(position);

@@ -63,7 +63,9 @@ impl World {
             let label = tidelog_text::escape(&fault.label);
             format!("the fault `{label}` struck before the process had connected; trigger it `on` one of its requests")
         });
-        early.chain(self.shortened_faults()).collect()
+        let mut warnings: Vec<String> = early.chain(self.shortened_faults()).collect();
+        warnings.extend(lab.life_cycle.warnings.iter().cloned());
+        warnings
     }
 
     fn shortened_faults(&self) -> Vec<String> {

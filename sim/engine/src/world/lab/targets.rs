@@ -94,11 +94,8 @@ impl LabRun {
         rng: &mut Rng,
     ) -> Option<u32> {
         let ledger = &clients.shared.lab;
-        let is_absent =
-            |client: &u32| ledger.member_positions.get(client).is_some_and(|it| ledger.members[*it].is_absent);
-        let is_running = |client: &u32| {
-            !clients.all[*client as usize].down && !self.is_out_of_reach(name, *client) && !is_absent(client)
-        };
+        let is_running =
+            |client: &u32| self.life_cycle.is_running(clients, *client) && !self.is_out_of_reach(name, *client);
         let instances: Vec<u32> = self.clients.named(name).filter(is_running).collect();
         let sender = cause.map(|cause| cause.client).filter(|sender| instances.contains(sender));
         // A consumer without partitions has no records to be slow with.
