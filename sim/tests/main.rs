@@ -8,6 +8,7 @@ mod lab_compare;
 mod lab_fault_periods;
 mod lab_placement;
 mod lab_report;
+mod lab_witnesses;
 mod policies;
 mod released;
 mod reports;

@@ -419,3 +419,43 @@ fn registry_serves_the_other_schema_and_fails_during_its_outage() {
     let (code, replayed, _) = run_command(&["replay", scratch.join("out/seed-1/run.txt").to_str().expect("text")]);
     assert!(code == 7 && replayed.contains("(other_schema)"), "{replayed}");
 }
+
+#[test]
+fn failure_names_the_records_that_a_killed_client_had_fetched_and_committed() {
+    let file = r#"
+        duration = "1h"
+        cluster.brokers = 1
+        topic.a = {}
+        producer.shop = { rate = 1000, records = 5 }
+        fault = [{ on = { request = "ApiVersions", client = "test" }, kind = "kill", target = "client:test" }]
+    "#;
+    let scratch = Scratch::new();
+    let command = "echo BOOTSTRAP_SERVERS=$BOOTSTRAP_SERVERS; until [ -e done ]; do sleep 0.05; done; exit 1";
+    let mut server = serve(&scratch, file).args(["--", "sh", "-c", command]).spawn();
+    let broker = addresses(&mut server)[0];
+    // Version 4: a consumer that does not wait, and partition 0 of `a` from offset 0.
+    let limit = [0, 1, 0, 0];
+    let partition = [0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 0, 0, 0, 0];
+    let fetch = [&[0xff; 4][..], &[0; 8], &limit, &[0], &partition, &[0; 8], &limit].concat();
+    wait_until(|| {
+        let ResponseBody::Fetch(fetched) = receive(send(broker, 1, 4, &fetch), ApiKey::Fetch, 4) else { return false };
+        fetched.responses[0].partitions[0].high_watermark == 5
+    });
+    // Version 2: offset 2 for the group `g`, without a generation. FindCoordinator creates the topic of the offsets.
+    let commit =
+        [&[0, 1, b'g'][..], &[0xff; 4], &[0, 0], &[0xff; 8], &partition, &2_i64.to_be_bytes(), &[0, 0]].concat();
+    wait_until(|| {
+        receive(send(broker, 10, 0, &[0, 1, b'g']), ApiKey::FindCoordinator, 0);
+        let response = receive(send(broker, 8, 2, &commit), ApiKey::OffsetCommit, 2);
+        matches!(response, ResponseBody::OffsetCommit(it) if it.topics[0].partitions[0].error_code == 0)
+    });
+    assert!(is_closed(send(broker, 18, 0, &[])));
+    fs::write(scratch.join("done"), "").expect("the file is written");
+    let stdout = String::from_utf8(server.output().stdout).expect("text");
+    let page = fs::read_to_string(scratch.join("out/seed-1/failure.html")).expect("the page is written");
+    for part in
+        ["When test dies, it has fetched and not committed offsets 2 to 4 of a-0", "covers offsets 0 to 1 of a-0"]
+    {
+        assert!(stdout.contains(part) && page.contains(part), "{stdout}");
+    }
+}

@@ -38,6 +38,7 @@ const PRINTED: &[Measure] = &[
     Measure::Duplicated,
     Measure::Redelivered,
     Measure::Missed,
+    Measure::Expired,
 ];
 
 pub(crate) fn lab(args: &Lab) -> Result<u8, String> {
@@ -73,6 +74,7 @@ pub(crate) fn lab(args: &Lab) -> Result<u8, String> {
     out::write(&directory.join("means.csv"), &results.means_csv())?;
     out::write(&directory.join("differences.csv"), &results.differences_csv())?;
     out::write(&directory.join("report.html"), &results.to_html(&file, env!("TIDELOG_VERSION")))?;
+    report::print_warnings(&results.warnings());
     print_measures(&experiment, &results, seeds);
     print_differences(&results);
     println!("wrote report.html, runs.csv, timeline.csv, means.csv and differences.csv to {}", directory.display());
@@ -133,7 +135,9 @@ fn report_verdict(experiment: &Experiment, results: &Report<'_>, plant: &Plant, 
     out::write(file, &source.text())?;
     let name = results.point_name(worst.point);
     println!("\n{} of {} runs failed{}{name}", failed.count(), runs.len(), if name.is_empty() { "" } else { "; at " });
-    if outcome.failed_expectation() || outcome.failed_policy() || outcome.verdict == Verdict::Vacuous {
+    if outcome.failed_expectation() {
+        print!("{}", report::failure(&outcome, None));
+    } else if outcome.failed_policy() || outcome.verdict == Verdict::Vacuous {
         print!("{}", report::failure(&outcome, None));
         outcome.findings.iter().skip(1).for_each(|finding| println!("{} [{}]", finding.sentence, finding.property));
     } else {

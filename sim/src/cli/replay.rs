@@ -33,13 +33,15 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     if saved_failure.is_some() && source.lab.is_none() && outcome.verdict == Verdict::Vacuous {
         outcome.verdict = Verdict::Pass;
     }
+    let measurements = world.measurements();
+    measurements.iter().for_each(|measurements| report::print_warnings(&measurements.warnings()));
     if args.story {
         world.story().moments().iter().for_each(|moment| println!("{moment}"));
     }
     if args.state {
         print!("{}", state::tables(&world));
     }
-    if let Some(measurements) = world.measurements() {
+    if let Some(measurements) = measurements {
         let values = Measure::ALL.iter().filter_map(|measure| Some((measure, measurements.get(*measure)?)));
         values.for_each(|(measure, value)| println!("{:<13} {}", measure.name(), measure.format(value)));
         measurements.notes.iter().for_each(|note| println!("note: {}", tidelog_text::escape(note)));

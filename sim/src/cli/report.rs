@@ -79,6 +79,13 @@ pub(crate) fn without_flag(names: &[String]) -> String {
     if names.is_empty() { String::new() } else { format!(" --without {}", names.join(",")) }
 }
 
+/// Prints the warnings of a lab run about its losses.
+pub(crate) fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        println!("warning: {warning}");
+    }
+}
+
 /// Whether the run failed. A vacuous run is not a failure.
 pub(crate) fn failed(outcome: &Outcome) -> bool {
     !matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous)

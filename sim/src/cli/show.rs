@@ -17,6 +17,7 @@ const EMBEDDED_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) fn show(args: &Show) -> Result<u8, String> {
     let run = RecordedRun::new(&args.report, Some(&args.output))?;
+    report::print_warnings(run.recording.warnings());
     if report::failed(&run.outcome) {
         print!("{}", report::failure(&run.outcome, Some(&run.recording)));
     } else {

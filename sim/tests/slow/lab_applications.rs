@@ -176,12 +176,9 @@ fn story_shows_consumers_that_join_and_leave() {
 }
 
 #[test]
-fn notes_explain_deleted_records_and_events_without_effect() {
-    let retention = "[topic.orders.config]\nretention.ms = 500\nsegment.ms = 200
-        [cluster.config]\nlog.retention.check.interval.ms = 200\n[consumer.c]\ngroup = 'g'\njoin_at = '1500ms'";
+fn notes_explain_events_without_effect() {
     let late = "[consumer.c]\ngroup = 'g'\n[consumer.d]\ngroup = 'g'\njoin_at = '1999ms'";
     for (file, part) in [
-        (retention, "Retention deletes records before group g on orders reads them: "),
         (late, "The consumer d has not joined its group"),
         ("records = 10\nburst = { rate = 100, at = '1s' }", "before its burst starts"),
     ] {

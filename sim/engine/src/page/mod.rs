@@ -97,8 +97,13 @@ fn headline(recording: &Recording) -> Markup {
                 h1 { span.badge.info { (outcome.verdict.name()) } " No check failed." }
                 p.consequence { (outcome.tally.acked) " records acknowledged, " (outcome.tally.polled) " read" }
             }
+            (warnings(&recording.warnings))
         }
     }
+}
+
+pub(crate) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p.consequence { span.badge.warn { "warning" } " " (escape(warning)) } } }
 }
 
 /// Renders the ends of the logs of the user's programs.

@@ -36,6 +36,14 @@ const ELECTION_TIME: u64 = 2_000_000;
 /// Events at most this many microseconds apart belong to one moment.
 const SAME_MOMENT: u64 = 5_000;
 
+/// The start of a fact that refers to a fault.
+const FAULT_FACT: &str = "The fault `";
+
+/// Returns the fact that a fault of a lab file has fired. `label` is its kind and target.
+pub(crate) fn fault_fact(at: u64, label: &str) -> Fact {
+    Fact::new(at, format!("{FAULT_FACT}{label}` fires"))
+}
+
 /// One row of a report.
 #[derive(Debug)]
 pub(crate) struct KeyEvent {
@@ -68,7 +76,9 @@ pub(super) fn select(recorded: &mut Recorded, focus: &Focus, outcome: &Outcome, 
         facts.push((events.len() - 1, &finding.sentence));
     }
     let (anchors, last): (Vec<EventId>, _) = (facts.iter().map(|(id, _)| *id).collect(), facts[facts.len() - 1].0);
-    let mut selection = Selection { events, recorded_count, calls, focus, chosen: anchors.clone(), anchors, last };
+    let start = if outcome.failed_expectation() && anchors.len() > 1 { events[anchors[0]].at } else { 0 };
+    let chosen = anchors.clone();
+    let mut selection = Selection { events, recorded_count, calls, focus, chosen, anchors, start, last };
     selection.fill();
     let mut chosen = selection.chosen;
     chosen.sort_by_key(|id| (*id == last, events[*id].at, *id));
@@ -89,7 +99,9 @@ fn key_event(id: EventId, event: &Event, fact: Option<&str>, is_panic: bool) -> 
         (None, Kind::Fault) => format!("Fault: {own}"),
         (None, _) => sentence(own),
     };
-    let has_fields = event.call.is_some() || matches!(event.kind, Kind::Record | Kind::Send);
+    let has_fields = event.call.is_some()
+        || matches!(event.kind, Kind::Record | Kind::Send)
+        || (event.kind == Kind::Fault && text.starts_with(FAULT_FACT));
     // The event of a panic is the input that was being handled.
     let adds_detail = fact.is_some_and(|fact| fact != own) && (has_fields || is_panic);
     KeyEvent { event: id, text, detail: adds_detail.then(|| sentence(own)) }
@@ -117,12 +129,27 @@ fn matching_event(events: &[Event], focus: &Focus, fact: &Fact, is_taken: impl F
     };
     let (wanted, actor) = (words(&fact.text), fact.actor.as_ref().and_then(process_of));
     let is_actor = |event: &Event| match (actor, event.process) {
+        (None, _) if fact.text.starts_with(FAULT_FACT) => event.kind == Kind::Fault,
         (None, _) | (Some(Process::Client(_)), Process::Worker(_)) => focus.relation(event) > Relation::Process,
         (Some(actor), process) => actor == process && focus.relation(event) > Relation::None,
     };
     // An application's call to its client library can first send the requests of earlier calls.
     let is_own = |event: &Event| event.kind != Kind::Call || event.description.weight == Weight::Major;
-    let at_time = events.partition_point(|it| it.at < fact.at)..events.partition_point(|it| it.at <= fact.at);
+    let first = events.partition_point(|it| it.at < fact.at);
+    // A request waits in its broker's inbox while the broker is busy, and is never handled if the broker exits first.
+    if let Some(request @ Subject::Request(..)) = &fact.actor {
+        let mut found: Option<EventId> = None;
+        for (id, event) in events.iter().enumerate().skip(first).filter(|(_, it)| Some(it.process) == actor) {
+            if event.kind == Kind::Exit || found.is_some_and(|found| events[found].at < event.at) {
+                break;
+            }
+            if !is_taken(id) && event.description.subjects().any(|subject| subject == request) {
+                found = Some(id);
+            }
+        }
+        return found;
+    }
+    let at_time = first..events.partition_point(|it| it.at <= fact.at);
     at_time.filter(|id| !is_taken(*id) && is_actor(&events[*id]) && is_own(&events[*id])).max_by_key(|id| {
         let (event, relation) = (&events[*id], focus.relation(&events[*id]));
         let shared = words(&event.description.text).intersection(&wanted).count();
@@ -144,6 +171,8 @@ struct Selection<'a> {
     focus: &'a Focus,
     /// The events of the facts.
     anchors: Vec<EventId>,
+    /// Earlier events of the partition explain nothing. A witness of the lab has its whole history in its facts.
+    start: u64,
     /// The event of the violation.
     last: EventId,
     chosen: Vec<EventId>,
@@ -186,6 +215,7 @@ impl Selection<'_> {
             let (Event { description, peer, .. }, relation) = (&events[id], self.focus.relation(&events[id]));
             // A request that is repeated with the same result changes nothing.
             if relation > Relation::None
+                && (relation > Relation::Partition || events[id].at >= self.start)
                 && (description.weight == Weight::Major || seen.insert((&description.text, peer)))
             {
                 related.push((id, relation));

@@ -41,6 +41,8 @@ pub struct Recording {
     pub(crate) clients: Vec<String>,
     /// The output of the user's programs under `serve`.
     pub(crate) logs: Vec<LogExcerpt>,
+    /// The warnings of a lab run.
+    pub(crate) warnings: Vec<String>,
     names: PartitionNames,
 }
 
@@ -86,7 +88,7 @@ impl Recording {
         }
         let fault_ends = fault_ends(&recorded.events[..count], outcome.sim_micros);
         recorded.events.extend(fault_ends);
-        Self { outcome, details, recorded, focus, key_events, clients, logs: Vec::new(), names }
+        Self { outcome, details, recorded, focus, key_events, clients, logs: Vec::new(), warnings: Vec::new(), names }
     }
 
     /// Returns at most 12 events that explain the violation, oldest first. The list is empty if the run passed.
@@ -123,6 +125,12 @@ impl Recording {
     /// Returns the structured description of the violation. It is empty if the run passed.
     pub fn details(&self) -> &Details {
         &self.details
+    }
+
+    /// Returns the warnings of a lab run about losses that no expectation covers.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     pub(crate) fn group_name(&self, group: RaftGroupId) -> String {

@@ -12,7 +12,8 @@ pub fn failure_sentence(outcome: &Outcome) -> &str {
     }
 }
 
-/// The report of a failed run: the finding, and from the recording its details and key events.
+/// The report of a failed run: the finding, and from the recording its details and key events. Each failed expectation
+/// without key events has the facts of its witness instead.
 pub fn failure_text(outcome: &Outcome, recording: Option<&Recording>) -> String {
     let mut text = format!(
         "{}  seed {:#x}  at {}.{:03} s of simulated time, step {}\n",
@@ -40,6 +41,17 @@ pub fn failure_text(outcome: &Outcome, recording: Option<&Recording>) -> String 
         text.extend(recording.consequence().map(|consequence| format!("{consequence}\n")));
         text += &format!("expected: {}\nobserved: {}\n", details.expected, details.observed);
         text.extend((1..).zip(recording.key_events()).map(|(number, event)| format!("{number:>3}. {event}\n")));
+    }
+    if outcome.failed_expectation() {
+        // The key events are about the first finding.
+        for (position, finding) in outcome.findings.iter().enumerate().skip(usize::from(recording.is_some())) {
+            if position > 0 {
+                text += &format!("{} [{}]\n", finding.sentence, finding.property);
+            }
+            for line in &finding.evidence {
+                text += &format!("  {line}\n");
+            }
+        }
     }
     text
 }

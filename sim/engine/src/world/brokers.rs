@@ -274,7 +274,7 @@ impl World {
         let node = broker_index + 1;
         if machines.leaders.insert(group, NodeId(node)).is_some() {
             rt.tally.leader_changes += 1;
-            self.lab.iter_mut().for_each(|lab| lab.counters.on_leader_change(rt.now));
+            self.lab.iter_mut().for_each(|lab| lab.counters.on_leader_change(rt.now, group, NodeId(node)));
         }
         self.triggered.maybe_crash_after(rt, machines, broker_index, 10);
         network.delayed.redeliver(rt, Kind::Ack(group), Some(broker_index));
@@ -418,7 +418,12 @@ impl World {
         if is_observed(self.lab.as_deref(), machines, broker_index, conn) {
             observe_response(rt, machines, clients, oracles, (broker_index, conn, id), &response);
         }
-        if let Some(wire) = machines.wire_of(broker_index, incarnation, conn) {
+        let wire = machines.wire_of(broker_index, incarnation, conn);
+        if let Some(lab) = &mut self.lab {
+            let is_connected = wire.and_then(|wire| network.wires.get(&wire)).is_some_and(|wire| wire.client_open);
+            lab.requests.on_response(rt, request, sent, is_connected);
+        }
+        if let Some(wire) = wire {
             let site = Site::Response(response.body.api_key());
             self.perturbations.on_wire(rt, machines, network, clients, site, (broker_index, wire));
             clients.record_throttle(rt, network, wire, &response.body);
@@ -460,7 +465,7 @@ impl World {
             | DiskCommand::Remove { .. } => true,
         };
         if let (true, Some(lab)) = (syncs, &mut self.lab) {
-            lab.counters.on_sync();
+            lab.counters.on_sync(broker_index + 1);
         }
         let slowdown = host.slowdown(at);
         let rng = &mut host.disk_rng;

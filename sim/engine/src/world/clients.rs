@@ -158,6 +158,7 @@ impl Clients {
         let state = &mut self.all[client as usize];
         state.incarnation += 1;
         state.down = true;
+        self.shared.lab.exits.push((rt.now, client));
         let incarnation = state.incarnation;
         let config = state.program.restarted(incarnation);
         state.client = client::Client::new(client::Config { mutants: self.mutants, ..config });

@@ -21,6 +21,7 @@ impl World {
     /// Returns the recording of a run that ended with `outcome`. It has no events unless
     /// [`World::start_recording`] was called.
     pub fn into_recording(self, outcome: Outcome) -> Recording {
+        let warnings = self.measurements().map(|it| it.warnings()).unwrap_or_default();
         let clients = self.cluster.clients.all.iter().map(|client| client.program.label()).collect();
         let details = self.details.into_iter().next().unwrap_or_default();
         let mut recorded = self.cluster.rt.recorder.unwrap_or_default().recorded;
@@ -34,6 +35,7 @@ impl World {
             self.cluster.rt.scenario.chaos,
         );
         recording.logs = self.lab.map(|lab| lab.log_excerpts()).unwrap_or_default();
+        recording.warnings = warnings;
         recording
     }
 

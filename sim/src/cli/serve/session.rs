@@ -107,6 +107,9 @@ impl Server<'_> {
                 pool::finish(&mut world)
             }
         };
+        if let (Some(measurements), false) = (world.measurements(), is_quiet) {
+            measurements.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
+        }
         if outcome.code() == 0 && !is_quiet {
             world.weak_faults().iter().for_each(|warning| eprintln!("warning: {warning}"));
         }

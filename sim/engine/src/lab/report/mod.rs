@@ -13,6 +13,7 @@ mod spreadsheet;
 mod statistics;
 mod sweep_axis;
 mod timeline_chart;
+mod warnings;
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use tidelog_html::{Asset, Page, STYLESHEET, escape};
 
 use super::comparison::Comparison;
 use super::{Report, estimate_tables, measure_chart, timeline_chart};
-use crate::page::source_hash;
+use crate::page::{source_hash, warnings};
 use crate::scenario::lab::measures::Measure;
 
 const STYLE: &str = include_str!("report.css");
@@ -76,10 +76,16 @@ impl Report<'_> {
                         " · tidelog-sim " (version)
                     }
                 }
+                (warnings(&self.warnings()))
                 @for run in failed.iter().take(FAILURES_MAX) {
                     p.failure {
                         span.badge.error { (run.outcome.name()) } " "
                         (escape(run.outcome.findings.first().map_or("", |finding| &finding.sentence)))
+                        @if run.outcome.failed_expectation() {
+                            // The last fact names the witness, and follows its time.
+                            @let last = run.outcome.findings[0].evidence.last().and_then(|it| it.split_once(' '));
+                            @if let Some((_, witness)) = last { " " (escape(witness)) "." }
+                        }
                         br; code { (escape(&run.replay)) }
                     }
                 }

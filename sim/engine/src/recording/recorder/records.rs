@@ -2,7 +2,7 @@
 //! compaction and deletion. Each event is tagged with the offsets whose state it changes.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use tidelog_core::broker::{Broker, Cleanup};
@@ -90,8 +90,16 @@ impl Scope<'_> {
         self.recorder.records.logs.entry(group).or_default()
     }
 
-    /// Records the content of an entry, on the first replica that applies it.
-    pub(super) fn applied(&mut self, broker: &Broker, disk: &Disk, group: RaftGroupId, index: Index, end: Offset) {
+    /// Records the content of an entry, on the first replica that applies it. `offsets` is the log after it.
+    pub(super) fn applied(
+        &mut self,
+        broker: &Broker,
+        disk: &Disk,
+        group: RaftGroupId,
+        index: Index,
+        offsets: Range<Offset>,
+    ) {
+        let Range { start, end } = offsets;
         let log = self.log(group);
         if index.0 <= log.applied || group == RaftGroupId::CONTROLLER {
             return;
@@ -99,7 +107,9 @@ impl Scope<'_> {
         log.applied = index.0;
         let mut next = Offset(std::mem::replace(&mut log.end, end.0));
         let mut descriptions = Vec::new();
-        if let Some(cleanup) = broker.inspect().cleanup_at(group, index) {
+        // A partition's only replica drops an entry from its memory in the step that applies it.
+        let deletion = (start.0 > log.start).then_some(Cleanup::LogStart(start));
+        if let Some(cleanup) = broker.inspect().cleanup_at(group, index).or(deletion) {
             let covered = log.clean(cleanup).into_iter().map(|offsets| Tag::Offsets(group, offsets));
             descriptions.extend(self.describe().cleanup(group, cleanup).map(|it| it.tagged(covered)));
         }

@@ -166,7 +166,9 @@ impl Scope<'_> {
             Event::Recovered { group, term, vote, .. } | Event::HardStatePersisted { group, term, vote } => {
                 self.process(node).votes.insert(group, (term, vote));
             }
-            Event::Applied { group, index, next_offset, .. } => self.applied(broker, disk, group, index, next_offset),
+            Event::Applied { group, index, next_offset, log_start, .. } => {
+                self.applied(broker, disk, group, index, log_start..next_offset);
+            }
             _ => {}
         }
     }

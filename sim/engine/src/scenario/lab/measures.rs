@@ -72,11 +72,12 @@ measures! {
     RackBytes, "rack_bytes", false, "Bytes between racks";
     WithoutMajority, "without_majority", false, "Most partitions without a majority at one time";
     Outages, "outages", false, "Periods in which a partition had no majority";
+    Expired, "expired", false, "Acknowledged records that retention deleted before a consumer received them";
 }
 
 impl Measure {
     /// Whether the measure is about the records of the file's producers.
-    fn is_about_records(self) -> bool {
+    pub(crate) fn is_about_records(self) -> bool {
         let is_about_groups = self == Self::Rebalances || self.is_about_assignments();
         let is_about_brokers =
             matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs | Self::RackBytes);
@@ -107,7 +108,7 @@ impl Measure {
     /// Describes the table that the measure needs, if the file has none of that kind.
     fn missing_table(self, Context { topics, racks, .. }: Context<'_>, consumers: &[Consumer]) -> Option<&'static str> {
         let (exists, kind) = match self {
-            Self::LagMax | Self::LagEnd => (!consumers.is_empty(), "a [consumer.NAME]"),
+            Self::LagMax | Self::LagEnd | Self::Expired => (!consumers.is_empty(), "a [consumer.NAME]"),
             Self::Rebalances => (consumers.iter().any(|it| it.group_id().is_some()), "a [consumer.NAME] in a group"),
             Self::RackBytes => (!racks.brokers.is_empty(), "a [rack.NAME]"),
             _ if self.is_about_placement() => (!topics.is_empty(), "a [topic.NAME]"),

@@ -14,7 +14,7 @@ const RACKS_MAX: usize = 32;
 /// The racks of a file. If there are any, each broker is in exactly one, and each pair of them has a latency.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Racks {
-    names: Vec<String>,
+    pub(crate) names: Vec<String>,
     /// The position of each broker's rack, by the broker's id.
     pub(crate) brokers: BTreeMap<u32, usize>,
     /// The one-way latencies, by the lower and the higher position of two racks.

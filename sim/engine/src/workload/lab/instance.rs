@@ -95,11 +95,10 @@ impl Instance {
 
     /// Finishes the records whose time is over. If any are left, it wakes for the next.
     pub(super) fn work(&mut self, cx: &mut WorkloadContext<'_>, mut on_done: impl FnMut(&Consumed)) {
-        let subscriber = self.member(cx).subscriber;
         while self.done_at <= cx.now
             && let Some(record) = self.backlog.pop_front()
         {
-            cx.shared.lab.receive(subscriber, &record, cx.now);
+            cx.shared.lab.receive(self.member, &record, cx.now);
             on_done(&record);
             self.start_record(cx);
         }

@@ -225,6 +225,9 @@ impl RateProducer {
                 cx.recorder.end(op, history::Outcome::Unknown { error: error() });
             }
         }
+        if self.last_failure.is_some() && !matches!(result, SendResult::Acknowledged(_)) {
+            cx.shared.lab.errors.insert(id, error());
+        }
         cx.shared.lab.complete(id, cx.now, result);
     }
 

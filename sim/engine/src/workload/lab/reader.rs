@@ -65,7 +65,10 @@ impl FinalRead {
         let ledger = &mut cx.shared.lab;
         records.retain_mut(|record| {
             let Some(id) = ledger.identify(partition.0, record) else { return false };
-            ledger.entries.entry(id).and_modify(|entry| entry.copies += u64::from(record.offset.0 >= *counted));
+            if record.offset.0 >= *counted {
+                ledger.entries.entry(id).and_modify(|entry| entry.copies += 1);
+                ledger.stored.push((id, record.offset.0));
+            }
             // With `acks = 0`, this is the first news of the record's offset.
             if matches!(ledger.entries[&id].result, Some((_, SendResult::Acknowledged(None)))) {
                 ledger.expect_offset(*partition, record.offset.0);

@@ -59,6 +59,8 @@ pub(crate) struct Group {
     /// When the latest member got its first epoch, and when any member last got one, by a heartbeat (KIP-848).
     last_join: u64,
     last_heartbeat: Option<u64>,
+    /// The time of each rebalance, the position of the member that first got its result, and the new epoch.
+    pub(crate) rebalances: Vec<(u64, usize, i32)>,
 }
 
 /// The consumers of one partition in one group.
@@ -74,6 +76,8 @@ pub(crate) struct Ownership {
     last_owner: Option<usize>,
     /// How often it went to another member during the experiment.
     pub(crate) handovers: u64,
+    /// When the member at a position started (true) or stopped to read it.
+    pub(crate) changes: Vec<(u64, usize, bool)>,
 }
 
 impl Ledger {
@@ -112,6 +116,7 @@ impl Ledger {
             if !former.contains(index) {
                 let has_moved = ownership.last_owner.replace(position).is_some_and(|last| last != position);
                 ownership.handovers += u64::from(has_moved && self.window.is_some_and(|(_, end)| now < end));
+                ownership.changes.push((now, position, true));
             }
             if let Some(since) = ownership.paused_at.take() {
                 ownership.pauses.push((since, now));
@@ -121,6 +126,9 @@ impl Ledger {
         for index in former {
             let Some(ownership) = ownerships.get_mut(index as usize) else { continue };
             ownership.owners -= 1;
+            if !member.partitions.contains(&index) {
+                ownership.changes.push((now, position, false));
+            }
             if ownership.owners == 0 && self.window.is_some_and(|(_, end)| now < end) {
                 ownership.paused_at = Some(now);
             }
@@ -169,7 +177,7 @@ impl Ledger {
         }
         if epoch > group.epoch {
             group.epoch = epoch;
-            self.rebalances.push(now);
+            group.rebalances.push((now, position, epoch));
             let unit = if is_classic { "generation" } else { "epoch" };
             self.news.push(format!("group {id} has rebalanced, and is in {unit} {epoch}"));
         }

@@ -44,6 +44,27 @@ pub(crate) struct Entry {
     pub(crate) copies: u64,
 }
 
+/// The state of an acknowledged record at the final read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Fate {
+    Stored,
+    /// Retention has deleted it, or may have if its offset is unknown.
+    Deleted,
+    Lost,
+    /// Its partition cannot be read.
+    Unreadable,
+}
+
+/// One time that a member has processed a record.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub(crate) id: u64,
+    pub(crate) offset: i64,
+    pub(crate) at: u64,
+    /// The position in [`Ledger::members`].
+    pub(crate) member: usize,
+}
+
 /// A consumer, or all consumers of one topic in one group.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriber {
@@ -56,7 +77,8 @@ pub(crate) struct Subscriber {
     pub(crate) lag: Lag,
     /// When each record was first processed.
     pub(crate) received: BTreeMap<u64, u64>,
-    pub(crate) redelivered: u64,
+    /// Oldest first, with repeats.
+    pub(crate) deliveries: Vec<Delivery>,
     /// The highest position in each partition.
     pub(crate) positions: BTreeMap<i32, i64>,
 }
@@ -68,13 +90,17 @@ pub(crate) struct Ledger {
     pub(crate) window: Option<(u64, u64)>,
     /// The records, by the number at the start of their values.
     pub(crate) entries: BTreeMap<u64, Entry>,
+    /// The producer's last error, for each record that it has given up on.
+    pub(crate) errors: BTreeMap<u64, String>,
+    /// The number and the offset of each copy that the final read has found.
+    pub(crate) stored: Vec<(u64, i64)>,
+    /// The time and the client index of each end of a process.
+    pub(crate) exits: Vec<(u64, u32)>,
     pub(crate) subscribers: Vec<Subscriber>,
     pub(crate) members: Vec<Member>,
     /// The position in `members` of each consumer, by its client index.
     pub(crate) member_positions: BTreeMap<u32, usize>,
-    groups: BTreeMap<String, Group>,
-    /// When any group completed a rebalance.
-    pub(crate) rebalances: Vec<u64>,
+    pub(crate) groups: BTreeMap<String, Group>,
     /// The events that are not in the timeline yet.
     pub(crate) news: Vec<String>,
     /// What explains the measures: each client's first problem by its name, and other events by a name and a word.
@@ -132,12 +158,24 @@ impl Ledger {
         is_ours.then_some(id)
     }
 
-    pub(super) fn receive(&mut self, subscriber: usize, record: &Consumed, now: u64) {
+    pub(super) fn receive(&mut self, member: usize, record: &Consumed, now: u64) {
+        let subscriber = self.members[member].subscriber;
         let Some(id) = self.identify(self.subscribers[subscriber].topic, record) else { return };
         let subscriber = &mut self.subscribers[subscriber];
-        subscriber.redelivered += u64::from(subscriber.received.contains_key(&id));
+        subscriber.deliveries.push(Delivery { id, offset: record.offset.0, at: now, member });
         subscriber.received.entry(id).or_insert(now);
         subscriber.lag.remove(id, &self.entries[&id], !subscriber.is_share_group, now);
+    }
+
+    /// Returns `None` if the record was not acknowledged. The final read must be over.
+    pub(crate) fn fate(&self, entry: &Entry) -> Option<Fate> {
+        let Some((_, SendResult::Acknowledged(offset))) = entry.result else { return None };
+        Some(match self.log_starts.get(&entry.partition) {
+            _ if entry.copies > 0 => Fate::Stored,
+            None => Fate::Unreadable,
+            Some(start) if offset.unwrap_or(0) < *start => Fate::Deleted,
+            Some(_) => Fate::Lost,
+        })
     }
 
     /// Whether a subscriber has read past every acknowledged record.

@@ -11,8 +11,10 @@ use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_properties::{DetailedViolation, Details, Fact, Stamp, Subject};
 
 use super::measurements::FiredFault;
+use super::witness::processes::explain_deaths;
 use super::{LabRun, Stage};
 use crate::oracle::Oracles;
+use crate::recording::key_events::fault_fact;
 use crate::scenario::lab::LabSpec;
 use crate::workload::program::Program;
 use crate::world::clients::Clients;
@@ -248,12 +250,18 @@ impl LabRun {
         }
     }
 
-    pub(super) fn add_failure(&mut self, rt: &Runtime, failure: ApplicationFailure) {
-        let ApplicationFailure { name, message, details } = failure;
+    pub(super) fn add_failure(&mut self, rt: &Runtime, clients: &Clients, failure: ApplicationFailure) {
+        let ApplicationFailure { name, message, mut details } = failure;
+        let deaths = explain_deaths(&self.requests, clients);
+        if !deaths.observed.is_empty() {
+            details.observed = details.observed.trim_end_matches('.').to_owned() + &deaths.observed;
+        }
+        // The facts of a Rust application are its own calls.
+        let deaths = if self.outside.is_some() { deaths } else { Details::default() };
         let fired = self.faults.fired.iter().enumerate().rev().take(FAULT_FACTS_MAX);
         let fact = |(index, fired): (usize, &FiredFault)| {
             let noticed = self.application.as_ref().and_then(|it| it.noticed.get(&index).cloned());
-            noticed.unwrap_or_else(|| Fact::new(fired.at, format!("The fault `{}` fires", fired.label)))
+            noticed.unwrap_or_else(|| fault_fact(fired.at, &fired.label))
         };
         let facts: Vec<Fact> = fired.map(fact).collect();
         let end = Fact::new(rt.now, &message);
@@ -268,7 +276,8 @@ impl LabRun {
         let clients = application.clients.iter().filter(|client| self.clients.name(**client).is_some());
         let clients = clients.map(|client| Subject::Client((*client).into()));
         let groups = application.groups.iter().cloned().map(Subject::ConsumerGroup);
-        let details = details.about(groups).about(clients).about(partitions).facts(facts).fact(end);
+        let details = details.about(groups).about(clients).about(deaths.subjects).about(partitions);
+        let details = details.facts(deaths.facts).facts(facts).fact(end);
         application.failures.push((name, DetailedViolation::new("expectation", message + ".", details)));
     }
 }
@@ -291,6 +300,6 @@ impl World {
 
     /// Records a failure of the application, which [`World::outcome`] reports unless tidelog itself has failed.
     pub(crate) fn fail_application(&mut self, failure: ApplicationFailure) {
-        LabRun::of(&mut self.lab).add_failure(&self.cluster.rt, failure);
+        LabRun::of(&mut self.lab).add_failure(&self.cluster.rt, &self.cluster.clients, failure);
     }
 }

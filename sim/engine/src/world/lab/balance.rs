@@ -3,6 +3,7 @@
 
 use tidelog_core::controller::image::PartitionInfo;
 use tidelog_core::id::NodeId;
+use tidelog_properties::Subject;
 
 use crate::scenario::lab::cluster::Topic;
 use crate::scenario::lab::measures::Measure;
@@ -15,8 +16,8 @@ use crate::world::machines::placement::newest_image;
 #[derive(Debug)]
 pub(super) struct Shares {
     pub(super) measure: Measure,
-    /// The name of each broker, consumer or partition, with its count.
-    counts: Vec<(String, u64)>,
+    /// Each broker, consumer or partition, with its count.
+    pub(super) counts: Vec<(Subject, u64)>,
 }
 
 impl Shares {
@@ -30,7 +31,7 @@ impl Shares {
         let mut shares = Self { measure, counts: Vec::new() };
         for (host, count) in machines.hosts.iter().zip(counts) {
             if host.process.is_some() {
-                shares.counts.push((format!("broker {}", host.config.node), *count));
+                shares.counts.push((Subject::Broker(host.config.node), *count));
             }
         }
         shares
@@ -91,7 +92,7 @@ pub(super) fn records(ledger: &Ledger, topics: &[Topic]) -> Vec<Shares> {
     for (position, topic) in topics.iter().enumerate() {
         let mut counts = Vec::new();
         for index in 0..topic.partitions {
-            counts.push((format!("{}-{index}", topic.name), 0));
+            counts.push((Subject::Partition(topic.name.clone(), index), 0));
         }
         let mut has_records = false;
         for entry in ledger.entries.values() {
@@ -119,7 +120,7 @@ pub(super) fn assignments(clients: &Clients) -> Vec<Shares> {
         let member = &ledger.members[*position];
         let has_group = !ledger.subscribers[member.subscriber].ownerships.is_empty();
         if has_group && !member.is_absent && !clients.all[*client as usize].down {
-            all[member.subscriber].counts.push((format!("consumer {}", member.name), member.partitions.len() as u64));
+            all[member.subscriber].counts.push((Subject::Client((*client).into()), member.partitions.len() as u64));
         }
     }
     all

@@ -32,7 +32,7 @@ pub(super) struct LabClients {
     /// The name of each named client, by its index. The instances of a consumer or process share one.
     names: BTreeMap<u32, String>,
     /// The indexes of the file's producers, in the file's order.
-    producers: Vec<u32>,
+    pub(super) producers: Vec<u32>,
     /// The index of the client of the final read, once that has started.
     reader: Option<usize>,
     /// The paused clients, each with the end of its pause and the events that it has missed.

@@ -8,12 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, RequestId};
 use tidelog_core::kafka::messages::ApiVersionsRequest;
 use tidelog_core::kafka::{ApiKey, ErrorCode, FrameReader, Request, RequestBody, RequestHeader, Response};
 
 use super::periods::{Awaited, Effect};
 use super::rejections::rejection;
+use super::requests::Exchange;
 use super::targets::{Cause, Victim};
 use super::{LabEvent, LabRun, Stage};
 use crate::scenario::lab::faults::{Action, LabTarget, Trigger};
@@ -65,23 +66,30 @@ impl LabRun {
     ) -> Option<Request> {
         let Some(connection) = cluster.network.wires.get(&wire) else { return Some(request) };
         let cause = Cause { client: connection.client, broker_index: connection.broker };
+        let conn = connection.conn;
         let watches = self.stage == Stage::Running && self.clients.name(cause.client).is_some();
         if matches!(&request.body, RequestBody::InitProducerId(init) if init.transactional_id.is_some()) {
             // The model of this oracle has no transaction markers, and any topic of a lab run may get some.
             cluster.oracles.disable(&["producers"]);
         }
         self.on_application_request(&mut cluster.oracles, cause.client, &request.body);
-        if !watches {
-            return Some(request);
-        }
         let api = request.header.api_key;
-        if self.count_request(cluster, nemesis, api, cause) {
+        if watches && self.count_request(cluster, nemesis, api, cause) {
             let Cluster { rt, network, .. } = cluster;
             let text = format!("crashes before its {api:?} request reaches broker {}", cause.broker_index + 1);
             self.note_effect(rt, cause.client, &text);
             network.break_wire(rt, wire, false);
             network.wires.get_mut(&wire)?.frames = FrameReader::new();
             return None;
+        }
+        if let Some(conn) = conn {
+            let key = (NodeId(cause.broker_index + 1), conn, id);
+            let exchange = Exchange { at: cluster.rt.now, client: cause.client, request: key };
+            let is_application = self.is_application_client(cause.client);
+            self.requests.on_request(&cluster.rt, exchange, is_application, &request);
+        }
+        if !watches {
+            return Some(request);
         }
         Some(self.apply_armed(&mut cluster.rt, &cluster.machines, (wire, id), cause, request))
     }

@@ -14,8 +14,8 @@ use crate::world::machines::placement::newest_image;
 /// The partitions without a majority, over time.
 #[derive(Debug, Default)]
 pub(in crate::world) struct Majorities {
-    /// The topic, the Raft group and the name of each partition. Empty unless the experiment is running.
-    watched: Vec<(TopicId, RaftGroupId, String)>,
+    /// The topic and the Raft group of each partition. Empty unless the experiment is running.
+    watched: Vec<(TopicId, RaftGroupId)>,
     /// The brokers that were responsive at the last count, and the number of cuts in the network.
     counted: (EndpointSet, usize),
     is_in_outage: bool,
@@ -23,8 +23,10 @@ pub(in crate::world) struct Majorities {
     has_faults: bool,
     /// The number of periods in which some partition had no majority. `None` if no partition was watched.
     pub(super) outages: Option<u64>,
-    /// The names of the most partitions that had no majority at one time.
-    pub(super) worst: Vec<String>,
+    /// The most partitions that had no majority at one time.
+    pub(super) worst: Vec<RaftGroupId>,
+    /// That time, and the brokers that were responsive then.
+    pub(super) worst_moment: (u64, EndpointSet),
 }
 
 impl Majorities {
@@ -32,8 +34,8 @@ impl Majorities {
         let Some(image) = newest_image(&machines.hosts) else { return };
         for topic in topics {
             let Some(topic) = image.topic_named(&topic.name) else { continue };
-            for (index, partition) in topic.partitions.iter().enumerate() {
-                self.watched.push((topic.id, partition.group, format!("{}-{index}", topic.name)));
+            for partition in &topic.partitions {
+                self.watched.push((topic.id, partition.group));
             }
             self.outages = Some(0);
         }
@@ -74,11 +76,11 @@ impl Majorities {
         };
         let image = newest_image(&machines.hosts);
         let mut lacking = Vec::new();
-        for (topic, group, name) in &self.watched {
+        for (topic, group) in &self.watched {
             if !machines.quorums.has_majority(*group, &machines.hosts, &is_linked)
                 && !image.is_some_and(|image| image.has_deleted(*topic))
             {
-                lacking.push(name.clone());
+                lacking.push(*group);
             }
         }
         if !lacking.is_empty() && !self.is_in_outage {
@@ -87,6 +89,7 @@ impl Majorities {
         self.is_in_outage = !lacking.is_empty();
         if lacking.len() > self.worst.len() {
             self.worst = lacking;
+            self.worst_moment = (now, responsive);
         }
     }
 }

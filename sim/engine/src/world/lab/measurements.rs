@@ -2,17 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_core::id::{NodeId, RaftGroupId};
+
 use super::balance::Shares;
 use super::majorities::Majorities;
-use crate::scenario::lab::measures::Measure;
-use crate::workload::ledger::{Entry, Ledger, Partition, SendResult, Subscriber};
+use crate::scenario::lab::measures::{Expectation, Measure};
+use crate::workload::ledger::{Entry, Fate, Ledger, Partition, SendResult};
 use crate::world::network::Sent;
+
+/// The measures that count records which never reach the log or a consumer.
+pub(crate) const LOSSES: [Measure; 6] =
+    [Measure::Lost, Measure::Unreadable, Measure::Missed, Measure::Expired, Measure::Failed, Measure::Unknown];
 
 /// The results of a lab run. Times are in microseconds since the start of the experiment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Measurements {
     values: BTreeMap<Measure, u64>,
+    unbounded_losses: Vec<Measure>,
     /// One entry for each [`Interval::LENGTH`] of the experiment.
     pub timeline: Vec<Interval>,
     /// The faults that fired, in order.
@@ -79,20 +86,24 @@ pub(crate) struct FaultPeriod {
 #[derive(Debug, Default)]
 pub(in crate::world) struct Counters {
     pub(super) is_counting: bool,
-    elections: Vec<u64>,
-    syncs: u64,
+    /// The time, the Raft group and the winner of each election.
+    pub(super) elections: Vec<(u64, RaftGroupId, NodeId)>,
+    /// The syncs of each broker, by its id.
+    pub(super) syncs: BTreeMap<u32, u64>,
     pub(super) has_racks: bool,
     pub(in crate::world) majorities: Majorities,
     pub(super) shares: Vec<Shares>,
 }
 
 impl Counters {
-    pub(in crate::world) fn on_leader_change(&mut self, now: u64) {
-        self.elections.extend(self.is_counting.then_some(now));
+    pub(in crate::world) fn on_leader_change(&mut self, now: u64, group: RaftGroupId, leader: NodeId) {
+        self.elections.extend(self.is_counting.then_some((now, group, leader)));
     }
 
-    pub(in crate::world) fn on_sync(&mut self) {
-        self.syncs += u64::from(self.is_counting);
+    pub(in crate::world) fn on_sync(&mut self, node: u32) {
+        if self.is_counting {
+            *self.syncs.entry(node).or_default() += 1;
+        }
     }
 }
 
@@ -100,6 +111,24 @@ impl Measurements {
     /// Returns the value of a measure, or `None` if the run has none, such as a latency without any acknowledgement.
     pub fn get(&self, measure: Measure) -> Option<u64> {
         self.values.get(&measure).copied()
+    }
+
+    /// Returns a warning for each measure of loss that is above 0, and that `[expect]` does not bound.
+    pub fn warnings(&self) -> Vec<String> {
+        LOSSES.iter().filter_map(|measure| self.warning(*measure)).collect()
+    }
+
+    pub(crate) fn warning(&self, measure: Measure) -> Option<String> {
+        if !self.unbounded_losses.contains(&measure) {
+            return None;
+        }
+        let name = measure.name();
+        Some(format!(
+            "The measure {name} is {} ({}), and the file does not bound it. Add `{name} = 0` or `{name}_max` to \
+             [expect].",
+            self.get(measure)?,
+            measure.about().to_lowercase()
+        ))
     }
 
     /// Measures a run at the time `now`. `was_read` says whether its final read is over.
@@ -135,13 +164,12 @@ impl Measurements {
         it.measure_deliveries(ledger, was_read);
         if was_read {
             it.measure_log(ledger);
-            it.note_deleted_records(ledger);
         }
         it.values.extend([
             (Measure::Elections, counters.elections.len() as u64),
-            (Measure::Messages, sent.messages),
-            (Measure::Bytes, sent.bytes),
-            (Measure::Syncs, counters.syncs),
+            (Measure::Messages, sent.links.values().map(|[messages, _]| messages).sum()),
+            (Measure::Bytes, sent.links.values().map(|[_, bytes]| bytes).sum()),
+            (Measure::Syncs, counters.syncs.values().sum()),
         ]);
         it
     }
@@ -175,10 +203,7 @@ impl Measurements {
             (Measure::Unknown, sent - acknowledged - failed),
         ]);
         self.add_percentiles([Measure::LatencyP50, Measure::LatencyP99, Measure::LatencyMax], latencies);
-        let mut partitions: BTreeMap<Partition, Vec<&Entry>> = BTreeMap::new();
-        entries().for_each(|entry| partitions.entry(entry.partition).or_default().push(entry));
-        let longest = partitions.values().map(|entries| longest_wait(entries, now)).max();
-        self.values.extend(longest.map(|longest| (Measure::Unavailable, longest)));
+        self.values.extend(longest_wait(ledger, now).map(|(length, ..)| (Measure::Unavailable, length)));
     }
 
     fn measure_deliveries(&mut self, ledger: &Ledger, was_read: bool) {
@@ -187,16 +212,23 @@ impl Measurements {
         }
         let delays: Vec<u64> = deliveries(ledger).map(|(entry, at)| at - entry.due).collect();
         self.values.insert(Measure::Received, delays.len() as u64);
-        self.values.insert(Measure::Redelivered, ledger.subscribers.iter().map(|it| it.redelivered).sum());
+        let all: usize = ledger.subscribers.iter().map(|it| it.deliveries.len()).sum();
+        self.values.insert(Measure::Redelivered, (all - delays.len()) as u64);
         self.add_percentiles([Measure::DeliveryP50, Measure::DeliveryP99, Measure::DeliveryMax], delays);
-        if was_read {
-            let stored = ledger.entries.iter().filter(|(_, entry)| entry.copies > 0 && latency(entry).is_some());
-            let missed = stored.map(|(id, entry)| {
-                let readers = ledger.subscribers.iter().filter(|it| it.topic == entry.partition.0);
-                readers.filter(|it| !it.received.contains_key(id)).count() as u64
-            });
-            self.values.insert(Measure::Missed, missed.sum());
+        if !was_read {
+            return;
         }
+        let [mut missed, mut expired] = [0; 2];
+        for (id, entry) in &ledger.entries {
+            let readers = ledger.subscribers.iter().filter(|it| it.topic == entry.partition.0);
+            let unread = readers.filter(|it| !it.received.contains_key(id)).count() as u64;
+            match ledger.fate(entry) {
+                Some(Fate::Stored) => missed += unread,
+                Some(Fate::Deleted) => expired += unread,
+                Some(Fate::Lost | Fate::Unreadable) | None => {}
+            }
+        }
+        self.values.extend([(Measure::Missed, missed), (Measure::Expired, expired)]);
     }
 
     fn measure_lag(&mut self, ledger: &Ledger, start: u64, end: u64) {
@@ -219,8 +251,10 @@ impl Measurements {
     }
 
     fn measure_groups(&mut self, ledger: &Ledger, start: u64, end: u64) {
-        for at in ledger.rebalances.iter().filter(|at| (start..end).contains(at)) {
-            self.timeline[((at - start) / Interval::LENGTH) as usize].rebalances += 1;
+        for group in ledger.groups.values() {
+            for (at, ..) in group.rebalances.iter().filter(|(at, ..)| (start..end).contains(at)) {
+                self.timeline[((at - start) / Interval::LENGTH) as usize].rebalances += 1;
+            }
         }
         if ledger.members.iter().any(|member| member.group.is_some()) {
             self.values.insert(Measure::Rebalances, self.timeline.iter().map(|it| it.rebalances).sum());
@@ -244,13 +278,8 @@ impl Measurements {
         let [mut lost, mut unreadable, mut duplicated] = [0; 3];
         for entry in ledger.entries.values() {
             duplicated += entry.copies.saturating_sub(1);
-            let (Some((_, SendResult::Acknowledged(offset))), 0) = (entry.result, entry.copies) else { continue };
-            match ledger.log_starts.get(&entry.partition) {
-                None => unreadable += 1,
-                // Retention has deleted the record, or may have if its offset is unknown.
-                Some(start) if offset.unwrap_or(0) < *start => {}
-                Some(_) => lost += 1,
-            }
+            lost += u64::from(ledger.fate(entry) == Some(Fate::Lost));
+            unreadable += u64::from(ledger.fate(entry) == Some(Fate::Unreadable));
         }
         self.values.extend([
             (Measure::Lost, lost),
@@ -259,21 +288,16 @@ impl Measurements {
         ]);
     }
 
-    /// Explains the records that are neither `received` nor `missed`, because they are no longer in the log.
-    fn note_deleted_records(&mut self, ledger: &Ledger) {
-        let is_deleted = |entry: &Entry| {
-            let Some((_, SendResult::Acknowledged(offset))) = entry.result else { return false };
-            let start = ledger.log_starts.get(&entry.partition);
-            entry.copies == 0 && start.is_some_and(|start| offset.unwrap_or(0) < *start)
-        };
-        for Subscriber { name, topic, received, .. } in &ledger.subscribers {
-            let unread =
-                ledger.entries.iter().filter(|(id, it)| it.partition.0 == *topic && !received.contains_key(*id));
-            let count = unread.filter(|(_, entry)| is_deleted(entry)).count();
-            if count > 0 {
-                self.notes.push(format!(
-                    "Retention deletes records before {name} reads them: {count} in one run, which are not `missed`."
-                ));
+    /// Notes the measures of loss that are above 0 and have no expectation.
+    pub(super) fn find_unbounded_losses(&mut self, ledger: &Ledger, expectations: &[Expectation]) {
+        for measure in LOSSES {
+            // A record whose result is unknown may well be in the log.
+            let is_loss = measure != Measure::Unknown
+                || ledger.entries.values().any(|it| {
+                    it.copies == 0 && !matches!(it.result, Some((_, SendResult::Acknowledged(_) | SendResult::Failed)))
+                });
+            if self.get(measure) > Some(0) && is_loss && expectations.iter().all(|it| it.measure != measure) {
+                self.unbounded_losses.push(measure);
             }
         }
     }
@@ -303,7 +327,7 @@ pub(crate) fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
 }
 
-fn latency(entry: &Entry) -> Option<u64> {
+pub(super) fn latency(entry: &Entry) -> Option<u64> {
     if let Some((at, SendResult::Acknowledged(_))) = entry.result { Some(at - entry.due) } else { None }
 }
 
@@ -312,19 +336,29 @@ fn deliveries(ledger: &Ledger) -> impl Iterator<Item = (&Entry, u64)> {
     ledger.subscribers.iter().flat_map(|it| &it.received).map(|(id, at)| (&ledger.entries[id], *at))
 }
 
-/// Returns the longest time in which a partition had been sent a record and acknowledged none. A failed send does not
-/// end that time, but the death of the last waiting producer does.
-fn longest_wait(entries: &[&Entry], now: u64) -> u64 {
+/// Returns the longest time in which a partition had been sent a record and acknowledged none, its end, and that
+/// partition. A failed send does not end that time, but the death of the last waiting producer does.
+pub(super) fn longest_wait(ledger: &Ledger, now: u64) -> Option<(u64, u64, Partition)> {
+    let mut partitions: BTreeMap<Partition, Vec<&Entry>> = BTreeMap::new();
+    ledger.entries.values().for_each(|entry| partitions.entry(entry.partition).or_default().push(entry));
+    let waits = partitions.iter().map(|(partition, entries)| {
+        let (length, end) = longest_wait_of(entries, now);
+        (length, end, *partition)
+    });
+    waits.max()
+}
+
+fn longest_wait_of(entries: &[&Entry], now: u64) -> (u64, u64) {
     let ends = entries.iter().map(|entry| entry.result.unwrap_or((now, SendResult::Unknown)));
     let mut events: Vec<(u64, Option<SendResult>)> = entries.iter().map(|entry| (entry.sent, None)).collect();
     events.extend(ends.map(|(at, result)| (at, Some(result))));
     // The sort is stable, so a send stays before its own end.
     events.sort_by_key(|(at, _)| *at);
-    let mut longest = 0;
+    let mut longest = (0, 0);
     let mut pending = 0;
     let mut since = None;
     for (at, result) in events {
-        longest = longest.max(at - *since.get_or_insert(at));
+        longest = longest.max((at - *since.get_or_insert(at), at));
         pending += if result.is_some() { -1 } else { 1 };
         match result {
             Some(SendResult::Acknowledged(_) | SendResult::Abandoned) if pending == 0 => since = None,
@@ -351,7 +385,7 @@ fn timeline(ledger: &Ledger, counters: &Counters, faults: &[FiredFault], start: 
     for (entry, at) in deliveries(ledger) {
         update(index(entry.due), &|it| it.delivery_max = it.delivery_max.max(Some(at - entry.due)));
     }
-    counters.elections.iter().for_each(|at| update(index(*at), &|it| it.elections += 1));
+    counters.elections.iter().for_each(|(at, ..)| update(index(*at), &|it| it.elections += 1));
     for fault in faults {
         // The periods start in order, and a fault counts once in an interval that several of them touch.
         let mut uncounted = 0;

@@ -18,10 +18,12 @@ pub(crate) mod outside;
 mod periods;
 mod registry;
 mod rejections;
+mod requests;
 mod scaling;
 mod shortfalls;
 mod targets;
 pub(crate) mod verdict;
+mod witness;
 
 use tidelog_core::broker;
 use tidelog_core::rng::Rng;
@@ -55,6 +57,7 @@ use measurements::Counters;
 use outside::Outside;
 use periods::Periods;
 use registry::RegistryPort;
+use requests::RequestLog;
 use scaling::{note_unbalanced_join, pending_change, remove_throttle};
 use targets::Cause;
 
@@ -120,6 +123,7 @@ pub(crate) struct LabRun {
     pub(super) periods: Periods,
     interceptions: Interceptions,
     pub(super) counters: Counters,
+    pub(super) requests: RequestLog,
     /// The condition that the setup was still waiting for at its deadline.
     setup_failure: Option<Details>,
     /// The slow consumer that had not caught up at the end of `settle`.
@@ -378,6 +382,7 @@ impl World {
             periods: Periods::default(),
             interceptions: Interceptions::default(),
             counters: Counters::default(),
+            requests: RequestLog::default(),
             setup_failure: None,
             overload: None,
             application: None,

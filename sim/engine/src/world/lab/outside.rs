@@ -287,6 +287,7 @@ impl LabRun {
             let ending = failure.split(": ").next().unwrap_or_default();
             self.add_failure(
                 &cluster.rt,
+                &cluster.clients,
                 ApplicationFailure {
                     name: "command".to_owned(),
                     message: format!("The command {}", failure.trim_end_matches('.')),
@@ -444,6 +445,7 @@ impl World {
                 let lab = LabRun::of(&mut self.lab);
                 let Some(&client) = lab.outside().clients.get(&instance) else { return };
                 let Cluster { rt, network, clients, .. } = &mut self.cluster;
+                clients.shared.lab.exits.push((now, client));
                 lab.life_cycle.on_exit(rt, network, clients, client);
             }
             Input::Restart { instance } => {

@@ -1,9 +1,10 @@
 //! The verdict on a lab run. A failed oracle comes first, then an experiment that did not happen as written, then a
 //! failed expectation.
 
-use tidelog_properties::{DetailedViolation, Details, Fact};
+use tidelog_properties::{DetailedViolation, Details};
 
 use super::measurements::Measurements;
+use super::witness::Evidence;
 use super::{LabRun, Stage};
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::lab::LabSpec;
@@ -83,14 +84,18 @@ impl World {
         let was_read = lab.stage == Stage::Finished;
         let clients = &self.cluster.clients;
         let end = clients.shared.lab.window.map_or(0, |(_, end)| end);
-        Some(Measurements::new(
+        let mut measurements = Measurements::new(
             &self.cluster.clients.shared.lab,
             &lab.counters,
             &self.cluster.network.sent,
             &lab.periods.resolve(&lab.faults.fired, clients, end),
             self.cluster.rt.now,
             was_read,
-        ))
+        );
+        if was_read {
+            measurements.find_unbounded_losses(&self.cluster.clients.shared.lab, &lab.spec.expectations);
+        }
+        Some(measurements)
     }
 
     /// Returns the outcome of a lab run in which no oracle has failed.
@@ -125,7 +130,10 @@ impl World {
                 .build_outcome(Verdict::Vacuous, vec![DetailedViolation::new("not-finished", message, problem)]);
         }
         let failed = self.failed_expectations();
-        self.outcome_of_expectations(failed)
+        let mut outcome = self.outcome_of_expectations(failed);
+        // The first subject is part of a fingerprint, and the witness changes while a run is shrunk.
+        outcome.findings.iter_mut().for_each(|finding| finding.about.clear());
+        outcome
     }
 
     /// Builds an outcome from failed expectations, each with the name that becomes its fingerprint.
@@ -141,6 +149,12 @@ impl World {
 
     fn failed_expectations(&self) -> Vec<(String, DetailedViolation)> {
         let measurements = self.measurements().unwrap_or_default();
+        let evidence = Evidence {
+            lab: self.lab(),
+            ledger: &self.cluster.clients.shared.lab,
+            sent: &self.cluster.network.sent,
+            now: self.cluster.rt.now,
+        };
         let mut failed = Vec::new();
         for expectation in &self.lab().spec.expectations {
             let value = measurements.get(expectation.measure);
@@ -150,10 +164,9 @@ impl World {
             let name = expectation.measure.name();
             let observed = value.map_or("not measured".to_owned(), |value| expectation.show(value));
             let message = format!("The measure {name} is {observed}, and the file expects {}", expectation.describe());
-            let faults = self.lab().faults.fired.iter().take(5);
-            let details = Details::new(format!("{name} is {}", expectation.describe()), format!("it is {observed}"))
-                .facts(faults.map(|fault| Fact::new(fault.at, format!("The fault `{}` fires", fault.label))))
-                .fact(Fact::new(self.cluster.rt.now, &message));
+            let mut details = evidence.explain(expectation, value);
+            details.expected = format!("{name} is {}", expectation.describe());
+            details.observed = format!("it is {observed}: {}", details.observed);
             // The shrinker must not turn an exceeded bound into a run that measures nothing.
             let key = if value.is_some() { expectation.key.clone() } else { format!("{}-unmeasured", expectation.key) };
             failed.push((key, DetailedViolation::new("expectation", message + ".", details)));

@@ -59,9 +59,8 @@ pub(crate) struct Network {
 #[derive(Default, Debug)]
 pub(crate) struct Sent {
     pub(super) is_counting: bool,
-    /// The envelopes that have left their brokers, and their size.
-    pub(super) messages: u64,
-    pub(super) bytes: u64,
+    /// The number of envelopes and their bytes, by sender and receiver.
+    pub(super) links: BTreeMap<(NodeId, NodeId), [u64; 2]>,
     /// The bytes of brokers and clients, by the positions of the sender's rack and of another one.
     pub(super) rack_bytes: BTreeMap<(usize, usize), u64>,
 }
@@ -91,8 +90,8 @@ impl Carrier<'_> {
         let (from, to) = (envelope.from.0 - 1, envelope.to.0 - 1);
         if self.sent.is_counting {
             let bytes = envelope.encode().iter().map(|slice| slice.len() as u64).sum::<u64>();
-            self.sent.messages += 1;
-            self.sent.bytes += bytes;
+            let link = self.sent.links.entry((envelope.from, envelope.to)).or_default();
+            *link = [link[0] + 1, link[1] + bytes];
             self.sent.count_between_racks(self.net, from, to, bytes);
         }
         rt.if_recording(|scope| scope.envelope_sent(&envelope));
