@@ -25,9 +25,10 @@ class Reports:
     def __init__(self, browser: Browser, directory: Path) -> None:
         self.browser = browser
         self.directory = directory
+        self.program = SIMULATOR
 
     def run(self, *arguments: str, status: int = 0) -> str:
-        result = attempt(SIMULATOR, *arguments, cwd=self.directory, timeout=600)
+        result = attempt(self.program, *arguments, cwd=self.directory, timeout=600)
         assert result.returncode == status, result
         return result.stdout
 
@@ -153,6 +154,12 @@ def test_passing_run_has_events_and_its_name_stays_text(reports: Reports) -> Non
 
 @pytest.mark.screenshot
 def test_screenshot(reports: Reports) -> None:
-    shutil.copy(SEEDS / "marker-before-prepare.txt", reports.directory / "saved.txt")
-    with reports.open("show", "saved.txt") as page:
+    """Pictures the page of the README's `show` command. Links give it the paths that it has in a clone."""
+    program = reports.directory / "target/debug/tidelog-sim"
+    program.parent.mkdir(parents=True)
+    program.symlink_to(SIMULATOR)
+    (reports.directory / "sim").symlink_to(ROOT / "sim")
+    reports.program = "target/debug/tidelog-sim"
+    [command] = re.findall(r"-- (show .*) -o failure.html", (ROOT / "README.md").read_text())
+    with reports.open(*command.split()) as page:
         page.screenshot(path=IMAGES / "failure-report.png")
