@@ -195,7 +195,9 @@ impl TestCluster {
 
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
         let boot = Boot { counter: boots, seed: self.first_seed + u64::from(node.0) * 1_000 + boots };
-        let broker = Broker::with_options(self.config(node), self.options.clone(), boot);
+        let mut options = self.options.clone();
+        options.internal_checks = true;
+        let broker = Broker::with_options(self.config(node), options, boot);
         let test_node = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
         self.nodes.insert(node, test_node);
         self.inputs.push_back((node, Input::Wake));
