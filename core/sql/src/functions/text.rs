@@ -27,7 +27,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar("INITCAP", "text STRING -> STRING", "Starts each word with a capital, and lowers the other letters.",
         &[r#"INITCAP('new YORK') == "New York""#], initcap),
     scalar("INSTR", "text STRING, part STRING, start INT?, occurrence INT? -> INT",
-        "Returns the position of `part`, or 0 if there is none. A negative `start` searches backwards from the end.",
+        "Returns the position of `part`, or 0 if there is none or for NULL. A negative `start` searches from the end.",
         &["INSTR('a.b.c', '.') == 2", "INSTR('a.b.c', '.', -1) == 4", "INSTR('a.b.c', '.', 1, 3) == 0"],
         instr).with_nulls(),
     scalar("LCASE", "text STRING -> STRING", "Converts to lower case.", &[r#"LCASE('Ärger') == "ärger""#],
