@@ -27,9 +27,9 @@ const FACTS_MAX: usize = 8;
 const DISRUPTIONS_MAX: usize = 3;
 /// An event whose [distance](Selection::distance) is greater explains too little to be shown.
 const DISTANCE_MAX: u32 = 18;
-/// What each closer event of the same sort adds to an event's distance.
+/// Each closer event of the same sort adds this much to an event's distance.
 const REPEAT_DISTANCE: u32 = 4;
-/// What is added to the distance of an event that precedes everything that happened to the victim.
+/// The additional distance of an event that precedes the whole history of the victim.
 const EARLY_DISTANCE: u32 = 3;
 /// A fault may cause an election this long after its end, in microseconds.
 const ELECTION_TIME: u64 = 2_000_000;

@@ -36,7 +36,7 @@ struct Kept {
     cost: u64,
 }
 
-/// What is known about a point.
+/// The statistics of a point.
 struct Known {
     /// The number of runs that have reached it, and of the mutations that were aimed at it.
     count: u64,

@@ -22,7 +22,7 @@ pub(super) enum Point {
     Pair(u32, u32),
 }
 
-/// What one run reached.
+/// The points that one run reached, and its cost.
 #[derive(Default)]
 pub(in crate::cli) struct Reach {
     /// Each point, with the virtual time at which it was first seen.
