@@ -160,7 +160,7 @@ impl fmt::Display for Comparison {
             let shortfall = self.shortfall(difference);
             match finding {
                 Finding::Equal => equal.push(shortfall),
-                Finding::Unpaired => unpaired.push(quantity.name()),
+                Finding::Unpaired => unpaired.push(quantity.measure.name()),
                 Finding::Unclear if !difference.is_constant() => unclear.push(quantity.name() + &shortfall),
                 _ => {
                     write!(f, "  {:<13} {}, ", quantity.name(), difference.describe())?;
@@ -172,10 +172,12 @@ impl fmt::Display for Comparison {
         if !unclear.is_empty() {
             writeln!(f, "  The seeds cannot tell them apart in {}.", unclear.join(", "))?;
         }
+        let is_all_equal = !equal.is_empty() && equal.len() + unpaired.len() == self.differences.len();
+        unpaired.dedup();
         if !unpaired.is_empty() {
             writeln!(f, "  No seed has these at both points: {}.", unpaired.join(", "))?;
         }
-        if !equal.is_empty() && equal.len() + unpaired.len() == self.differences.len() {
+        if is_all_equal {
             writeln!(f, "  The seeds cannot tell them apart: each paired measure is equal{}.", equal[0])?;
         }
         Ok(())
