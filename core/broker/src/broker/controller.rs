@@ -8,6 +8,7 @@ use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId};
+use crate::level::FeatureLevel;
 use crate::membership::MembershipChange;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
@@ -86,6 +87,15 @@ impl Broker {
         }
         if self.registered() {
             return self.register_listeners();
+        }
+        // Members report a removal only in response to the gossip of a level that has removals. This node may have been
+        // removed before it has learned of that level.
+        let is_long_ago = |since| self.now.mono >= since + self.options.broker_session_timeout;
+        if self.cluster.level() < FeatureLevel::SCALING
+            && self.config.newest_level >= FeatureLevel::SCALING
+            && self.cluster.reachability.cut_off_since.is_some_and(is_long_ago)
+        {
+            self.cluster.formation().send_join();
         }
         let command = RegisterBroker {
             node: self.config.node,

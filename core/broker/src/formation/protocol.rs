@@ -247,8 +247,8 @@ impl Formation {
         }
         let Applicant { directory, renews, .. } = applicant;
         self.applicants.insert(from, applicant);
-        // A new node needs no operator.
-        if self.joining.is_newcomer(from) || (!is_founder && renews == 0 && self.joining.has_joined(from, directory)) {
+        // A new node needs no operator, and neither does a member.
+        if self.joining.is_newcomer(from) || (renews == 0 && self.joining.has_joined(from, directory)) {
             return;
         }
         self.note(match renews {
@@ -311,17 +311,21 @@ impl Formation {
             Some(Record::Pledge(_)) | None if !self.joining.joins => {
                 others.into_iter().for_each(|node| self.send_hello(node));
             }
-            Some(Record::Charter(..) | Record::Pledge(_)) | None => {
-                let join = Message::Join {
-                    directory: self.setup.directory,
-                    cluster: self.cluster(),
-                    host: self.setup.host.clone(),
-                    port: self.setup.port,
-                    renews: self.renews,
-                };
-                self.sends.extend(others.into_iter().map(|node| (node, join.clone())));
-            }
+            Some(Record::Charter(..) | Record::Pledge(_)) | None => self.send_join(),
         }
+    }
+
+    /// Sends `Join` to all other voters and contacts. Their responses change nothing for a member, unless it was removed.
+    pub(crate) fn send_join(&mut self) {
+        let join = Message::Join {
+            directory: self.setup.directory,
+            cluster: self.cluster(),
+            host: self.setup.host.clone(),
+            port: self.setup.port,
+            renews: self.renews,
+        };
+        let others = self.recipients();
+        self.sends.extend(others.into_iter().map(|node| (node, join.clone())));
     }
 
     fn send_hello(&mut self, to: NodeId) {

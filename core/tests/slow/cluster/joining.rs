@@ -119,14 +119,44 @@ fn cluster_of_an_earlier_release_grows_after_its_upgrade() {
     assert_refused(cluster.unregister(1, DECOMMISSION), ErrorCode::UnsupportedVersion, "tidelog cluster upgrade");
     assert_join_is_refused(&mut cluster, |_| {}, "tidelog cluster upgrade");
 
+    raise_level(&mut cluster);
+    cluster.join([3]);
+    cluster.wait_for_voters(&[1, 2, 3]);
+    assert_eq!(cluster.append("old", "a"), 0);
+}
+
+fn raise_level(cluster: &mut TestCluster) {
     let update = FeatureUpdateKey { feature: FEATURE.into(), max_version_level: 9, ..FeatureUpdateKey::default() };
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only: false };
     let response = cluster.request(ONE, 2, request);
     assert!(matches!(&response, ResponseBody::UpdateFeatures(it) if it.error_code == 0), "{response:?}");
     cluster.ready();
-    cluster.join([3]);
-    cluster.wait_for_voters(&[1, 2, 3]);
-    assert_eq!(cluster.append("old", "a"), 0);
+}
+
+#[test]
+fn node_that_is_removed_before_it_learns_the_feature_level_stops() {
+    let mut cluster = founded(1, |cluster| {
+        cluster.newest = [(ONE, FeatureLevel(8))].into();
+        cluster.options.membership.peer_address = Some(PeerAddress::new("host1", 9192));
+    });
+    cluster.newest.clear();
+    cluster.restart(ONE);
+    cluster.ready();
+    raise_level(&mut cluster);
+    cluster.loses = |_, to, envelope| to == TWO && envelope.formation.is_none();
+    cluster.start_joiner(2, None, |_| {});
+    cluster.wait_until("the node is a member", |it| it.nodes[&TWO].broker.status().membership == Membership::Member);
+    assert_eq!(cluster.member_ids(), [1, 2]);
+
+    let newcomer = cluster.stop(TWO);
+    cluster.lose(TWO);
+    assert_eq!(cluster.unregister(2, DECOMMISSION), Ok(()));
+    cluster.wait_until("the node is removed", |cluster| cluster.member_ids() == [1]);
+    cluster.loses = |_, _, _| false;
+    cluster.start_joiner(2, Some(newcomer), |_| {});
+    cluster.wait_until("the node stops", |cluster| cluster.nodes[&TWO].stopped);
+    let halted = &cluster.nodes[&TWO].halted;
+    assert!(matches!(halted, Some(Halt::Foreign(reason)) if reason.contains("was removed")), "{halted:?}");
 }
 
 #[test]
