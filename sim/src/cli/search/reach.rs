@@ -10,8 +10,6 @@ use crate::cli::pool;
 /// The run is examined at this interval of virtual time. Two marks form a pair if they occur in the same interval or in
 /// consecutive ones.
 const INTERVAL: u64 = SECOND / 10;
-/// The robustness tests have no events of their own, and take about as long as this many.
-const ROBUSTNESS_COST: u64 = 10_000;
 
 /// Something that a run can reach. A *mark* is a situation or a kind of fault, identified by the checksum of its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -57,7 +55,7 @@ impl Reach {
         // The final checks count some marks only now, so their order is unknown.
         let last = marks.update(&outcome.tally).into_iter().map(Point::Mark);
         reach.extend(last.chain(edges::take_new().into_iter().map(Point::Edge)), world.now());
-        reach.cost = world.step_watch().events() + if world.inputs().0.drills { ROBUSTNESS_COST } else { 0 };
+        reach.cost = world.step_watch().events();
         (outcome, reach)
     }
 
