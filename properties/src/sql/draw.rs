@@ -287,10 +287,12 @@ impl Drawer {
         let limit = if has_large_groups { self.pick(&[5, 15, 25]) } else { self.pick(&[2, 3]) };
         // With HAVING, the number of updates of these would depend on the order of the partitions.
         let is_counted = is_unbuffered && matches!(kind, "session" | "table-aggregate");
+        // A row can merge two sessions only while both are open.
+        let grace_scale = if kind == "session" && self.is_extended { DISORDER_MAX / 100 } else { 1 };
         Aggregation {
             key: self.text(),
             having: (self.percent(30) && !is_counted).then(|| (self.pick(&["<", ">="]), limit)),
-            grace: self.pick(&[0, 10, 40, 100]),
+            grace: grace_scale * self.pick(&[0, 10, 40, 100]),
             is_final: window.is_some() && self.percent(50),
             calls,
             window,
@@ -322,7 +324,7 @@ impl Drawer {
     /// the future.
     pub(super) fn records(&mut self, inputs: &[Topic], start: i64, count: usize) -> Vec<Record> {
         let keys = self.pick(&[2, 4, 8]);
-        let jitter = self.pick(&[0, 10, 30]);
+        let jitter = self.pick(&[0, 10, 30]) * if self.is_extended { 3 } else { 1 };
         let mut time = start + DISORDER_MAX;
         let is_shared = !self.shared.is_empty();
         // Only the last value of a key is checked, so the keys move on before later records can hide a wrong value.
