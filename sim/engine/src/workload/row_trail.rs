@@ -1,8 +1,6 @@
 //! Follows rows from the source system to the sink, so that a report about a lost row can show where it was skipped.
-//!
-//! It only collects times and offsets, and searches them after a violation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidelog_core::id::{NodeId, TopicId};
@@ -83,6 +81,8 @@ pub(crate) struct RowTrail {
     batches: BTreeMap<(i32, i64), StoredBatch>,
     /// The partition and the offset of each record that a sink's connector received.
     puts: Vec<(Stamp, i32, i64)>,
+    /// Those that it has flushed. Only the sink of distributed workers reports them.
+    pub(super) flushed: BTreeSet<(i32, i64)>,
     /// The partition and the offset of each commit that a broker received from the sink.
     sink_offsets: Vec<(Stamp, i32, i64)>,
 }
@@ -143,11 +143,30 @@ impl RowTrail {
     }
 
     pub(crate) fn on_offset_commit(&mut self, now: Stamp, request: &OffsetCommitRequest) {
-        if request.group_id == self.sink_group {
-            let topics = request.topics.iter().filter(|topic| Some(topic.topic_id) == self.topic_id);
-            let partitions = topics.flat_map(|topic| &topic.partitions);
-            self.sink_offsets.extend(partitions.map(|it| (now, it.partition_index, it.committed_offset)));
+        for (partition, next) in self.committed_by(request) {
+            self.sink_offsets.push((now, partition, next));
         }
+    }
+
+    /// Returns the partition and the offset of the first row that a commit passes before it is flushed.
+    pub(super) fn first_unflushed(&self, request: &OffsetCommitRequest) -> Option<(i32, i64)> {
+        let committed = self.committed_by(request);
+        for &(_, partition, offset) in &self.puts {
+            let is_passed = committed.iter().any(|(of, next)| *of == partition && *next > offset);
+            if is_passed && !self.flushed.contains(&(partition, offset)) {
+                return Some((partition, offset));
+            }
+        }
+        None
+    }
+
+    /// Returns the partitions of [`RowTrail::topic`] and their offsets in a commit of the sink.
+    fn committed_by(&self, request: &OffsetCommitRequest) -> Vec<(i32, i64)> {
+        if request.group_id != self.sink_group {
+            return Vec::new();
+        }
+        let topics = request.topics.iter().filter(|topic| Some(topic.topic_id) == self.topic_id);
+        topics.flat_map(|topic| &topic.partitions).map(|it| (it.partition_index, it.committed_offset)).collect()
     }
 
     /// Finds the last copy of a row in the topic. Earlier ones may belong to aborted transactions.

@@ -69,8 +69,8 @@ pub(super) struct SystemState {
     pub(super) rows: [u64; PARTITIONS as usize],
     /// The lines that the sink has written.
     pub(super) output: Vec<u8>,
-    /// The records of other workloads that the sink has written since this list was last emptied.
-    pub(super) shared_records: Vec<(TopicPartition, i64)>,
+    /// The records that the sink has written since this list was last emptied.
+    pub(super) positions: Vec<(TopicPartition, i64)>,
     /// The virtual time of the connector step in progress.
     pub(super) now: u64,
     /// The number of the latest attempt. It stays 0 in at-least-once mode, where only assignments fence each other.
@@ -180,11 +180,7 @@ impl Connector for Model {
 
     fn start(&self) -> Box<dyn ConnectorTask> {
         if self.role == Role::Sink {
-            return Box::new(SinkTask {
-                systems: self.systems.clone(),
-                buffer: Vec::new(),
-                shared_records: Vec::new(),
-            });
+            return Box::new(SinkTask { systems: self.systems.clone(), buffer: Vec::new(), positions: Vec::new() });
         }
         let attempt = self.systems.lock().attempt;
         Box::new(SourceTask { model: self.clone(), attempt, outbox: Outbox::default(), next: Vec::new(), batches: 0 })
@@ -287,7 +283,7 @@ impl ConnectorTask for SourceTask {
 struct SinkTask {
     systems: Systems,
     buffer: Vec<u8>,
-    shared_records: Vec<(TopicPartition, i64)>,
+    positions: Vec<(TopicPartition, i64)>,
 }
 
 impl ConnectorTask for SinkTask {
@@ -298,19 +294,18 @@ impl ConnectorTask for SinkTask {
                 ToConnector::Put { id, records } => {
                     for record in records {
                         match &record.value.value {
-                            _ if *record.topic != *ROWS_TOPIC => {
-                                self.shared_records.push((record.place, record.offset))
-                            }
+                            _ if *record.topic != *ROWS_TOPIC => {}
                             Value::String(row) => self.buffer.extend(row.as_bytes().iter().chain(b"\n")),
                             Value::Bytes(row) => self.buffer.extend(row.iter().chain(b"\n")),
                             _ => panic!("{record:?} is not a row"),
                         }
+                        self.positions.push((record.place, record.offset));
                     }
                     out.push(FromConnector::Accepted { id, refused: Vec::new() });
                 }
                 ToConnector::Flush => {
                     self.systems.lock().output.append(&mut self.buffer);
-                    self.systems.lock().shared_records.append(&mut self.shared_records);
+                    self.systems.lock().positions.append(&mut self.positions);
                     out.push(FromConnector::Flushed);
                 }
                 ToConnector::Close => {

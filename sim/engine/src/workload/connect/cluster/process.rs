@@ -286,6 +286,7 @@ impl Process {
     fn transmit(&mut self, owner: Owner, effect: Effect, cx: &mut WorkloadContext<'_>) {
         let task = if let Owner::Task(key) = owner { self.tasks.get(&key) } else { None };
         let sent = if let Effect::Transmit { bytes, .. } = &effect {
+            self.reports.extend(traffic::early_commit(bytes, cx).map(Report::Failed));
             traffic::observe(self.index, task, bytes, cx)
         } else {
             None

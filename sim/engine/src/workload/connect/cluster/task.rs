@@ -190,8 +190,12 @@ impl HostedTask {
             Next::Listen | Next::End => None,
         };
         instance.connector.take_if(|_| next == Next::End);
-        for (place, offset) in std::mem::take(&mut setup.systems.lock().shared_records) {
-            cx.shared.reader(READER).receive(&place.topic, place.partition, offset, cx.now);
+        for (place, offset) in std::mem::take(&mut setup.systems.lock().positions) {
+            if *place.topic == *ROWS_TOPIC {
+                cx.recorder.cluster_trail.flushed.insert((place.partition, offset));
+            } else {
+                cx.shared.reader(READER).receive(&place.topic, place.partition, offset, cx.now);
+            }
         }
         if setup.systems.lock().output.len() > written {
             cx.shared.transactions.connect_topics.extend((!setup.shared_topics.is_empty()).then_some(ROWS_TOPIC));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_core::kafka::batch::{Check, Record, views};
-use tidelog_core::kafka::{ApiKey, RequestBody, decode_request};
+use tidelog_core::kafka::{ApiKey, Request, RequestBody, decode_request};
 use tidelog_core::rng::mix;
 use tidelog_properties::Subject;
 
@@ -52,8 +52,7 @@ pub(super) fn observe(
     frame: &[Bytes],
     cx: &mut WorkloadContext<'_>,
 ) -> Option<Sent> {
-    let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
-    match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, task) {
+    match (api_key(frame)?, task) {
         (ApiKey::LeaveGroup, None) => return Some(Sent::LeaveGroup),
         (ApiKey::Metadata, None) => return Some(Sent::Metadata),
         (ApiKey::Heartbeat, None) => return Some(Sent::Heartbeat),
@@ -61,7 +60,7 @@ pub(super) fn observe(
         | (ApiKey::InitProducerId | ApiKey::Produce | ApiKey::EndTxn, _) => {}
         _ => return None,
     }
-    let request = decode_request(Bytes::from(frame.concat()).slice(PREFIX_BYTES..)).expect("a client sends requests");
+    let request = decode(frame);
     let event = |action: &str| ConnectEvent::new(false, format!("{} {action}", worker_name(worker))).on(worker);
     let log = |action: &str, cx: &mut WorkloadContext<'_>| match task {
         Some(task) => task.log(action, cx),
@@ -129,6 +128,25 @@ pub(super) fn observe(
         RequestBody::Produce(produce) => (produce.topic_data.first()?.name == OFFSETS_TOPIC).then_some(Sent::Offsets),
         _ => None,
     }
+}
+
+/// Describes a commit that passes a row which no connector has flushed. A crash at that moment would lose the row.
+pub(super) fn early_commit(frame: &[Bytes], cx: &WorkloadContext<'_>) -> Option<String> {
+    if api_key(frame)? != ApiKey::OffsetCommit {
+        return None;
+    }
+    let RequestBody::OffsetCommit(commit) = decode(frame).body else { return None };
+    let (partition, offset) = cx.recorder.cluster_trail.first_unflushed(&commit)?;
+    Some(format!("committed past offset {offset} of {ROWS_TOPIC}-{partition}, which the sink has not flushed"))
+}
+
+fn api_key(frame: &[Bytes]) -> Option<ApiKey> {
+    let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
+    ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))
+}
+
+fn decode(frame: &[Bytes]) -> Request {
+    decode_request(Bytes::from(frame.concat()).slice(PREFIX_BYTES..)).expect("a client sends requests")
 }
 
 /// Reports the source offsets among `records`, and describes their write.
