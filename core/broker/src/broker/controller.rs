@@ -12,7 +12,10 @@ use crate::level::FeatureLevel;
 use crate::membership::MembershipChange;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
+
+/// A node that cannot register for this long may have been removed.
+const REMOVAL_SUSPECTED_AFTER: Duration = Duration::from_secs(10);
 
 impl Broker {
     /// Handles a command that was applied or has timed out.
@@ -90,10 +93,10 @@ impl Broker {
         }
         // Members report a removal only in response to the gossip of a level that has removals. This node may have been
         // removed before it has learned of that level.
-        let is_long_ago = |since| self.now.mono >= since + self.options.broker_session_timeout;
+        let since = *self.cluster.members.first_registration.get_or_insert(self.now.mono);
         if self.cluster.level() < FeatureLevel::SCALING
             && self.config.newest_level >= FeatureLevel::SCALING
-            && self.cluster.reachability.cut_off_since.is_some_and(is_long_ago)
+            && self.now.mono >= since + REMOVAL_SUSPECTED_AFTER
         {
             self.cluster.formation().send_join();
         }
