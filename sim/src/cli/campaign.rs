@@ -1,7 +1,7 @@
 //! The report of a campaign: the results of many seeds, in a file that can be resumed and merged.
 //!
-//! Every field except the timings and the branches is a sum over seeds, and each seed counts once. The report is therefore the same
-//! regardless of the order of the seeds and the number of processes that ran them.
+//! Every field except the timings and the branches is a sum over seeds, and each seed counts once. The report is
+//! therefore the same regardless of the order of the seeds and the number of processes that ran them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -366,7 +366,8 @@ impl Campaign {
             text += &format!("  {}\n  {}\n", commands.replay(), commands.show());
         }
         if self.branches > 0 {
-            text += &format!("{} branches: runs of the corpus, and mutations\n", self.branches);
+            let result = if self.failed_branches.is_empty() { "none failed" } else { "some failed" };
+            text += &format!("branches (runs of the corpus, and mutations): {}; {result}\n", self.branches);
         }
         for (file, verdict) in &self.failed_branches {
             let replay = report::Commands::of_file(file, &plant).replay();

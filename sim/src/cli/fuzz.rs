@@ -67,10 +67,14 @@ fn corpus_file(args: &Fuzz) -> PathBuf {
     args.report.with_extension("corpus.txt")
 }
 
-/// The files with which a search starts.
+/// Returns the files with which a search starts. A resumed one will replace its own file, so it must include that.
 fn first_files(args: &Fuzz) -> Vec<PathBuf> {
+    let mut files = args.corpus.clone();
     let left = corpus_file(args);
-    if args.corpus.is_empty() && args.report.exists() && left.exists() { vec![left] } else { args.corpus.clone() }
+    if args.report.exists() && left.exists() && !files.contains(&left) {
+        files.push(left);
+    }
+    files
 }
 
 pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
@@ -89,7 +93,11 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let search = match args.seeds {
         // The report of a range of seeds must not depend on how shards divide it.
         Some(_) => None,
-        None => Some(Search::new(campaign.next_from(first).unwrap_or(first), corpus::load(&first_files(args))?)),
+        None => {
+            let corpus = corpus::load(&first_files(args))?;
+            println!("runs in the corpus: {}", corpus.len());
+            Some(Search::new(campaign.next_from(first).unwrap_or(first), corpus))
+        }
     };
     // Fail on an unwritable file before running any seed.
     campaign.save(&args.report)?;

@@ -241,6 +241,9 @@ fn search_resumes_from_the_corpus_that_it_left() {
     let runs = || std::fs::read_to_string(&corpus).expect("it was written").matches("\nend\n").count();
     assert_eq!(fuzz(&["--corpus", &first, "--corpus", &second]).0, 0);
     assert!((1..=2).contains(&runs()), "the run that was not tried is kept");
+    let left = runs();
+    let (_, output, _) = fuzz(&["--corpus", &first]);
+    assert!(output.contains(&format!("runs in the corpus: {}\n", left + 1)) && runs() >= left, "{output}");
     std::fs::write(&corpus, "tidelog-sim 2\n").expect("the file is writable");
     let (code, _, why) = fuzz(&[]);
     assert!(code == 1 && why.contains("search.corpus.txt: the file is truncated"), "{why}");
