@@ -94,6 +94,8 @@ pub(super) struct AccessOracle {
     auto_create: bool,
     grants: Vec<Grant>,
     proposed: BTreeMap<Origin, RequestBody>,
+    /// The requests that were applied since the last recovery of the controller.
+    changes: BTreeMap<Index, RequestBody>,
     /// The state after each change.
     models: BTreeMap<Index, AccessModel>,
     last_change: Option<Fact>,
@@ -457,6 +459,7 @@ impl Oracle for AccessOracle {
             auto_create: scenario.auto_create,
             grants: grants(scenario),
             proposed: BTreeMap::new(),
+            changes: BTreeMap::new(),
             models: BTreeMap::from([(Index(0), AccessModel::default())]),
             last_change: None,
             brokers: BTreeMap::new(),
@@ -476,11 +479,15 @@ impl Oracle for AccessOracle {
         match *emitted.event {
             Event::Commanded { index, origin, ruling: CommandOutcome::Decided } => {
                 let Some(request) = self.proposed.remove(&origin) else { return };
-                let mut model = states(&self.models, index, index)[0].clone();
-                model.apply(&request);
-                self.models.insert(index, model);
                 self.last_change =
                     Some(cx.fact(format!("applies the administrator's {:?} as entry {index}", request.api_key())));
+                self.changes.insert(index, request);
+                // A broker does not report the entries that it replays at its start, so later ones can be known first.
+                let mut model = states(&self.models, index, index)[0].clone();
+                for (index, request) in self.changes.range(index..) {
+                    model.apply(request);
+                    self.models.insert(*index, model.clone());
+                }
             }
             Event::Applied { group, index, log_start, next_offset, .. } => {
                 let step = &mut self.brokers.entry(cx.node).or_default().last_applying_step;
@@ -504,6 +511,7 @@ impl Oracle for AccessOracle {
         for request in &requests {
             model.apply(request);
         }
+        self.changes.clear();
         self.models.retain(|index, _| *index < log.checkpoint);
         self.models.insert(log.checkpoint, model);
     }
