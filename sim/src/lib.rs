@@ -21,6 +21,8 @@
 //! println!("{} records acknowledged, trace {:016x}", outcome.tally.acked, outcome.trace_hash);
 //! ```
 
+#![allow(clippy::disallowed_macros, reason = "`cli` needs it, and clippy ignores the attribute on a module")]
+
 // The command line is also compiled in the tests of the binary, so it names this crate as any user does.
 extern crate self as tidelog_sim;
 

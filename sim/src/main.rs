@@ -1,6 +1,8 @@
 //! The `tidelog-sim` command: searches for failing seeds, replays and shrinks them, and measures how quickly planted
 //! bugs are detected.
 
+#![allow(clippy::disallowed_macros, reason = "`cli` needs it, and clippy ignores the attribute on a module")]
+
 // The library has the command line. Its unit tests belong to this target, because cargo can select one library only
 // with `-p`, which resolves other features and builds the dependencies again.
 #[cfg(test)]

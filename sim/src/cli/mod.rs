@@ -5,7 +5,6 @@
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    clippy::disallowed_macros,
     reason = "the command line does the I/O that the simulation must not do"
 )]
 

@@ -147,6 +147,7 @@ impl Runtime {
             let text = match *fault {
                 // The timeline rounds the rates down to thousandths.
                 Fault::Storm { weather, lasts } if weather.duplicate == 0 && weather.late == 0 && weather.loss > 0 => {
+                    #[expect(clippy::float_arithmetic, reason = "a division is exactly rounded on every machine")]
                     let percent = weather.loss as f64 / 10_000.0;
                     format!("{percent}% of the peer messages are dropped for {} ms", lasts / 1_000)
                 }

@@ -1,5 +1,7 @@
 //! The results of an experiment, as CSV files and as a page with charts. The same runs always give the same files.
 
+#![allow(clippy::float_arithmetic, reason = "no run depends on a report, and only exactly rounded operations are used")]
+
 mod axis;
 mod comparison;
 mod csv;

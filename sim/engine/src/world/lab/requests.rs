@@ -227,7 +227,7 @@ impl RequestLog {
         for topic in &fetch.responses {
             for it in &topic.partitions {
                 let Some(records) = &it.records else { continue };
-                let mut offsets = i64::MAX..0;
+                let mut offsets = i64::MAX..i64::MAX;
                 for batch in views(records.to_bytes(), Check::Header).map_while(Result::ok) {
                     if !batch.header().is_control() {
                         offsets = offsets.start.min(batch.base_offset().0)..batch.last_offset().0 + 1;
