@@ -81,10 +81,10 @@ def chart(points: list[Point]) -> str:
         return f"{170 + 440 * chance:.1f}"
 
     svg = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 640 {bottom + 56}" font-family="sans-serif" '
-        'font-size="13"><rect width="100%" height="100%" fill="white"/>',
-        f'<text x="12" y="24" font-weight="bold">Chance of an outage: {BROKERS} brokers, {PARTITIONS} partitions, '
-        f"{len(points[0].runs)} seeds</text>",
+        (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 640 {bottom + 56}" font-family="sans-serif" '
+         'font-size="13"><rect width="100%" height="100%" fill="white"/>'),
+        (f'<text x="12" y="24" font-weight="bold">Chance of an outage: {BROKERS} brokers, {PARTITIONS} partitions, '
+         f"{len(points[0].runs)} seeds</text>"),
     ]
     for tick in (0, 0.25, 0.5, 0.75, 1):
         svg.append(f'<path d="M{x(tick)} 42V{bottom}" stroke="#ddd"/>')
