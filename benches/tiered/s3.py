@@ -115,7 +115,7 @@ class Handler(BaseHTTPRequestHandler):
         if wanted := self.headers.get("Range"):
             start, last = map(int, wanted.removeprefix("bytes=").split("-"))
             end = min(size, last + 1)
-        if "/marker-" not in name:
+        if "/marker-" not in name and "!counter" not in name:
             with self.server.lock:
                 self.server.counters.update(requests=1, bytes=end - start)
         if wanted:

@@ -221,6 +221,12 @@ defensive_branches! {
     pub(crate) GENERATION_ENDED = "generation-ended";
     /// A broker found that its object store lacks the cluster's marker.
     pub(crate) MARKER_MISSING = "marker-missing";
+    /// A broker found that its object store is an older copy of the cluster's.
+    pub(crate) STORE_OUTDATED = "store-outdated";
+    /// A broker found that another copy of the cluster has written to its object store.
+    pub(crate) STORE_AHEAD = "store-ahead";
+    /// A broker transferred a leadership to a replica whose object store is in a better state.
+    pub(crate) STORE_TRANSFER = "store-transfer";
     /// A segment moved to the object store while a read or a search used its local copy.
     pub(crate) READ_OVERTAKEN_BY_TIERING = "read-overtaken-by-tiering";
     /// A lagging follower left the ISR early because its disk is full.

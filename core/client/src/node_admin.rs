@@ -14,12 +14,14 @@ use super::replies::{AdminReply, classify_error, incomplete_response};
 // The values of tidelog's `action` field in UnregisterBroker.
 const DECOMMISSION: i8 = 1;
 const CANCEL: i8 = 2;
+const TAKE_OVER_STORE: i8 = 3;
+const TAKE_OVER_STORE_WITH_LOSS: i8 = 4;
 
 pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody {
     let id = |node: &NodeId| i32::try_from(node.0).unwrap_or(-1);
-    let unregister = |node, action| {
+    let unregister = |broker_id, action| {
         let mut request = UnregisterBrokerRequest::default();
-        request.broker_id = id(node);
+        request.broker_id = broker_id;
         request.action = action;
         request.into()
     };
@@ -29,8 +31,11 @@ pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody
             request.include_members = true;
             request.into()
         }
-        NodeOperation::Decommission(node) => unregister(node, DECOMMISSION),
-        NodeOperation::CancelDecommission(node) => unregister(node, CANCEL),
+        NodeOperation::Decommission(node) => unregister(id(node), DECOMMISSION),
+        NodeOperation::CancelDecommission(node) => unregister(id(node), CANCEL),
+        // A broker that lacks the action finds no broker with this id.
+        NodeOperation::TakeOverStore { accepts_loss: false } => unregister(-1, TAKE_OVER_STORE),
+        NodeOperation::TakeOverStore { accepts_loss: true } => unregister(-1, TAKE_OVER_STORE_WITH_LOSS),
         NodeOperation::Promote(node, directory) => AddRaftVoterRequest {
             cluster_id: None,
             timeout_ms,
@@ -67,7 +72,7 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
         _ => return incomplete_response(),
     };
     let subject = match operation {
-        NodeOperation::Describe => "the cluster".to_owned(),
+        NodeOperation::Describe | NodeOperation::TakeOverStore { .. } => "the cluster".to_owned(),
         NodeOperation::Decommission(node)
         | NodeOperation::CancelDecommission(node)
         | NodeOperation::Promote(node, _)

@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -98,6 +98,9 @@ impl FeatureLevel {
     /// balancer heals the cluster.
     #[doc(hidden)]
     pub const LINKS: Self = Self(14);
+    /// The first level at which a cluster and its object store share a counter.
+    #[doc(hidden)]
+    pub const STORE_COUNTER: Self = Self(15);
 
     /// Returns the formats written at this level.
     ///
@@ -156,6 +159,7 @@ impl FeatureLevel {
             12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.formats() },
             13 => Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.formats() },
             14 => Formats { envelope: 16, image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.formats() },
+            15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -3213,6 +3213,7 @@ impl Draw for ShareFetchResponse {
         this.acquisition_lock_timeout_ms = d.draw();
         this.responses = d.draw();
         this.node_endpoints = d.draw();
+        this.is_loading = d.draw();
         this
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct MemoryStore {
     pub(crate) is_full: bool,
     /// The brokers whose commands fail.
     pub(crate) down_for: BTreeSet<NodeId>,
+    /// Selects further commands that fail.
+    pub(crate) refuses: fn(NodeId, &StoreCommand) -> bool,
     /// Selects the commands that wait in `held` until `TestCluster::release_store_commands`.
     pub(crate) holds: fn(NodeId, &StoreCommand) -> bool,
     pub(crate) held: Vec<(NodeId, OpId, StoreCommand)>,
@@ -33,6 +35,7 @@ impl Default for MemoryStore {
             is_down: false,
             is_full: false,
             down_for: BTreeSet::new(),
+            refuses: |_, _| false,
             holds: |_, _| false,
             held: Vec::new(),
         }
@@ -52,7 +55,7 @@ pub(crate) fn store_settings() -> StoreSettings {
 
 impl MemoryStore {
     pub(crate) fn run(&mut self, node: NodeId, command: StoreCommand) -> StoreResult {
-        if self.is_down || self.down_for.contains(&node) {
+        if self.is_down || self.down_for.contains(&node) || (self.refuses)(node, &command) {
             return Err(StoreError::Failed("the store is down".to_owned()));
         }
         let objects = self.separate.get_mut(&node).unwrap_or(&mut self.objects);

@@ -7,6 +7,7 @@ mod health;
 mod members;
 mod reach;
 mod recover;
+mod takeover;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -129,6 +130,19 @@ pub enum ClusterCommand {
     /// Show and change the dynamic configs of all brokers or of one
     #[command(alias = "configs")]
     Config(ConfigArgs),
+    /// Continue with an object store that is outdated, or that another copy of this cluster has written to
+    ///
+    /// Stop the other copy first: from then on, this cluster deletes objects that the copy needs. A new history begins
+    /// in the store, and `tidelog topic restore` lists both. All running brokers must use the same store.
+    #[non_exhaustive]
+    TakeOverStore {
+        /// Give up the records that neither the store nor the replicas have; consumers then skip their offsets
+        #[arg(long)]
+        accept_data_loss: bool,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
 }
 
 pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
@@ -137,6 +151,8 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
             client.run(client.config(), async |mut driver| status(&mut driver, client.json).await)
         }
         ClusterCommand::Health { wait, client } => health::run(&client, wait),
+        ClusterCommand::TakeOverStore { accept_data_loss, client } => client
+            .run(client.config(), async |mut driver| takeover::run(&mut driver, accept_data_loss, client.json).await),
         ClusterCommand::Config(args) => configs::run(args),
         ClusterCommand::Admit { node, client } => {
             client.run(client.config(), async |mut driver| admit(&mut driver, NodeId(node), client.json).await)

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use tidelog_core::effect::Input;
 use tidelog_core::id::OpId;
-use tidelog_core::store::names::{Kind, Object, ObjectHash};
+use tidelog_core::store::names::{COUNTER_FOLDER, Kind, Object, ObjectHash};
 use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use tidelog_service::warn;
 use tidelog_store::Store;
@@ -27,9 +27,6 @@ const _: () = assert!(READ_THREADS + WRITE_THREADS < tidelog_store::CALLS_MAX);
 /// Longer than the timeouts of one HTTP request together. It is for a file system, whose calls have none.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(150);
 const CHECKS_PER_DEADLINE: u32 = 30;
-
-/// The counter's folder within the cluster's. No topic can have this name.
-const COUNTER_FOLDER: &str = "!counter";
 
 /// An empty file in the data directory of a node that last ran with a store.
 const IN_USE_FILE: &str = "tiered";

@@ -54,11 +54,19 @@ pub fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
 /// Describes the object store of a node that has one, with its last failed request.
 pub fn store_state(node: &NodeDescription) -> Option<String> {
     let error = node.store_error.as_ref();
-    let error = error.map(|(age, error)| format!("; last error {} s ago: {error}", age.as_millis() / 1_000));
+    let error = error.map(|(age, error)| match has_diverged_store(node) {
+        true => format!(" for {} s: {error}", age.as_millis() / 1_000),
+        false => format!("; last error {} s ago: {error}", age.as_millis() / 1_000),
+    });
     Some(format!("store of broker {}: {}{}", node.id, node.store_health.as_ref()?, error.unwrap_or_default()))
 }
 
-/// Returns whether a node's object store keeps it from uploading.
+/// Returns whether a node's object store is outdated or ahead.
+pub fn has_diverged_store(node: &NodeDescription) -> bool {
+    matches!(node.store_health.as_deref(), Some("outdated" | "ahead"))
+}
+
+/// Returns whether a node's object store needs attention.
 pub fn has_store_problem(node: &NodeDescription) -> bool {
     node.store_health.as_deref().is_some_and(|health| !matches!(health, "usable" | "unchecked"))
 }

@@ -177,7 +177,8 @@ fn gcs(bucket: &Bucket, login: &GcsLogin) -> Result<Client, BoxError> {
     let (builder, credentials) = match login {
         GcsLogin::Json(key) => (builder.with_service_account_key(key), format!("{settings}{}", config::GCS_JSON)),
         GcsLogin::File(file) => (with_gcs_file(builder, file)?, format!("{settings}{}", config::GCS_PATH)),
-        GcsLogin::Anonymous => (builder.with_skip_signature(true), format!("{settings}{}", config::GCS_DEFAULT)),
+        // The library signs uploads in any case, so it gets an empty token, which the guard removes.
+        GcsLogin::Anonymous => (builder.with_bearer_token(""), format!("{settings}{}", config::GCS_DEFAULT)),
         GcsLogin::Default => match variable("GOOGLE_APPLICATION_CREDENTIALS") {
             Some(file) => (with_gcs_file(builder, &file)?, "the variable GOOGLE_APPLICATION_CREDENTIALS".to_owned()),
             None => (builder, format!("the machine's service account, or set {settings}{}", config::GCS_PATH)),

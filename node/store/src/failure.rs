@@ -109,6 +109,9 @@ impl Guard {
             let problem = "found no credentials, and a custom endpoint does not get those of the instance";
             return Err(failure(FailureKind::Login, problem, credentials));
         }
+        if request.headers().get(header::AUTHORIZATION).is_some_and(|value| value == "Bearer ") {
+            request.headers_mut().remove(header::AUTHORIZATION);
+        }
         checksum::attach(&mut request).await.map_err(|error| Failure::of(&error))?;
         let operation = Operation::of(&request);
         let is_for_store = request.uri().to_string().starts_with(self.bucket_url.as_str());

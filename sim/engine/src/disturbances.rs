@@ -31,6 +31,8 @@ pub(crate) enum Disturbance {
     ObjectGone(NodeId),
     /// Some broker has an object store of its own.
     OwnStore,
+    /// The store has returned to an earlier state.
+    OutdatedStore,
     /// Some broker downloads records. With a cache of a few blocks, readers take turns batch by batch.
     Download,
     /// A broker that serves the user lacks one of its rights, or its password.

@@ -45,6 +45,21 @@ fn broker_with_a_store_of_its_own_drops_no_segment() {
     (1..=3).for_each(|seed| assert_passes(seed, &tiering, &["own_store"]));
 }
 
+#[test]
+fn damaged_uploads_replace_no_local_copy() {
+    assert_passes(1, &json!({"damaged_uploads": 200}), &["damaged_upload", "partition_restored"]);
+}
+
+#[test]
+fn outdated_store_is_noticed_and_used_again() {
+    assert_passes(1, &json!({"outdated_stores": SECOND / 2}), &["store-outdated", "partition_restored"]);
+}
+
+#[test]
+fn store_of_another_copy_is_noticed_and_taken_over() {
+    assert_passes(1, &json!({"foreign_counts": SECOND}), &["store-ahead", "store_taken_over", "partition_restored"]);
+}
+
 /// Runs one broker whose eight partitions move to the store, from which the final consumer must read them.
 fn read_from_store(mut tiering: Value) -> Outcome {
     let mut scenario = plain(1, 8);

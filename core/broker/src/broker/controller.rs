@@ -32,6 +32,10 @@ impl Broker {
             (Purpose::FinishMoves, _) => self.cluster.moves.is_finishing = false,
             (Purpose::Claim, _) => self.cluster.moves.is_claiming = false,
             (Purpose::Balance, _) => self.cluster.moves.balancer.is_proposing = false,
+            (Purpose::Counter, outcome) => {
+                let is_applied = matches!(outcome, Outcome::CommandApplied(_));
+                self.with_tiering(out, |tiering, cx| tiering.command_done(is_applied, cx));
+            }
         }
     }
 

@@ -1,8 +1,8 @@
 //! The periodic exchange of leaders, ISRs and broker statuses, and the broker's reactions to it: fencing brokers that
-//! are down, and moving leadership away from a full disk.
+//! are down, and moving leadership away from a full disk or an impaired object store.
 
 use super::{Broker, PAUSE_THRESHOLD};
-use crate::cluster::full_disk;
+use crate::cluster::handover;
 use crate::collections::SharedSort;
 use crate::controller::command::Command;
 use crate::coverage;
@@ -87,13 +87,18 @@ impl Broker {
         }
         self.manage_members();
         self.follow_members(out);
+        if self.tiering.should_hand_over(&self.store_settings(), now)
+            && handover::from_impaired_store(now, &self.cluster.peers, &mut self.replicas, &self.config) > 0
+        {
+            out.event(Event::Sometimes(coverage::STORE_TRANSFER));
+        }
         if self.config.mutants.planted(Mutant::FullDiskKeepsLeading) {
             return;
         }
         // Below this level a broker cannot know which of the others has space.
         if status.disk_full
             && self.cluster.level() >= FeatureLevel::BROKER_STATE
-            && full_disk::transfer_leaderships(now, &self.cluster.peers, &mut self.replicas, &self.config) > 0
+            && handover::from_full_disk(now, &self.cluster.peers, &mut self.replicas, &self.config) > 0
         {
             out.event(Event::Sometimes(coverage::FULL_DISK_TRANSFER));
         }

@@ -2,7 +2,7 @@
 
 use super::Broker;
 use crate::cluster::commands::Purpose;
-use crate::cluster::full_disk::majority_has_space;
+use crate::cluster::handover::majority_has_space;
 use crate::cluster::moves::Health;
 use crate::collections::CollectTree;
 use crate::controller::balance::{Disk, Policy};
@@ -202,7 +202,7 @@ impl Broker {
         let (node, preferred) = partition.replicas[0];
         let damaged = replica.damaged_members(self.now.mono, self.config.settings.damage_report_ttl());
         !damaged.contains(&preferred)
-            && !self.cluster.peers.has_full_disk(node)
+            && !self.cluster.peers.is_unfit(node, group, &self.replicas)
             && self.replicas.transfer_leadership_to(group, preferred)
     }
 }

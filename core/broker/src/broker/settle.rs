@@ -86,6 +86,7 @@ impl Broker {
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
             let store = self.store_settings();
             self.with_tiering(out, |tiering, cx| tiering.tick(&store, cx));
+            self.cluster.peers.own_store_rank = self.tiering.rank();
             self.replicas.reconfigure();
             self.moves_tick(out);
             let stopping = self.stopping.is_some();

@@ -1,7 +1,8 @@
 //! Connects [tiered storage](crate::tiering) to the broker, and sends each read to the tier that has its offset.
 
 use super::{Broker, JobOwner};
-use crate::controller::command::Command;
+use crate::cluster::commands::Purpose;
+use crate::controller::command::{Command, CounterCommand, TieringCommand};
 use crate::controller::configs::dynamic::{COPY_RATE, FETCH_RATE};
 use crate::effect::{Effect, Effects};
 use crate::id::RaftGroupId;
@@ -39,10 +40,11 @@ impl Broker {
             peers: &self.cluster.peers,
             jobs: Vec::new(),
             commands: Vec::new(),
+            counter_change: None,
             out,
         };
         let result = work(&mut self.tiering, &mut cx);
-        let Cx { jobs, commands, .. } = cx;
+        let Cx { jobs, commands, counter_change, .. } = cx;
         for (number, job_input) in jobs {
             let job = self.numbers.next_job_id();
             self.jobs.insert(job, JobOwner::Upload(number));
@@ -50,6 +52,12 @@ impl Broker {
         }
         for command in commands {
             self.send_command(Command::Tiering(command).encode());
+        }
+        if let Some(change) = counter_change {
+            let command = CounterCommand { origin: self.numbers.next_origin(), change };
+            let deadline = self.now.mono + self.config.settings.request_timeout;
+            let command = Command::Tiering(TieringCommand::Counter(command));
+            self.cluster.commands.submit(&command, Purpose::Counter, self.now.mono, deadline);
         }
         result
     }

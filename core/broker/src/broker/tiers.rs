@@ -10,7 +10,7 @@ use crate::id::{Index, Offset, RaftGroupId, TopicId};
 use crate::log::Extent;
 use crate::partition::entry::EntryHead;
 use crate::store::StoreHealth;
-use crate::store::names::Object;
+use crate::store::names::{Count, Object};
 
 /// The offsets that divide a replica's log between the disk and the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,6 +83,11 @@ impl Inspection<'_> {
     /// Returns what the broker knows about its object store.
     pub fn store_health(self) -> StoreHealth {
         self.broker.tiering.health()
+    }
+
+    /// Returns the current count of the store's counter in the broker's metadata.
+    pub fn store_count(self) -> Option<Count> {
+        self.image()?.tiering().counter.current()
     }
 
     /// Returns the size of the summaries and blocks in the cache.

@@ -31,6 +31,8 @@ pub(crate) enum Purpose {
     Claim,
     /// The balancer's changes.
     Balance,
+    /// A step of the object store's counter.
+    Counter,
 }
 
 #[derive(Debug)]

@@ -6,7 +6,7 @@
 mod balancer;
 pub(crate) mod commands;
 pub(crate) mod fencing;
-pub(crate) mod full_disk;
+pub(crate) mod handover;
 pub(crate) mod leaders;
 pub(crate) mod members;
 #[cfg(test)]

@@ -105,7 +105,7 @@ impl Moves {
                 StoreHealth::Absent => Some(MoveState::NoStore(*node)),
                 StoreHealth::MarkerMissing => Some(MoveState::MarkerMissing(*node)),
                 StoreHealth::Unreachable if !is_outage => Some(MoveState::MarkerMissing(*node)),
-                StoreHealth::Unchecked | StoreHealth::Unreachable | StoreHealth::Usable => None,
+                _ => None,
             };
             let state = if let Some((node, _)) = new.clone().find(|(node, _)| !health.is_up(*node)) {
                 if replicas.level() >= FeatureLevel::LINKS && health.peers.relay_of(*node).is_some() {

@@ -4,6 +4,8 @@
 //! broker is down or unreachable. *Contact* takes both directions: from level 14 on, the messages of a broker do not
 //! count while it reports that it receives none from this one.
 
+use std::cmp::Ordering;
+
 use crate::collections::VecMap;
 use crate::config::Config;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
@@ -12,7 +14,8 @@ use crate::mutants::Mutant;
 use crate::peer::BrokerStatus;
 use crate::peer::members::Sender;
 use crate::peer::reachability::{ReachabilityStatus, Relayed};
-use crate::store::{StoreHealth, StoreStatus};
+use crate::replica::Replicas;
+use crate::store::StoreStatus;
 use crate::time::{Duration, Instant};
 
 /// How often an earlier incarnation of a node must return before two of them count as running at once. A delayed
@@ -61,6 +64,8 @@ pub(crate) struct Peers {
     peers: VecMap<NodeId, Peer>,
     /// How long this broker has been listening for statuses, not counting pauses. Silence is measured on this clock.
     listening: Duration,
+    /// The [`StoreStatus::rank`] of this broker at the last tick.
+    pub(crate) own_store_rank: u8,
 }
 
 impl Peers {
@@ -242,8 +247,15 @@ impl Peers {
         if self.is_up(node, timeout) { self.peers.get(&node)?.store.as_ref() } else { None }
     }
 
-    pub(crate) fn can_use_store(&self, node: NodeId, timeout: Duration) -> bool {
-        self.store(node, timeout).is_some_and(|store| store.health == StoreHealth::Usable)
+    /// Compares the object store that a broker last reported with this broker's. A greater one is better for a leader.
+    pub(crate) fn compare_store(&self, node: NodeId) -> Ordering {
+        let store = self.peers.get(&node).and_then(|peer| peer.store.as_ref());
+        store.map_or(Ordering::Equal, |store| store.rank().cmp(&self.own_store_rank))
+    }
+
+    /// Returns whether this broker must not hand a partition to `node`, which would have to hand it back.
+    pub(crate) fn is_unfit(&self, node: NodeId, group: RaftGroupId, replicas: &Replicas) -> bool {
+        self.has_full_disk(node) || (self.compare_store(node).is_lt() && replicas.is_tiered(group))
     }
 
     pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {

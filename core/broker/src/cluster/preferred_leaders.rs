@@ -3,8 +3,8 @@
 //!
 //! A leader transfers leadership only to a replica that has been alive and caught up for `PREFER_ELECTIONS` election
 //! timeouts. A broker transfers one Raft group at a time, and none while it is stopping. The delay restarts if the
-//! transfer fails, the replica stops responding, or its disk is full. The controller has no preferred leader, because only brokers contact
-//! it. The transfer itself is implemented in [`crate::raft`].
+//! transfer fails, the replica stops responding, its disk is full, or its object store is in a worse state. The
+//! controller has no preferred leader, because only brokers contact it. [`crate::raft`] implements the transfer.
 
 use std::collections::BTreeMap;
 
@@ -73,8 +73,8 @@ impl PreferredLeaders {
         let planted = config.mutants.planted(Mutant::NeverHome);
         for (group, preferred) in &mut self.preferred {
             let healthy = |replica: &Replica| !replica.damaged_members(now, damage_ttl).contains(&preferred.replica);
-            let replica =
-                replicas.get(*group).filter(|replica| healthy(replica) && !peers.has_full_disk(preferred.node));
+            let is_fit = !peers.is_unfit(preferred.node, *group, replicas);
+            let replica = replicas.get(*group).filter(|replica| is_fit && healthy(replica));
             let eligible = replica.is_some_and(|replica| replica.raft.could_lead(preferred.replica));
             if eligible && !planted {
                 preferred.since = preferred.since.or(Some(now));
@@ -157,7 +157,8 @@ impl PreferredLeaders {
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };
             let healthy = !replica.damaged_members(now, config.settings.damage_report_ttl()).contains(&it.replica);
-            let eligible = replica.raft.check_transferee(it.replica) && healthy && !peers.has_full_disk(it.node);
+            let is_fit = !peers.is_unfit(it.node, *group, replicas);
+            let eligible = replica.raft.check_transferee(it.replica) && healthy && is_fit;
             assert!(!eligible || it.seen == now, "an eligible preferred leader is recorded");
             let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
             if now.since(it.seen) > election_timeout

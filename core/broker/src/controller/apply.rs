@@ -173,6 +173,7 @@ impl Image {
             Ok(Applied::BrokerConfigsAltered { broker }) => digest.u64(12).configs(self.broker_configs.get(broker)),
             Ok(Applied::GroupConfigsAltered { group }) => digest.u64(17).configs(self.group_configs.get(group)),
             Ok(Applied::Tiering) => {
+                let digest = self.tiering.counter.digest(digest);
                 digest.u64(18).u64(self.tiering.marker().unwrap_or(0)).u64(self.tiering.purges().len() as u64)
             }
             Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
@@ -376,6 +377,9 @@ impl Image {
         }
         self.moves.is_upgraded |= self.level < FeatureLevel::SCALING && level >= FeatureLevel::SCALING;
         self.moves.predates_healing |= self.level < FeatureLevel::LINKS && level >= FeatureLevel::LINKS;
+        if self.level < FeatureLevel::STORE_COUNTER && level >= FeatureLevel::STORE_COUNTER {
+            self.tiering.counter.has_uploads = !self.tiering.topics.is_empty() || !self.tiering.purges.is_empty();
+        }
         self.level = level;
     }
 
@@ -545,7 +549,7 @@ impl Image {
     }
 
     /// Records the command as applied. Fails if it is a duplicate or comes from a stale incarnation or directory.
-    fn admit(&mut self, origin: Origin) -> Result<(), Rejection> {
+    pub(super) fn admit(&mut self, origin: Origin) -> Result<(), Rejection> {
         let Some(broker) = self.brokers.get_mut(&origin.node).filter(|broker| broker.boot == origin.boot) else {
             let message = format!("Boot {} of broker {} is not registered.", origin.boot, origin.node);
             return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, message));

@@ -3,6 +3,7 @@
 use super::configs::tiered::is_tiered;
 use super::image::{Applied, Image, Rejection, TopicInfo};
 use super::names;
+use super::tiering::counter::CounterState;
 use super::tiering::{Purge, TieringCommand, TieringState, TopicTiering};
 use crate::id::{Index, TopicId};
 use crate::kafka::ErrorCode;
@@ -28,7 +29,11 @@ impl Image {
     }
 
     pub(super) fn apply_tiering(&mut self, command: TieringCommand) -> Result<Applied, Rejection> {
-        let needed = FeatureLevel::TIERED_STORAGE;
+        let mut needed = FeatureLevel::TIERED_STORAGE;
+        if let TieringCommand::Counter(command) = command {
+            self.admit(command.origin)?;
+            needed = FeatureLevel::STORE_COUNTER;
+        }
         if self.level < needed {
             return Err(Rejection::new(ErrorCode::UnsupportedVersion, self.level.too_low_for("Tiered topics", needed)));
         }
@@ -40,6 +45,7 @@ impl Image {
                     state.purges.remove(&topic);
                 }
             }
+            TieringCommand::Counter(command) => state.counter.apply(command.change),
         }
         Ok(Applied::Tiering)
     }
@@ -75,6 +81,8 @@ impl Image {
             is_known && names::validate(&purge.name).is_ok() && purge.ended_below <= self.applied
         };
         (self.level >= FeatureLevel::TIERED_STORAGE || *state == TieringState::default())
+            && (self.level >= FeatureLevel::STORE_COUNTER || state.counter == CounterState::default())
+            && state.counter.is_consistent()
             && self.topics.values().all(|topic| is_tiered(&topic.configs) == state.is_enabled(topic.id))
             && state.topics.iter().all(is_valid_topic)
             && state.purges.iter().all(is_valid_purge)

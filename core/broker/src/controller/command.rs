@@ -20,6 +20,8 @@ use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
 use super::tiering;
 pub use super::tiering::TieringCommand;
+#[doc(hidden)]
+pub use super::tiering::counter::CounterCommand;
 use crate::collections::CollectTree;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
@@ -365,6 +367,7 @@ impl Command {
     /// Returns the command's origin, or `None` for idempotent commands, which need no deduplication.
     pub fn origin(&self) -> Option<Origin> {
         match self {
+            Self::Tiering(TieringCommand::Counter(command)) => Some(command.origin),
             Self::RegisterBroker(_)
             | Self::RenewController(_)
             | Self::FenceBroker(_)
@@ -389,6 +392,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::Tiering(TieringCommand::Counter(_)) => 12,
             Self::Members(MembersCommand(members::MembersRequest::SetBrokenLinks(_))) => 11,
             Self::Tiering(_) => 10,
             Self::Members(MembersCommand(members::MembersRequest::Start { .. })) => 9,

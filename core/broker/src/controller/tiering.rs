@@ -1,4 +1,4 @@
-//! The controller's part of tiered storage: the marker, the generations of topics, and the purges.
+//! The controller's part of tiered storage: the marker, the counter, the generations of topics, and the purges.
 //!
 //! # Invariants
 //!
@@ -6,12 +6,14 @@
 //! - Generations and their ends are log indexes, and a topic's generation lies above all of its ends. A purge therefore
 //!   never deletes an object of a generation that is current or will be.
 
+pub(crate) mod counter;
 pub(super) mod wire;
 
 use std::collections::BTreeMap;
 
 use super::digest::Digest;
 use crate::id::{Index, TopicId};
+use counter::{CounterCommand, CounterState};
 
 /// The state of a topic that is or was tiered.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -33,11 +35,12 @@ pub(crate) struct Purge {
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct TieringState {
     pub(super) marker: Option<u64>,
+    pub(crate) counter: CounterState,
     pub(super) topics: BTreeMap<TopicId, TopicTiering>,
     pub(super) purges: BTreeMap<TopicId, Purge>,
 }
 
-/// A command of tiered storage. It has no origin, and is harmless when it is repeated or late.
+/// A command of tiered storage. One without an origin is harmless when it is repeated or late.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum TieringCommand {
@@ -50,6 +53,8 @@ pub enum TieringCommand {
         /// The generation below which they were deleted.
         ended_below: Index,
     },
+    /// Changes the counter. Requires feature level 15.
+    Counter(CounterCommand),
 }
 
 impl TieringState {

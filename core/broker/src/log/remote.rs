@@ -4,10 +4,12 @@
 //!
 //! - The end offsets ascend and lie above the log start offset. The segments leave no gap, but may overlap, because
 //!   replicas can have different segment boundaries. Of two segments that overlap, the earlier one serves the offsets.
-//! - The list covers all offsets from the log start offset up to the *local start*, and these entries are never replaced.
+//! - The list covers all offsets from the log start offset up to the *local start*, and these entries are never
+//!   replaced. An operator can only give them up.
 //! - Every replica has the records from the local start on, so the entries above it can be uploaded again.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::Extent;
 use crate::id::{Index, Offset};
@@ -15,7 +17,7 @@ use crate::mutants::{Mutant, Mutants};
 use crate::store::names::{Folder, Kind, Object, ObjectHash};
 use crate::time::Timestamp;
 
-/// A segment in the object store. Without `bytes`, it stands for records that a forced recovery has lost.
+/// A segment in the object store. Without `bytes`, it stands for records that an operator has given up.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct RemoteSegment {
     pub(crate) base: Offset,
@@ -56,6 +58,11 @@ pub(crate) enum TierChange {
     Uploaded { segment: RemoteSegment, compacted_to: Offset },
     /// Replicas may drop their segments below this offset.
     LocalStart(Offset),
+    /// The store lacks the segment with this end offset. If the replicas have its records, the list ends before it, so
+    /// that they are uploaded again. Requires feature level 15.
+    Unlist(Offset),
+    /// An operator has given up the segment with this end offset, which only the store had. Requires feature level 15.
+    Lose(Offset),
     /// The generation has ended, so the log starts at the local start.
     End,
 }
@@ -143,6 +150,42 @@ impl RemoteLog {
         if self.generation() == Some(generation) {
             self.local_start = self.local_start.max(to.unwrap_or_default());
         }
+    }
+
+    /// Returns the offsets of a listed segment that no replica needs to have.
+    pub(crate) fn only_remote(&self, segment: &RemoteSegment, log_start: Offset) -> Range<Offset> {
+        let before = self.below(Offset(segment.end.0 - 1)).next_back();
+        before.map_or(log_start, |before| before.end)..segment.end.min(self.local_start)
+    }
+
+    fn position(&self, generation: Index, end: Offset) -> Option<usize> {
+        if self.generation() != Some(generation) {
+            return None;
+        }
+        self.segments.binary_search_by_key(&end, |segment| segment.end).ok()
+    }
+
+    /// Applies [`TierChange::Unlist`].
+    pub(crate) fn unlist(&mut self, generation: Index, end: Offset, log_start: Offset) {
+        let Some(at) = self.position(generation, end) else { return };
+        if self.only_remote(&self.segments[at], log_start).is_empty() {
+            self.segments.truncate(at);
+        }
+    }
+
+    /// Applies [`TierChange::Lose`].
+    pub(crate) fn lose(&mut self, generation: Index, end: Offset, log_start: Offset) {
+        let Some(at) = self.position(generation, end) else { return };
+        let lost = self.only_remote(&self.segments[at], log_start);
+        if lost.is_empty() {
+            return;
+        }
+        // After a forced recovery, the replicas can have the rest of the segment.
+        if lost.end < end {
+            self.segments.truncate(at + 1);
+        }
+        self.segments[at].end = lost.end;
+        self.segments[at].bytes = 0;
     }
 
     /// Ends `generation`, and returns whether it was the current one. The log start offset must then move to the local
@@ -295,8 +338,8 @@ impl WireLog {
     }
 }
 
-/// An operation in the header of a Raft entry. With a segment it is `Uploaded`, with only an offset `LocalStart`, and
-/// otherwise `End`.
+/// An operation in the header of a Raft entry. With a segment it is `Uploaded`, with only `offset` `LocalStart`, and
+/// with only the generation `End`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct WireOperation {
     #[prost(uint64, tag = "1")]
@@ -305,23 +348,38 @@ pub(crate) struct WireOperation {
     segment: Option<WireSegment>,
     #[prost(int64, optional, tag = "3")]
     offset: Option<i64>,
+    #[prost(int64, optional, tag = "4")]
+    unlisted: Option<i64>,
+    #[prost(int64, optional, tag = "5")]
+    lost: Option<i64>,
 }
 
 impl WireOperation {
     pub(crate) fn of(operation: &TierOperation) -> Self {
-        let (segment, offset) = match &operation.change {
-            TierChange::Uploaded { segment, compacted_to } => (Some(WireSegment::of(segment)), Some(compacted_to.0)),
-            TierChange::LocalStart(offset) => (None, Some(offset.0)),
-            TierChange::End => (None, None),
-        };
-        Self { generation: operation.generation.0, segment, offset }
+        let mut wire = Self { generation: operation.generation.0, ..Self::default() };
+        match &operation.change {
+            TierChange::Uploaded { segment, compacted_to } => {
+                wire.segment = Some(WireSegment::of(segment));
+                wire.offset = Some(compacted_to.0);
+            }
+            TierChange::LocalStart(offset) => wire.offset = Some(offset.0),
+            TierChange::Unlist(end) => wire.unlisted = Some(end.0),
+            TierChange::Lose(end) => wire.lost = Some(end.0),
+            TierChange::End => {}
+        }
+        wire
     }
 
     pub(crate) fn parse(&self) -> Option<TierOperation> {
-        let change = match (&self.segment, self.offset.map(Offset)) {
-            (Some(segment), offset) => TierChange::Uploaded { segment: segment.parse()?, compacted_to: offset? },
-            (None, Some(offset)) => TierChange::LocalStart(offset),
-            (None, None) => TierChange::End,
+        let change = match (&self.segment, [self.offset, self.unlisted, self.lost].map(|it| it.map(Offset))) {
+            (Some(segment), [Some(compacted_to), None, None]) => {
+                TierChange::Uploaded { segment: segment.parse()?, compacted_to }
+            }
+            (None, [Some(offset), None, None]) => TierChange::LocalStart(offset),
+            (None, [None, Some(end), None]) => TierChange::Unlist(end),
+            (None, [None, None, Some(end)]) => TierChange::Lose(end),
+            (None, [None, None, None]) => TierChange::End,
+            _ => return None,
         };
         Some(TierOperation { generation: Index(self.generation), change })
     }
@@ -362,6 +420,27 @@ mod tests {
         assert_eq!(ranges(&log), [(0, 10), (5, 20), (20, 30)]);
         log.add(GENERATION, segment(8, 15), Offset(0));
         assert_eq!(ranges(&log), [(0, 10), (8, 15)]);
+    }
+
+    #[test]
+    fn only_a_segment_with_a_local_copy_is_unlisted_and_only_one_without_is_lost() {
+        let mut log = list(&[(0, 10), (10, 20), (20, 30), (30, 40)]);
+        log.advance_local_start(GENERATION, Offset(20), Mutants::NONE);
+        for end in [20, 30, 35].map(Offset) {
+            log.lose(GENERATION, end, Offset(0));
+            log.unlist(GENERATION, end, Offset(0));
+        }
+        assert_eq!(ranges(&log), [(0, 10), (10, 20)]);
+        assert_eq!(log.segments.iter().map(RemoteSegment::is_lost).collect::<Vec<_>>(), [false, true]);
+    }
+
+    #[test]
+    fn lost_segment_keeps_the_offsets_that_a_survivor_has() {
+        let mut log = list(&[(0, 10), (10, 20), (20, 30)]);
+        log.adopt(GENERATION, Offset(0), Offset(15));
+        log.unlist(GENERATION, Offset(20), Offset(0));
+        log.lose(GENERATION, Offset(20), Offset(0));
+        assert_eq!(ranges(&log), [(0, 10), (10, 15)]);
     }
 
     #[test]

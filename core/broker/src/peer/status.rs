@@ -8,7 +8,7 @@ use super::reachability::{self, ReachabilityStatus};
 use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
-use crate::store::{StoreHealth, StoreStatus};
+use crate::store::{AuditState, StoreHealth, StoreStatus, Verdict};
 use crate::time::Duration;
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
@@ -83,30 +83,60 @@ struct WireStore {
     error: Option<String>,
     #[prost(uint64, tag = "3")]
     error_age_micros: u64,
+    /// The positions in [`VERDICTS`] and [`AUDITS`], which like the last field exist since envelope version 17.
+    #[prost(uint32, tag = "4")]
+    verdict: u32,
+    #[prost(uint32, tag = "5")]
+    audit: u32,
+    #[prost(bool, tag = "6")]
+    is_harmless: bool,
 }
 
-const HEALTHS: [StoreHealth; 5] = {
+/// A version that lacks a state takes it for `Unchecked`.
+const HEALTHS: [StoreHealth; 8] = {
     use StoreHealth::*;
-    [Absent, Unchecked, Unreachable, MarkerMissing, Usable]
+    [Absent, Unchecked, Unreachable, MarkerMissing, Usable, Failing, Outdated, Ahead]
+};
+const VERDICTS: [Verdict; 4] = [Verdict::Unknown, Verdict::Current, Verdict::Behind, Verdict::Ahead];
+const AUDITS: [AuditState; 5] = {
+    use AuditState::*;
+    [Idle, Lacking, Running, Leaderless, Complete]
 };
 
+fn position<T: PartialEq>(all: &[T], value: &T) -> u32 {
+    all.iter().take_while(|it| *it != value).count() as u32
+}
+
 impl WireStore {
-    fn new(status: &StoreStatus) -> Self {
-        let health = HEALTHS.iter().take_while(|health| **health != status.health).count() as u32;
+    fn new(status: &StoreStatus, level: FeatureLevel) -> Self {
         let (age, error) = status.last_error.clone().unzip();
-        Self { health, error, error_age_micros: age.unwrap_or_default().0 }
+        let health = position(&HEALTHS, &status.health);
+        let mut wire = Self { health, error, error_age_micros: age.unwrap_or_default().0, ..Self::default() };
+        if level >= FeatureLevel::STORE_COUNTER {
+            wire.verdict = position(&VERDICTS, &status.verdict);
+            wire.audit = position(&AUDITS, &status.audit);
+            wire.is_harmless = status.is_harmless;
+        }
+        wire
     }
 
     fn parse(self) -> StoreStatus {
-        let health = HEALTHS.get(self.health as usize).copied().unwrap_or(StoreHealth::Unchecked);
-        StoreStatus { health, last_error: self.error.map(|error| (Duration(self.error_age_micros), error)) }
+        StoreStatus {
+            health: HEALTHS.get(self.health as usize).copied().unwrap_or(StoreHealth::Unchecked),
+            last_error: self.error.map(|error| (Duration(self.error_age_micros), error)),
+            verdict: VERDICTS.get(self.verdict as usize).copied().unwrap_or_default(),
+            is_harmless: self.is_harmless,
+            audit: AUDITS.get(self.audit as usize).copied().unwrap_or_default(),
+        }
     }
 }
 
 impl Wire {
     /// Returns the lowest feature level whose envelopes can carry this status.
     pub(super) fn level(&self) -> FeatureLevel {
-        if self.reachability.is_some() {
+        if self.store.as_ref().is_some_and(|store| store.verdict != 0 || store.audit != 0 || store.is_harmless) {
+            FeatureLevel::STORE_COUNTER
+        } else if self.reachability.is_some() {
             FeatureLevel::LINKS
         } else if self.store.is_some() {
             FeatureLevel::TIERED_STORAGE
@@ -165,7 +195,7 @@ impl BrokerStatus {
             wire.moves = self.moves.to_wire();
         }
         if level >= FeatureLevel::TIERED_STORAGE && self.store != StoreStatus::default() {
-            wire.store = Some(WireStore::new(&self.store));
+            wire.store = Some(WireStore::new(&self.store, level));
         }
         wire
     }

@@ -2,7 +2,8 @@
 //!
 //! Each summary names the one before it, so every summary without a successor ends a *history*. Most of the extra ones
 //! come from repeated uploads, and have no records of their own. The others diverge, after a forced recovery or a
-//! restored backup. Every offset of a history is either read and verified, or reported as a [`Loss`].
+//! restored backup. After a takeover, a *fork* ends the new history until that has a segment of its own. Every offset
+//! of a history is either read and verified, or reported as a [`Loss`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +91,7 @@ struct Piece {
 pub struct History {
     /// The offsets from the log start offset to the end of the last uploaded segment. There is at least one.
     pub offsets: Range<Offset>,
-    /// The last summary, which identifies the history.
+    /// The last summary or the fork, which identifies the history.
     pub last: Object,
     /// They cover `offsets` in order.
     pieces: Vec<Piece>,
@@ -100,8 +101,8 @@ pub struct History {
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Histories {
-    /// Those with the most forced recoveries come first, and then the longest. Each has records that the ones before it
-    /// lack. There is none if nothing was uploaded, or everything has expired.
+    /// Those with the most takeovers and forced recoveries come first, and then the longest. Each has records that the
+    /// ones before it lack. There is none if nothing was uploaded, or everything has expired.
     pub histories: Vec<History>,
     /// The topic's partition count at the last upload, or zero.
     pub partitions: i32,
@@ -136,7 +137,16 @@ impl Links {
     fn starts_log(&self, object: Object, link: &Link) -> bool {
         let recoveries = object.folder.recoveries;
         let mut earlier = self.links.keys().take_while(|it| it.folder.offset <= link.base);
-        link.previous.is_none() && (recoveries == 0 || earlier.any(|it| it.folder.recoveries == recoveries))
+        let was_forced = object.folder.forced_recoveries() > 0;
+        link.previous.is_none() && (!was_forced || earlier.any(|it| it.folder.recoveries == recoveries))
+    }
+
+    /// Returns the summary that a fork names, or else `last` itself.
+    fn last_summary(&self, last: Object) -> Object {
+        let Kind::Fork(hash) = last.kind else { return last };
+        let kind = Kind::Summary(hash);
+        let found = self.links.keys().find(|it| it.kind == kind && it.folder.offset == last.folder.offset);
+        found.copied().unwrap_or(Object { kind, ..last })
     }
 
     /// Follows the chain that ends with `last`.
@@ -146,7 +156,7 @@ impl Links {
         // The offsets from `end` on are covered. `cause` is the reason for a gap below it.
         let mut end = last.folder.offset;
         let mut cause = Cause::Gap;
-        let mut next = Some(last);
+        let mut next = Some(self.last_summary(last));
         while let Some(object) = next.filter(|it| it.folder.offset > start) {
             let link = match self.links.get(&object) {
                 Some(Ok(link)) => link,
@@ -182,9 +192,14 @@ impl Histories {
     pub fn find(objects: impl IntoIterator<Item = Object>, get: Get<'_>) -> Result<Self, StoreError> {
         let mut found = Self::default();
         let mut links = Links::default();
+        let mut forks = Vec::new();
         for object in objects.into_iter().filter(|it| !matches!(it.kind, Kind::Chunk(_))).collect::<BTreeSet<_>>() {
             if object.kind == Kind::Start {
                 links.starts.push(object.folder);
+                continue;
+            }
+            if matches!(object.kind, Kind::Fork(_)) {
+                forks.push(object);
                 continue;
             }
             let link = summary(object, get).map(|summary| {
@@ -198,7 +213,7 @@ impl Histories {
             links.links.insert(object, link);
         }
         let named: BTreeSet<_> = links.links.values().flatten().filter_map(|link| link.previous).collect();
-        let lasts = links.links.keys().filter(|object| !named.contains(object));
+        let lasts = links.links.keys().filter(|object| !named.contains(object)).chain(&forks);
         let mut candidates: Vec<_> = lasts.filter_map(|last| links.history(*last)).collect();
         candidates.sort_by_cached_key(|it| {
             (Reverse((it.last.folder.recoveries, it.offsets.end)), it.gaps().count(), Reverse(it.offsets.start))

@@ -109,7 +109,7 @@ impl Replicas {
         // An outage of the store delays no move. A broker that fails where this one succeeds may have the wrong store.
         let is_outage = health.store(cx.config.node) == StoreHealth::Unreachable;
         let lacks_store = |node: NodeId| match health.store(node) {
-            StoreHealth::Usable => false,
+            StoreHealth::Usable | StoreHealth::Failing | StoreHealth::Outdated | StoreHealth::Ahead => false,
             StoreHealth::Unreachable => is_tiered && !is_outage,
             _ => is_tiered,
         };

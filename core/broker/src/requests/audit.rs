@@ -9,6 +9,7 @@ use super::elections::Mode;
 use super::{Caller, Cx};
 use crate::collections::CollectTree;
 use crate::controller::members::DrainAction;
+use crate::controller::tiering::counter::Takeover;
 use crate::event::Event;
 use crate::kafka::messages::{
     AlterConfigsResponse, AlterPartitionReassignmentsRequest, IncrementalAlterConfigsResponse,
@@ -117,7 +118,11 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
         RequestBody::UnregisterBroker(request) => of_cluster(match DrainAction::from_code(request.action.into()) {
             Some(DrainAction::Decommission) => format!("decommission broker {}", request.broker_id),
             Some(DrainAction::Cancel) => format!("cancel the decommission of broker {}", request.broker_id),
-            Some(DrainAction::Unregister) | None => format!("broker {}", request.broker_id),
+            Some(DrainAction::Unregister) | None => match Takeover::from_action(request.action) {
+                Some(Takeover { accepts_loss: true }) => "take over the object store, accepting data loss".to_owned(),
+                Some(Takeover { accepts_loss: false }) => "take over the object store".to_owned(),
+                None => format!("broker {}", request.broker_id),
+            },
         }),
         _ => None,
     }

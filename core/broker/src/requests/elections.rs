@@ -93,7 +93,8 @@ fn leader_of(view: &dyn View, partition: &PartitionInfo) -> Option<NodeId> {
 }
 
 /// Returns the first step of an election, unless its result is known at once.
-fn first_step(view: &dyn View, image: &Image, mode: Mode, partition: &PartitionInfo) -> Result<Step, Rejection> {
+fn first_step(cx: &Cx<'_>, image: &Image, mode: Mode, partition: &PartitionInfo) -> Result<Step, Rejection> {
+    let view = cx.view;
     let leader = leader_of(view, partition);
     let preferred = partition.replicas[0].0;
     if mode != Mode::Preferred {
@@ -107,12 +108,16 @@ fn first_step(view: &dyn View, image: &Image, mode: Mode, partition: &PartitionI
         return Err(not_needed("The preferred replica is the leader."));
     }
     require_level(image, ErrorCode::PreferredLeaderNotAvailable)?;
+    let is_tiered = image.partition_of(partition.group).is_some_and(|it| image.tiering().is_enabled(it.0.id));
+    let rank = |node| Some(view.store(node, cx.now.mono)?.rank());
     let obstacle = if leader.is_none() {
         "The partition has no leader that could hand over to"
     } else if view.is_offline(preferred) || !view.in_sync_replicas(partition.group).contains(&preferred) {
         "The ISR does not include"
     } else if view.has_full_disk(preferred) {
         "The disk is full on"
+    } else if is_tiered && rank(preferred).is_some_and(|it| Some(it) < leader.and_then(rank)) {
+        "The object store is not usable on"
     } else {
         return Ok(Step::Transfer);
     };
@@ -298,7 +303,7 @@ impl Elections {
                     if open.contains_key(&partition.group) {
                         return Err(repeated_partition());
                     }
-                    let step = first_step(view, image, mode.ok_or_else(unknown_type)?, partition)?;
+                    let step = first_step(cx, image, mode.ok_or_else(unknown_type)?, partition)?;
                     open.insert(partition.group, ((topic_at, at), step));
                     Ok(())
                 });

@@ -1,5 +1,5 @@
-//! UnregisterBroker (KIP-631), RemoveRaftVoter and the promotion by AddRaftVoter (KIP-853), and the list of members in
-//! DescribeCluster.
+//! UnregisterBroker (KIP-631), RemoveRaftVoter and the promotion by AddRaftVoter (KIP-853), the list of members in
+//! DescribeCluster, and the takeover of the object store.
 //!
 //! A change of the voters is acknowledged only once the controller's Raft group has made it, so that the operator may
 //! then stop a demoted node. A decommission is acknowledged when it starts.
@@ -7,10 +7,11 @@
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::unsupported::build;
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
-use crate::controller::command::Command;
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, takeover};
+use crate::controller::command::{Command, CounterCommand, TieringCommand};
 use crate::controller::image::{Image, Rejection};
 use crate::controller::members::{DrainAction, MembersCommand, MembersRequest};
+use crate::controller::tiering::counter::{CounterChange, Takeover};
 use crate::id::{DirectoryId, NodeId, RaftGroupId};
 use crate::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, DescribeClusterMember, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
@@ -31,6 +32,7 @@ enum Until {
     /// The node is a voter in the Raft configuration, or is not.
     Votes(NodeId, bool),
     Removed(NodeId),
+    TakenOver,
 }
 
 impl Until {
@@ -39,6 +41,7 @@ impl Until {
             Self::Applied => true,
             Self::Votes(node, votes) => cx.view.is_controller_voter(node) == Some(votes),
             Self::Removed(node) => cx.view.image().is_some_and(|image| !image.controllers().contains_key(&node)),
+            Self::TakenOver => cx.view.image().is_some_and(|image| image.tiering().counter.takeover.is_none()),
         }
     }
 }
@@ -102,6 +105,9 @@ impl MemberChanges {
     }
 
     pub(super) fn unregister(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &UnregisterBrokerRequest) {
+        if let (-1, Some(takeover)) = (request.broker_id, Takeover::from_action(request.action)) {
+            return self.take_over_store(cx, key, caller, takeover);
+        }
         let change = find_member(cx, request.broker_id, None, ErrorCode::BrokerIdNotRegistered).and_then(|node| {
             let action = DrainAction::from_code(request.action.into()).ok_or_else(|| {
                 Rejection::new(ErrorCode::InvalidRequest, format!("Unknown action {}.", request.action))
@@ -109,7 +115,20 @@ impl MemberChanges {
             // A broker stops when it is removed, so it cannot report its own removal.
             let awaits_removal = action == DrainAction::Unregister && node != cx.config.node;
             let until = if awaits_removal { Until::Removed(node) } else { Until::Applied };
-            Ok((MembersRequest::Drain { origin: cx.ids.next_origin(), node, action }, until))
+            let request = MembersRequest::Drain { origin: cx.ids.next_origin(), node, action };
+            Ok((Command::Members(MembersCommand(request)), until))
+        });
+        self.submit(cx, key, caller, change, TIMEOUT_MS);
+    }
+
+    fn take_over_store(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, takeover: Takeover) {
+        let is_needed = takeover::validate(cx, takeover);
+        if is_needed == Ok(false) {
+            return respond(cx, &caller, Ok(()));
+        }
+        let change = is_needed.map(|_| {
+            let command = CounterCommand { origin: cx.ids.next_origin(), change: CounterChange::TakeOver(takeover) };
+            (Command::Tiering(TieringCommand::Counter(command)), Until::TakenOver)
         });
         self.submit(cx, key, caller, change, TIMEOUT_MS);
     }
@@ -119,16 +138,15 @@ impl MemberChanges {
         cx: &mut Cx<'_>,
         key: Key,
         caller: Caller,
-        change: Result<(MembersRequest, Until), Rejection>,
+        change: Result<(Command, Until), Rejection>,
         timeout_ms: i32,
     ) {
-        let (request, until) = match change {
+        let (command, until) = match change {
             Ok(change) => change,
             Err(rejection) => return respond(cx, &caller, Err(rejection)),
         };
         let deadline = cx.deadline(timeout_ms);
         self.requests.insert(key, Change { caller, until, is_applied: false }, deadline);
-        let command = Command::Members(MembersCommand(request));
         cx.actions.push(Action::Command { waiter: Waiter::new(Kind::Members, key, 0), command, deadline });
     }
 }
@@ -138,7 +156,7 @@ fn set_voter(
     node: NodeId,
     directory: DirectoryId,
     voter: bool,
-) -> Result<(MembersRequest, Until), Rejection> {
+) -> Result<(Command, Until), Rejection> {
     // The image rejects or ignores the other requests.
     if let Some(image) = cx.view.image()
         && image.controllers().get(&node).is_some_and(|it| it.directory == directory && it.voter != voter)
@@ -148,7 +166,8 @@ fn set_voter(
         voters.extend(voter.then_some(node));
         validate_majority(cx, &voters)?;
     }
-    Ok((MembersRequest::SetVoter { origin: cx.ids.next_origin(), node, directory, voter }, Until::Votes(node, voter)))
+    let request = MembersRequest::SetVoter { origin: cx.ids.next_origin(), node, directory, voter };
+    Ok((Command::Members(MembersCommand(request)), Until::Votes(node, voter)))
 }
 
 /// Fails unless this broker is in contact with a majority of the future voters. The image checks only for fenced ones,

@@ -50,6 +50,7 @@ mod sequence_gaps;
 mod session_epochs;
 mod share_offsets;
 pub(crate) mod share_partitions;
+mod takeover;
 #[cfg(test)]
 mod tests;
 pub(crate) mod throttle;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::time::Duration;
 use names::ObjectHash;
+pub(crate) use status::{AuditState, Verdict};
 pub use status::{StoreHealth, StoreMetrics, StoreStatus};
 
 /// A request to the object store. Names are relative to the host's key prefix, and `/` separates their parts.

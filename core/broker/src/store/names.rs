@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! CLUSTER_ID/marker-RANDOM
+//! CLUSTER_ID/!counter/INVERTED_NUMBER-RANDOM
 //! CLUSTER_ID/TOPIC/TOPIC_ID/GENERATION/PARTITION/END_OFFSET-RECOVERIES/HASH.chunk
 //! CLUSTER_ID/TOPIC/TOPIC_ID/GENERATION/PARTITION/END_OFFSET-RECOVERIES/HASH.summary
+//! CLUSTER_ID/TOPIC/TOPIC_ID/GENERATION/PARTITION/END_OFFSET-RECOVERIES/HASH.fork
 //! CLUSTER_ID/TOPIC/TOPIC_ID/GENERATION/PARTITION/LOG_START-RECOVERIES/start
 //! ```
 //!
@@ -14,6 +16,12 @@
 use std::fmt;
 
 use crate::id::{ClusterId, Index, Offset, TopicId};
+
+/// The counter's folder within the cluster's. No topic can have this name. It sorts first, so a tool that copies a
+/// bucket in the order of the names takes the count before the objects that it stands for.
+pub const COUNTER_FOLDER: &str = "!counter";
+/// What a takeover adds to [`Folder::recoveries`]. It exceeds any number of forced recoveries.
+const TAKEOVER_STEP: u64 = 100_000_000;
 
 /// The XXH3-128 hash of an object's content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -41,6 +49,40 @@ pub fn marker(cluster: ClusterId, random: u64) -> String {
     format!("{cluster}/marker-{random:016x}")
 }
 
+/// Returns the start of the names of a cluster's counts.
+pub fn counter_prefix(cluster: ClusterId) -> String {
+    format!("{cluster}/{COUNTER_FOLDER}/")
+}
+
+/// One value of the counter, which the store holds as an empty object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Count {
+    /// It rises with each count. Its upper 32 bits are the number of takeovers.
+    pub number: u64,
+    /// Distinguishes the counts of two copies of a cluster.
+    pub random: u64,
+}
+
+impl Count {
+    /// The highest number.
+    pub const MAX: u64 = u64::MAX >> 1;
+
+    /// The inverse of [`Count::to_string`].
+    pub fn parse(name: &str) -> Option<Self> {
+        let (inverted, random) = name.split_once('-')?;
+        let number = Self::MAX.checked_sub(inverted.parse().ok()?)?;
+        let count = Self { number, random: u64::from_str_radix(random, 16).ok()? };
+        (count.to_string() == name).then_some(count)
+    }
+}
+
+/// The number is inverted, so that the first page of a listing has the newest counts.
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:019}-{:016x}", Self::MAX - self.number, self.random)
+    }
+}
+
 /// Returns the start of the names of all objects of a topic.
 pub fn topic_prefix(cluster: ClusterId, name: &str, id: TopicId) -> String {
     format!("{cluster}/{name}/{id}/")
@@ -66,8 +108,26 @@ pub fn parse_in_topic(name: &str) -> Option<(Index, i32, Object)> {
 pub struct Folder {
     /// The segment's end offset, or the log start offset for [`Kind::Start`].
     pub offset: Offset,
-    /// The number of forced recoveries that the partition had when the objects were written.
+    /// The partition's forced recoveries and the cluster's takeovers of the store, when the objects were written.
+    /// Either begins a new history, and raises this number.
     pub recoveries: u64,
+}
+
+impl Folder {
+    /// Returns the folder of a history with so many forced recoveries and takeovers.
+    pub fn new(offset: Offset, forced_recoveries: u64, takeovers: u64) -> Self {
+        Self { offset, recoveries: takeovers * TAKEOVER_STEP + forced_recoveries }
+    }
+
+    /// Returns the number of forced recoveries alone.
+    pub fn forced_recoveries(self) -> u64 {
+        self.recoveries % TAKEOVER_STEP
+    }
+
+    /// Returns the number of takeovers alone.
+    pub fn takeovers(self) -> u64 {
+        self.recoveries / TAKEOVER_STEP
+    }
 }
 
 impl fmt::Display for Folder {
@@ -83,6 +143,8 @@ pub enum Kind {
     Chunk(ObjectHash),
     /// A segment's summary.
     Summary(ObjectHash),
+    /// An empty object that shows a restore that a takeover continues the history of the summary with this hash.
+    Fork(ObjectHash),
     /// An empty object that shows the log start offset to a restore.
     Start,
 }
@@ -103,6 +165,7 @@ impl Object {
         let (recoveries, file) = rest.split_once('/')?;
         let kind = match file.split_once('.') {
             Some((hash, "chunk")) => Kind::Chunk(ObjectHash::parse(hash)?),
+            Some((hash, "fork")) => Kind::Fork(ObjectHash::parse(hash)?),
             Some((hash, _)) => Kind::Summary(ObjectHash::parse(hash)?),
             None => Kind::Start,
         };
@@ -122,6 +185,7 @@ impl fmt::Display for Object {
         match self.kind {
             Kind::Chunk(hash) => write!(f, "{}{hash}.chunk", self.folder),
             Kind::Summary(hash) => write!(f, "{}{hash}.summary", self.folder),
+            Kind::Fork(hash) => write!(f, "{}{hash}.fork", self.folder),
             Kind::Start => write!(f, "{}start", self.folder),
         }
     }
@@ -144,5 +208,16 @@ mod tests {
         }
         assert_eq!(Object::parse("00000000000000000070-1/start"), Some(Object { folder, kind: Kind::Start }));
         assert_eq!(Object::parse("00000000000000000070-1/notes"), None);
+    }
+
+    #[test]
+    fn counts_are_listed_newest_first() {
+        let [older, newer] = [9, 10].map(|number| Count { number, random: 0xab });
+        assert_eq!(newer.to_string(), "9223372036854775797-00000000000000ab");
+        assert!(newer.to_string() < older.to_string());
+        assert_eq!(Count::parse(&newer.to_string()), Some(newer));
+        for foreign in ["9223372036854775808-00000000000000ab", "1-00000000000000ab", "9223372036854775797-ab"] {
+            assert_eq!(Count::parse(foreign), None, "{foreign}");
+        }
     }
 }

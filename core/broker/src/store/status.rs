@@ -2,25 +2,32 @@
 
 use crate::time::Duration;
 
-/// What a broker knows about its object store. It uploads and deletes only while the store is [`Self::Usable`].
+/// What a broker knows about its object store. It uploads and deletes only while the store is [`Self::Usable`] or
+/// [`Self::Failing`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub enum StoreHealth {
     /// It has no store.
     #[default]
     Absent,
-    /// It has not tried to read the cluster's marker yet. It never does below feature level 13.
+    /// It has not checked yet that the store is the cluster's. It never does below feature level 13.
     Unchecked,
-    /// Its last request for the marker failed.
+    /// Its last request for the marker failed, or hangs.
     Unreachable,
     /// Its store lacks the marker, so it is not the cluster's.
     MarkerMissing,
-    /// It has read the marker.
+    /// The store is the cluster's, and its requests succeed.
     Usable,
+    /// Some other kind of request keeps failing or hangs, or consumers need an object that is missing or damaged.
+    Failing,
+    /// Its store is an older copy of the cluster's. Requires feature level 15.
+    Outdated,
+    /// Another copy of the cluster has written to its store. Requires feature level 15.
+    Ahead,
 }
 
 impl StoreHealth {
-    /// Returns `absent`, `unchecked`, `unreachable`, `marker missing` or `usable`.
+    /// Returns `absent`, `unchecked`, `unreachable`, `marker missing`, `usable`, `failing`, `outdated` or `ahead`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Absent => "absent",
@@ -28,6 +35,9 @@ impl StoreHealth {
             Self::Unreachable => "unreachable",
             Self::MarkerMissing => "marker missing",
             Self::Usable => "usable",
+            Self::Failing => "failing",
+            Self::Outdated => "outdated",
+            Self::Ahead => "ahead",
         }
     }
 
@@ -37,14 +47,56 @@ impl StoreHealth {
     }
 }
 
+/// How the counter in a broker's store compares with the cluster's.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) enum Verdict {
+    #[default]
+    Unknown,
+    Current,
+    Behind,
+    Ahead,
+}
+
+/// Whether a broker's store has the listed segments of its replicas. Of two partitions, the lower state counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub(crate) enum AuditState {
+    /// The broker has no reason to check.
+    #[default]
+    Idle,
+    /// The store lacks records of which no replica has a copy.
+    Lacking,
+    Running,
+    /// Nothing is missing, but a list may be outdated, because its partition has no leader.
+    Leaderless,
+    Complete,
+}
+
 /// The state of a broker's object store.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct StoreStatus {
     /// Whether the broker can use it.
     pub health: StoreHealth,
-    /// The age and the reason of the last failed request. It is dropped after an hour if the store is usable.
+    /// The age and the reason of the last failed request. It is dropped after an hour if the store is usable. If the
+    /// store is outdated or ahead, this describes that instead.
     pub last_error: Option<(Duration, String)>,
+    pub(crate) verdict: Verdict,
+    pub(crate) audit: AuditState,
+    /// Whether the store is failing only in ways that another leader would not avoid.
+    pub(crate) is_harmless: bool,
+}
+
+impl StoreStatus {
+    /// Orders the states by how well a broker can lead a tiered partition.
+    pub(crate) fn rank(&self) -> u8 {
+        match self.health {
+            StoreHealth::Absent | StoreHealth::Unreachable | StoreHealth::MarkerMissing => 0,
+            StoreHealth::Outdated => 1,
+            StoreHealth::Failing if self.is_harmless => 3,
+            StoreHealth::Unchecked | StoreHealth::Failing | StoreHealth::Ahead => 2,
+            StoreHealth::Usable => 3,
+        }
+    }
 }
 
 /// A broker's use of its object store. The counters start at zero in each incarnation.

@@ -12,17 +12,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Cx;
 use super::client::{Client, Key, Owner};
-use crate::effect::Effects;
 use crate::id::{Offset, RaftGroupId};
 use crate::remote::summary::Summary;
 use crate::replica::Bucket;
 use crate::requests::Miss;
-use crate::store::{StoreCommand, StoreOutput, StoreResult};
-use crate::time::{Instant, Timestamp};
+use crate::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use crate::time::{Duration, Instant, Timestamp};
 
 const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u8 = 3;
+/// After so many failed downloads in a row, they are paced until one succeeds, because the store may be overloaded.
+const PACED_AFTER: u32 = 6;
+const PACED_PER_REVIEW: u64 = 2;
 
 /// Identifies a read across its attempts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -89,6 +92,9 @@ pub(super) struct Cache {
     /// The downloads to repeat on the next tick.
     retries: Vec<Key>,
     downloads: usize,
+    /// The requests that have failed since the last success, and the earliest time for the next paced one.
+    failures: u32,
+    next_paced: Instant,
     /// The entries whose attempts have all failed, with the time until which reads fail too.
     failed: BTreeMap<Key, Instant>,
     pub(super) throttle: Bucket,
@@ -249,11 +255,12 @@ impl Cache {
     }
 
     /// Starts the downloads that have memory and a free slot.
-    pub(super) fn download(&mut self, client: &mut Client, out: &mut Effects) {
+    pub(super) fn download(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
         self.admit();
         self.make_space(0);
         while self.downloads < DOWNLOADS_MAX
             && self.throttle.is_open()
+            && (self.failures < PACED_AFTER || cx.now >= self.next_paced)
             && let Some(key) = self.queue.pop_front()
         {
             let Some(entry) = self.entries.get_mut(&key).filter(|it| matches!(it.state, State::Queued)) else {
@@ -262,9 +269,10 @@ impl Cache {
             assert!(!entry.readers.is_empty(), "a queued entry is dropped with its last claim");
             entry.state = State::Downloading;
             self.downloads += 1;
+            self.next_paced = cx.now + Duration(cx.settings().review_every.0 / PACED_PER_REVIEW);
             self.throttle.charge(u32::try_from(key.len).unwrap_or(u32::MAX));
             let command = StoreCommand::Get { name: entry.name.clone(), range: Some(key.range()) };
-            client.begin(Owner::Cache(key), command, out);
+            client.begin(Owner::Cache(key), command, cx);
         }
     }
 
@@ -274,6 +282,7 @@ impl Cache {
         self.downloads -= 1;
         let mut entry = self.take(key).expect("an entry stays during its download");
         assert!(matches!(entry.state, State::Downloading), "an entry has one download at a time");
+        self.failures = if matches!(result, Err(StoreError::Failed(_))) { self.failures.saturating_add(1) } else { 0 };
         let content = match (result, key.crc) {
             (Ok(StoreOutput::Read(bytes)), None) => Summary::decode(bytes, key.object)
                 .map(|summary| Content::Summary(Arc::new(summary)))
@@ -293,7 +302,7 @@ impl Cache {
                 entry.state = State::Loaded(content.clone());
                 self.put(key, entry);
             }
-            Err(_) if entry.attempts < ATTEMPTS_MAX => {
+            Err(_) if entry.attempts < ATTEMPTS_MAX && self.failures < PACED_AFTER => {
                 entry.state = State::Queued;
                 self.put(key, entry);
                 self.retries.push(key);

@@ -35,7 +35,7 @@ pub(super) fn check_deletion(name: &str, machine: &Machine) {
     assert!(folder.offset <= log_start, "only a committed log start offset allows the deletion of an object");
     assert!(kind != Kind::Start || folder.offset < log_start, "a restore needs the latest start object");
     assert!(
-        folder.recoveries <= machine.applied.0 / RECOVERY_INDEXES_SKIPPED,
+        folder.forced_recoveries() <= machine.applied.0 / RECOVERY_INDEXES_SKIPPED,
         "a forced recovery reuses offsets, so an earlier leader leaves its objects alone"
     );
 }

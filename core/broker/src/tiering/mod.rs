@@ -8,15 +8,21 @@
 //!
 //! - A segment is listed only after the store has acknowledged its objects, and they match the segment's checksum.
 //! - Local segments are dropped only after a second look at the store, and while a majority of the voters can use it.
+//! - Objects are deleted, and local segments dropped, only after a round of the [`counter`] has shown that the
+//!   store is neither an older copy nor in use by another copy of the cluster.
 //! - Produce requests, elections, starts and reads of local segments never wait for the store.
 //! - A failure of the store is never reported as an offset out of range, after which a consumer would skip its history.
 
+mod audit;
 mod cache;
 mod check;
 mod client;
+mod counter;
+mod health;
 mod marker;
 mod plan;
 mod read;
+mod rounds;
 mod step;
 mod sweep;
 mod tasks;
@@ -25,8 +31,11 @@ mod verify;
 
 use std::collections::BTreeSet;
 
+use audit::Audit;
 use cache::{Cache, Reader};
 use client::{Client, Owner};
+use counter::Counter;
+use health::Operation;
 use marker::Marker;
 use read::Attempt;
 use tasks::{TaskId, Tasks};
@@ -35,13 +44,16 @@ use crate::cluster::peers::Peers;
 use crate::compute::Job;
 use crate::config::{Config, Options};
 use crate::controller::tiering::TieringCommand;
+use crate::controller::tiering::counter::CounterChange;
+use crate::coverage;
 use crate::effect::Effects;
+use crate::event::Event;
 use crate::id::{NodeId, OpId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::log::{Candidate, Fetch, Fetched, TierChange, check_fetched};
 use crate::replica::Replicas;
 use crate::requests::{Miss, Search};
-use crate::store::{StoreHealth, StoreResult, StoreSettings, StoreStatus};
+use crate::store::{AuditState, StoreError, StoreHealth, StoreResult, StoreSettings, StoreStatus, Verdict};
 use crate::time::{Duration, Instant, Timestamp};
 pub(crate) use client::StoreTraffic;
 pub(crate) use read::Tier;
@@ -49,6 +61,8 @@ pub(crate) use step::Done;
 
 /// The number of review intervals for which an abandoned read keeps its entries in the cache.
 const CLAIM_REVIEWS: u64 = 30;
+/// The number of review intervals for which the store must be impaired before the broker gives up leaderships.
+const HANDOVER_REVIEWS: u64 = 8;
 /// The limits on reporting the last error, which is part of every gossip round.
 const ERROR_SHOWN_FOR: Duration = Duration::from_secs(60 * 60);
 const ERROR_CHARS_MAX: usize = 500;
@@ -70,6 +84,8 @@ pub(crate) struct Cx<'a> {
     pub(crate) jobs: Vec<(u64, Job)>,
     /// The commands to send to the controller. They may be lost.
     pub(crate) commands: Vec<TieringCommand>,
+    /// The change of the counter to submit. Its end is reported to [`Tiering::command_done`].
+    pub(crate) counter_change: Option<CounterChange>,
     pub(crate) out: &'a mut Effects,
 }
 
@@ -78,8 +94,20 @@ impl Cx<'_> {
         self.options.store.unwrap_or_default()
     }
 
-    fn can_use_store(&self, peer: NodeId) -> bool {
-        self.peers.can_use_store(peer, self.options.broker_session_timeout)
+    fn store_of(&self, peer: NodeId) -> Option<&StoreStatus> {
+        self.peers.store(peer, self.options.broker_session_timeout)
+    }
+
+    /// Returns the state of the store of each other broker that may have one, which is `None` while the broker is down.
+    fn peer_stores(&self) -> impl Iterator<Item = Option<&StoreStatus>> {
+        let brokers = self.replicas.image().into_iter().flat_map(|image| {
+            image.brokers().keys().filter(|node| **node != self.config.node && image.role(**node).is_broker())
+        });
+        brokers.map(|node| self.store_of(*node)).filter(|store| store.is_none_or(|it| it.health != StoreHealth::Absent))
+    }
+
+    fn has_diverged_peer(&self) -> bool {
+        self.peer_stores().flatten().any(|store| matches!(store.verdict, Verdict::Behind | Verdict::Ahead))
     }
 
     fn is_enabled(&self) -> bool {
@@ -92,6 +120,12 @@ impl Cx<'_> {
 pub(crate) struct Tiering {
     client: Client,
     marker: Marker,
+    counter: Counter,
+    audit: Audit,
+    /// Since when the store has been outdated or ahead, and which of the two.
+    diverged: Option<(Instant, StoreHealth)>,
+    /// Since when the store has been in a state in which other brokers should lead.
+    impaired_since: Option<Instant>,
     cache: Cache,
     tasks: Tasks,
     /// The partitions that the current review has yet to visit, and how many it visits on each tick.
@@ -103,17 +137,63 @@ pub(crate) struct Tiering {
 
 impl Tiering {
     pub(crate) fn status(&self, options: &Options, now: Instant) -> StoreStatus {
-        let health = match self.marker.health {
+        let health = match self.health() {
             StoreHealth::Absent if options.store.is_some() => StoreHealth::Unchecked,
             health => health,
         };
-        let error = self.client.traffic.last_error.as_ref().map(|(at, reason)| (now.since(*at), reason));
+        let explanation = self.audit.explain(health).map(|text| (self.diverged.map_or(now, |(at, _)| at), text));
+        let error = explanation.as_ref().or(self.client.traffic.last_error.as_ref());
+        let error = error.map(|(at, reason)| (now.since(*at), reason));
         let error = error.filter(|(age, _)| health != StoreHealth::Usable || *age < ERROR_SHOWN_FOR);
-        StoreStatus { health, last_error: error.map(|(age, it)| (age, it.chars().take(ERROR_CHARS_MAX).collect())) }
+        let last_error = error.map(|(age, it)| (age, it.chars().take(ERROR_CHARS_MAX).collect()));
+        StoreStatus {
+            health,
+            last_error,
+            verdict: self.verdict(),
+            audit: self.audit.state,
+            is_harmless: self.is_harmless(),
+        }
+    }
+
+    /// Returns whether requests are failing, but only such as would fail on any other leader too.
+    fn is_harmless(&self) -> bool {
+        self.health() == StoreHealth::Failing && !self.client.operations.failing().any(Operation::moves_leaders)
+    }
+
+    /// See [`StoreStatus::rank`].
+    pub(crate) fn rank(&self) -> u8 {
+        StoreStatus { health: self.health(), is_harmless: self.is_harmless(), ..StoreStatus::default() }.rank()
+    }
+
+    fn verdict(&self) -> Verdict {
+        if self.marker.health == StoreHealth::Usable { self.counter.verdict } else { Verdict::Unknown }
+    }
+
+    /// Returns what the marker and the counter show, whether or not other requests succeed.
+    fn identity(&self) -> StoreHealth {
+        if self.marker.health != StoreHealth::Usable || !self.tasks.rounds.is_enabled {
+            return self.marker.health;
+        }
+        match self.counter.verdict {
+            Verdict::Ahead => StoreHealth::Ahead,
+            Verdict::Behind => StoreHealth::Outdated,
+            _ if self.audit.state == AuditState::Lacking => StoreHealth::Outdated,
+            // Uploads would keep the audit of a takeover from ending.
+            Verdict::Current if self.audit.state == AuditState::Idle => StoreHealth::Usable,
+            Verdict::Current | Verdict::Unknown => StoreHealth::Unchecked,
+        }
     }
 
     pub(crate) fn health(&self) -> StoreHealth {
-        self.marker.health
+        match (self.identity(), self.client.operations.failing().next()) {
+            (StoreHealth::Usable | StoreHealth::Unchecked, Some(operation)) => operation.health(),
+            (identity, _) => identity,
+        }
+    }
+
+    /// Returns whether replicas with a better store should take over this broker's tiered partitions.
+    pub(crate) fn should_hand_over(&self, settings: &StoreSettings, now: Instant) -> bool {
+        self.impaired_since.is_some_and(|since| now >= since + settings.reviews(HANDOVER_REVIEWS))
     }
 
     pub(crate) fn traffic(&self) -> &StoreTraffic {
@@ -125,7 +205,7 @@ impl Tiering {
     }
 
     fn is_store_usable(&self) -> bool {
-        self.marker.health == StoreHealth::Usable
+        self.identity() == StoreHealth::Usable
     }
 
     /// Runs on each tick. `settings` are the broker's, with the rates of its dynamic configs.
@@ -135,11 +215,13 @@ impl Tiering {
         self.cache.throttle.refill(settings.fetch_bytes_per_second, elapsed);
         self.tasks.tick();
         self.cache.tick(cx.now);
-        self.marker.tick(&mut self.client, cx);
+        self.tasks.rounds.is_enabled = cx.replicas.level() >= FeatureLevel::STORE_COUNTER;
+        self.check_store(cx);
         let is_store_usable = self.is_store_usable();
         if cx.now >= self.next_review && self.unreviewed.is_empty() {
             self.next_review = cx.now + settings.review_every;
             self.cache.review(cx.now);
+            self.review_store(cx);
             plan::review_purges(&mut self.tasks, is_store_usable, cx);
             if let Some(image) = cx.replicas.image() {
                 let topics = image.tiering().topics().filter_map(|id| image.topic(id));
@@ -153,12 +235,57 @@ impl Tiering {
         }
     }
 
+    /// Starts the next requests for the marker and the counter.
+    fn check_store(&mut self, cx: &mut Cx<'_>) {
+        let progress = |it: &Self| (it.is_store_usable(), it.tasks.rounds.counted, it.tasks.rounds.compared);
+        let before = progress(self);
+        let adoption = self.audit.adoption(self.verdict(), cx);
+        self.counter.run(adoption, &mut self.tasks.rounds, &mut self.marker, &mut self.client, cx);
+        self.marker.tick(&mut self.client, cx);
+        if progress(self) != before {
+            self.tasks.review(cx, |_, _| false);
+        }
+    }
+
+    /// Continues the audit, and follows the health of the store.
+    fn review_store(&mut self, cx: &mut Cx<'_>) {
+        self.client.review(cx);
+        if self.marker.health == StoreHealth::Usable {
+            self.audit.review(self.counter.verdict, &mut self.tasks, cx);
+        }
+        self.counter.watch_takeover(self.audit.state, cx);
+        let identity = self.identity();
+        let is_impaired = !matches!(identity, StoreHealth::Usable | StoreHealth::Unchecked)
+            || self.client.operations.failing().any(Operation::moves_leaders);
+        self.impaired_since = is_impaired.then(|| self.impaired_since.unwrap_or(cx.now));
+        let has_begun = is_impaired && self.impaired_since == Some(cx.now);
+        if has_begun && identity == StoreHealth::Usable {
+            // If these requests fail too, their repetition later shows the recovery.
+            self.marker.read_now();
+            self.tasks.rounds.uploaded_at.get_or_insert(cx.now);
+        }
+        if let Some(explanation) = self.audit.explain(identity)
+            && self.diverged.is_none_or(|(_, known)| known != identity)
+        {
+            self.diverged = Some((cx.now, identity));
+            let is_ahead = identity == StoreHealth::Ahead;
+            cx.out.event(Event::Sometimes(if is_ahead { coverage::STORE_AHEAD } else { coverage::STORE_OUTDATED }));
+            cx.out.event(Event::Note(format!("cannot use the object store: {explanation}")));
+        } else if identity == StoreHealth::Usable && self.diverged.take().is_some() {
+            cx.out.event(Event::Progress("the object store is usable again".to_owned()));
+        }
+    }
+
+    /// Handles the end of [`Cx::counter_change`].
+    pub(crate) fn command_done(&mut self, is_applied: bool, cx: &mut Cx<'_>) {
+        self.counter.command_done(is_applied, cx);
+        self.check_store(cx);
+    }
+
     /// Starts the requests that are ready. Call it after every other call that changes this state.
     pub(crate) fn run(&mut self, cx: &mut Cx<'_>) {
-        self.cache.download(&mut self.client, cx.out);
-        if self.is_store_usable() {
-            self.tasks.run(&mut self.client, cx);
-        }
+        self.cache.download(&mut self.client, cx);
+        self.tasks.run(self.is_store_usable(), &mut self.client, cx);
     }
 
     /// Continues with a partition that has applied a change to its list.
@@ -171,21 +298,41 @@ impl Tiering {
                 // A rejected segment is not uploaded again before the task's pause is over.
                 if cx.replicas.get(group).is_some_and(|it| it.machine.log.remote.end() == Some(segment.end)) {
                     self.tasks.applied(TaskId::Upload(group));
+                    self.tasks.rounds.uploaded_at.get_or_insert(cx.now);
                     plan::warn_of_long_list(group, cx);
                 }
             }
             TierChange::LocalStart(_) => self.tasks.applied(TaskId::Verification(group)),
-            TierChange::End => return,
+            TierChange::Unlist(_) => self.tasks.end(TaskId::Upload(group)),
+            TierChange::Lose(_) | TierChange::End => return,
         }
         let is_store_usable = self.is_store_usable();
         plan::review(&mut self.tasks, group, is_store_usable, cx);
     }
 
     pub(crate) fn store_done(&mut self, op: OpId, result: StoreResult, cx: &mut Cx<'_>) {
-        let (owner, name) = self.client.end(op);
-        let failure = match owner {
-            Owner::Marker => self.marker.done(result, cx),
-            Owner::Cache(key) => self.cache.done(key, result, cx.now + cx.settings().review_every),
+        let pending = self.client.end(op, &result, cx);
+        let has_responded = !matches!(result, Err(StoreError::Failed(_)));
+        let failure = match pending.owner {
+            Owner::Marker => {
+                if self.marker.is_reading() && result.is_ok() {
+                    self.counter.marker_read();
+                }
+                self.marker.done(result, cx)
+            }
+            Owner::Counter => self.counter.store_done(result, cx),
+            Owner::Probe => result.err().map(|error| error.to_string()),
+            Owner::Cache(key) => {
+                let failure = self.cache.done(key, result, cx.now + cx.settings().review_every);
+                match failure {
+                    None => self.client.operations.succeeded(Operation::FindObject, cx.now),
+                    Some(_) if has_responded => {
+                        self.client.operations.failed(Operation::FindObject, cx.now, &cx.settings());
+                    }
+                    Some(_) => {}
+                }
+                failure
+            }
             Owner::Task(number) => {
                 self.tasks.done(number, Done::Store(result), &mut self.client, cx).map(|error| error.to_string())
             }
@@ -193,8 +340,14 @@ impl Tiering {
         if let Some((group, from)) = self.tasks.incomplete.take() {
             plan::upload_again(&mut self.tasks, group, from, cx);
         }
+        if let Some((group, segments)) = self.tasks.audited.take() {
+            self.audit.record(group, segments);
+        }
         if let Some(reason) = failure {
-            self.client.report_failure(&name, &reason, cx.now, cx.out);
+            self.client.report_failure(&pending, &reason, cx);
+        }
+        if matches!(pending.owner, Owner::Marker | Owner::Counter) {
+            self.check_store(cx);
         }
     }
 

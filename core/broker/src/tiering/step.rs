@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::id::Offset;
 use crate::log::TierChange;
+use crate::store::names::Object;
 use crate::store::{ChunkDigest, StoreCommand, StoreError, StoreResult};
 
 /// What a task does next.
@@ -22,11 +23,13 @@ pub(super) enum Step {
     Propose(TierChange),
     /// The local segment does not match its checksum.
     ReportDamage,
-    /// An object of the segment that serves this offset is missing or damaged.
+    /// An object of the segment that serves these offsets is missing or damaged.
     UploadAgain {
-        from: Offset,
+        offsets: Range<Offset>,
         object: String,
     },
+    /// An audit has found whether the store has the segments with these summaries.
+    Audited(Vec<(Object, bool)>),
     /// A sweep has finished a pass in which deletions failed.
     Repeat,
     /// A sweep has finished a pass, which may be a second one that found nothing.

@@ -37,6 +37,8 @@ enum Stage {
 #[derive(Debug)]
 pub(super) struct Sweep {
     pub(super) scope: Scope,
+    /// The fork that must precede the `start` object, until it is stored.
+    fork: Option<Object>,
     stage: Stage,
     /// The listed objects that are still to be deleted, in descending order.
     doomed: Vec<String>,
@@ -50,10 +52,11 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    pub(super) fn new(scope: Scope) -> Self {
+    pub(super) fn new(scope: Scope, fork: Option<Object>) -> Self {
         let stage = if matches!(scope, Scope::Expired(_)) { Stage::MarkStart } else { Stage::List(None) };
         Self {
             scope,
+            fork,
             stage,
             doomed: Vec::new(),
             in_flight: 0,
@@ -66,7 +69,7 @@ impl Sweep {
 
     /// Returns whether a pass has finished, and the next has not begun.
     pub(super) fn is_resting(&self) -> bool {
-        self.previous_succeeded.is_some() && self.in_flight == 0 && self.stage == Self::new(self.scope).stage
+        self.previous_succeeded.is_some() && self.in_flight == 0 && self.stage == Self::new(self.scope, None).stage
     }
 
     pub(super) fn next(&mut self, prefix: &str) -> Option<(usize, Step)> {
@@ -74,7 +77,7 @@ impl Sweep {
             (Some(name), ..) => (DELETION, StoreCommand::Delete { name }),
             _ if self.in_flight > 0 => return None,
             (None, Stage::MarkStart, Scope::Expired(folder)) => {
-                let name = Object { folder, kind: Kind::Start }.under(prefix);
+                let name = self.fork.unwrap_or(Object { folder, kind: Kind::Start }).under(prefix);
                 (LISTING, StoreCommand::Put { name, bytes: Bytes::new() })
             }
             (None, Stage::List(page), _) => {
@@ -88,7 +91,7 @@ impl Sweep {
 
     fn finish(&mut self) -> Step {
         assert!(self.stage == Stage::Listed, "a purge ends with an empty pass, so a pass ends only with its listing");
-        let next = Self { previous_succeeded: Some(!self.has_failed), ..Self::new(self.scope) };
+        let next = Self { previous_succeeded: Some(!self.has_failed), ..Self::new(self.scope, self.fork) };
         let ended = std::mem::replace(self, next);
         if ended.has_failed {
             return Step::Repeat;
@@ -102,6 +105,7 @@ impl Sweep {
         let Done::Store(result) = done else { unreachable!("a sweep uses only the store") };
         match result {
             Ok(StoreOutput::Done) if part == DELETION => {}
+            Ok(StoreOutput::Done) if self.fork.is_some() => self.fork = None,
             Ok(StoreOutput::Done) if self.stage == Stage::MarkStart => self.stage = Stage::List(None),
             Ok(StoreOutput::Listed { objects, next }) => {
                 self.stage = next.map_or(Stage::Listed, |page| Stage::List(Some(page)));
@@ -144,7 +148,8 @@ impl Sweep {
                     self.stage = Stage::Listed;
                 }
                 // A forced recovery reuses offsets, and the replaced replicas may not know of it.
-                let is_own = folder.recoveries <= start.recoveries || mutants.planted(Mutant::SweepIgnoresRecoveries);
+                let is_own = folder.forced_recoveries() <= start.forced_recoveries()
+                    || mutants.planted(Mutant::SweepIgnoresRecoveries);
                 is_own && (folder.offset < start.offset || (folder.offset == start.offset && kind != Kind::Start))
             }),
         }

@@ -1,7 +1,7 @@
-//! Runs a broker's uploads, verifications and sweeps. They take turns on a fixed number of slots.
+//! Runs a broker's uploads, verifications, sweeps and audits. They take turns on a fixed number of slots.
 //!
 //! A task consists of *parts*, such as the chunks of an upload. A part keeps its slot from its first step to its last.
-//! A task ends with its leadership, and the results of its steps are then dropped.
+//! A task ends with its leadership, and the results of its steps are then dropped. An audit needs no leadership.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::Cx;
 use super::check::{check_deletion, check_upload};
 use super::client::{Client, Owner};
+use super::rounds::Rounds;
 use super::step::{Done, Failure, Step};
 use super::sweep::{Scope, Sweep};
 use super::upload::Upload;
@@ -20,11 +21,12 @@ use crate::controller::tiering::TieringCommand;
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, Offset, RaftGroupId, Term, TopicId};
-use crate::log::{Log, ReadError, SnapshotReadId, TierOperation, UPLOAD_READS};
+use crate::log::{Log, ReadError, SnapshotReadId, TierChange, TierOperation, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::replica::Bucket;
 use crate::requests::Waiter;
+use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError};
 use crate::time::Instant;
 
@@ -36,12 +38,13 @@ pub(super) enum TaskId {
     Verification(RaftGroupId),
     Sweep(RaftGroupId),
     Purge(TopicId),
+    Audit(RaftGroupId),
 }
 
 impl TaskId {
     pub(super) fn group(self) -> Option<RaftGroupId> {
         match self {
-            Self::Upload(group) | Self::Verification(group) | Self::Sweep(group) => Some(group),
+            Self::Upload(group) | Self::Verification(group) | Self::Sweep(group) | Self::Audit(group) => Some(group),
             Self::Purge(_) => None,
         }
     }
@@ -64,6 +67,8 @@ pub(super) struct Task {
     /// The generation and the leader's term, unless this is a purge.
     pub(super) generation: Index,
     term: Term,
+    /// The round of the counter for which it waits.
+    round: u64,
     /// Distinguishes it from earlier tasks with its id.
     serial: u64,
     failures: u32,
@@ -92,8 +97,11 @@ pub(super) struct Tasks {
     /// Failures halve the number of slots in use, because requests that share a slow link can all time out.
     withheld_slots: usize,
     last_number: u64,
+    pub(super) rounds: Rounds,
     /// A partition that must be uploaded again from this offset.
     pub(super) incomplete: Option<(RaftGroupId, Offset)>,
+    /// The result of an audit.
+    pub(super) audited: Option<(RaftGroupId, Vec<(Object, bool)>)>,
 }
 
 impl Tasks {
@@ -106,9 +114,11 @@ impl Tasks {
         self.last_number += 1;
         let serial = self.last_number;
         let paused_until = Instant::default();
+        // An upload adds to any history without harm, and is counted afterwards.
+        let round = if matches!(id, TaskId::Upload(_) | TaskId::Audit(_)) { 0 } else { self.rounds.request() };
         self.end(id);
-        self.tasks
-            .insert(id, Task { work, prefix, generation, term, serial, failures: 0, paused_until, is_queued: true });
+        let task = Task { work, prefix, generation, term, round, serial, failures: 0, paused_until, is_queued: true };
+        self.tasks.insert(id, task);
         self.ready.push_back(id);
     }
 
@@ -150,8 +160,8 @@ impl Tasks {
         }
     }
 
-    /// Begins parts while slots are free.
-    pub(super) fn run(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
+    /// Begins parts while slots are free. Without `is_store_usable`, only audits run.
+    pub(super) fn run(&mut self, is_store_usable: bool, client: &mut Client, cx: &mut Cx<'_>) {
         while self.slots.len() + self.withheld_slots < SLOTS
             && let Some(id) = self.ready.pop_front()
         {
@@ -165,8 +175,14 @@ impl Tasks {
                 self.end(id);
                 continue;
             }
+            let Rounds { counted, compared, .. } = self.rounds;
+            let may_run = match id {
+                TaskId::Audit(_) => true,
+                TaskId::Sweep(_) | TaskId::Purge(_) => is_store_usable && task.round <= counted.max(compared),
+                TaskId::Upload(_) | TaskId::Verification(_) => is_store_usable && task.round <= counted,
+            };
             let next = match &mut task.work {
-                _ if cx.now < task.paused_until => None,
+                _ if !may_run || cx.now < task.paused_until => None,
                 Work::Upload(upload) => upload.next(),
                 Work::Verification(verification) => verification.next(&task.prefix).map(|step| (0, step)),
                 Work::Sweep(sweep) => sweep.next(&task.prefix),
@@ -244,7 +260,7 @@ impl Tasks {
             (Step::Continue, _) => {}
             (Step::Digest { bytes, block_bytes }, _) => cx.jobs.push((number, Job::Digest { bytes, block_bytes })),
             (Step::Store(command), work) => {
-                client.begin(Owner::Task(number), command, cx.out);
+                client.begin(Owner::Task(number), command, cx);
                 if let Work::Upload(upload) = work
                     && cx.config.mutants.planted(Mutant::UploadedBeforeSummary)
                     && let Some(proposal) = upload.premature_proposal()
@@ -257,15 +273,24 @@ impl Tasks {
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.config.settings.request_timeout;
             }
-            (Step::UploadAgain { from, object }, _) => {
+            (Step::UploadAgain { offsets: Range { start, end }, object }, _) => {
                 cx.out.event(Event::Sometimes(coverage::UPLOAD_REPEATED));
                 let name = cx.replicas.name_of(group);
                 cx.out.event(Event::Note(format!(
-                    "the object {object} is missing or damaged, so {name} is uploaded again from offset {from}"
+                    "the object {object} is missing or damaged, so {name} is uploaded again from offset {start}"
                 )));
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.settings().backoff(u32::MAX);
-                self.incomplete = Some((group, from));
+                if self.rounds.is_enabled {
+                    // No leader then verifies the segment before its upload has succeeded and has been counted.
+                    propose(group, TierOperation { generation: task.generation, change: TierChange::Unlist(end) }, cx);
+                } else {
+                    self.incomplete = Some((group, start));
+                }
+            }
+            (Step::Audited(segments), _) => {
+                self.audited = Some((group, segments));
+                self.end(id);
             }
             (Step::Repeat, _) => task.paused_until = cx.now + cx.settings().backoff(u32::MAX),
             (Step::Rest { stayed_empty }, Work::Sweep(sweep)) => {
@@ -298,14 +323,20 @@ impl Tasks {
 }
 
 impl Task {
-    /// Returns whether the task's leadership lasts, and the segment that it uploads is still in the log.
+    /// Returns whether the task's leadership lasts, and the segment that it uploads is still in the log and in the
+    /// current history.
     fn is_current(&self, id: TaskId, cx: &Cx<'_>) -> bool {
         let Some(group) = id.group() else { return true };
-        let Some(replica) = cx.replicas.get(group).filter(|it| it.raft.serves_in() == Some(self.term)) else {
+        let Some(replica) = cx.replicas.get(group) else { return false };
+        if !matches!(id, TaskId::Audit(_)) && replica.raft.serves_in() != Some(self.term) {
             return false;
-        };
+        }
         let log = &replica.machine.log;
-        let has_segment = |upload: &Upload| log.sealed_segment(upload.segment.base) == Some(upload.segment);
+        let takeovers = cx.replicas.image().map(|image| image.tiering().counter.takeovers());
+        let has_segment = |upload: &Upload| {
+            log.sealed_segment(upload.segment.base) == Some(upload.segment)
+                && Some(upload.folder.takeovers()) == takeovers
+        };
         log.remote.accepts(self.generation)
             && if let Work::Upload(upload) = &self.work { has_segment(upload) } else { true }
     }

@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 #[derive(Debug)]
 pub(super) struct Upload {
     pub(super) segment: SealedSegment,
-    folder: Folder,
+    pub(super) folder: Folder,
     layout: Layout,
     /// The topic's partition count and the partition's compaction goal when the upload began.
     partitions: i32,
@@ -30,7 +30,7 @@ pub(super) struct Upload {
 impl Upload {
     pub(super) fn new(
         segment: SealedSegment,
-        recoveries: u64,
+        folder: Folder,
         partitions: i32,
         compacted_to: Offset,
         settings: &StoreSettings,
@@ -39,7 +39,7 @@ impl Upload {
         let layout = Layout { len: segment.extent.bytes, block_bytes, chunk_blocks };
         Self {
             segment,
-            folder: Folder { offset: segment.extent.end, recoveries },
+            folder,
             layout,
             partitions,
             compacted_to,

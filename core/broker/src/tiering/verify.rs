@@ -1,44 +1,79 @@
-//! Checks that the store still has the objects of some segments, before their local copies are dropped.
+//! Checks that the store still has the objects of some segments: before their local copies are dropped, or in an audit.
 //!
-//! It lists each segment's objects, and reads its summary. A folder whose mount has gone accepts uploads too, so that proves nothing
-//! unless the marker was there both before and after.
+//! It lists each segment's objects, and reads its summary. A folder whose mount has gone accepts uploads too, so that
+//! proves nothing unless the store was the cluster's both before and after.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
 use crate::remote::summary::Summary;
+use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError, StoreOutput};
+
+/// How often an audit repeats the read of a summary that fails or is damaged.
+const FAILED_READS_MAX: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct Verification {
     /// The segments that are not verified yet.
     segments: VecDeque<RemoteSegment>,
-    /// The offset up to which the store has the records.
-    verified_to: Offset,
+    /// The offsets whose records the store has.
+    verified: Range<Offset>,
+    /// In an audit, whether each checked segment is whole.
+    audited: Option<Vec<(Object, bool)>>,
     marker: String,
-    /// Whether the first read of the marker has succeeded.
+    /// Whether the first read of the marker has succeeded, or a round stands in for it.
     has_read_marker: bool,
     /// The sizes of the objects in the first segment's folder.
     listed: BTreeMap<String, u64>,
     has_listed: bool,
+    failed_reads: u32,
+    damaged_reads: u32,
     page: Option<String>,
     is_in_flight: bool,
 }
 
 impl Verification {
-    pub(super) fn new(from: Offset, segments: VecDeque<RemoteSegment>, marker: String) -> Self {
+    pub(super) fn new(from: Offset, segments: VecDeque<RemoteSegment>, marker: String, follows_round: bool) -> Self {
         Self {
             segments,
-            verified_to: from,
+            verified: from..from,
+            audited: None,
             marker,
-            has_read_marker: false,
+            has_read_marker: follows_round,
             listed: BTreeMap::new(),
             has_listed: false,
+            failed_reads: 0,
+            damaged_reads: 0,
             page: None,
             is_in_flight: false,
         }
+    }
+
+    pub(super) fn audit(segments: VecDeque<RemoteSegment>, marker: String) -> Self {
+        Self { audited: Some(Vec::new()), ..Self::new(Offset(0), segments, marker, false) }
+    }
+
+    /// Ends the check of the first segment, of which `missing` names an object that is missing or damaged.
+    fn finish_segment(&mut self, missing: Option<String>) -> Step {
+        let segment = self.segments.pop_front().expect("a segment is being checked");
+        self.listed.clear();
+        self.has_listed = false;
+        self.failed_reads = 0;
+        self.damaged_reads = 0;
+        match (&mut self.audited, missing) {
+            (Some(audited), missing) => audited.push((segment.summary(), missing.is_none())),
+            (None, None) => self.verified.end = segment.end,
+            (None, Some(object)) if self.verified.is_empty() => {
+                return Step::UploadAgain { offsets: self.verified.end..segment.end, object };
+            }
+            // The earlier segments can be dropped. The next verification begins with this one.
+            (None, Some(_)) => self.segments.clear(),
+        }
+        Step::Continue
     }
 
     pub(super) fn next(&mut self, prefix: &str) -> Option<Step> {
@@ -66,9 +101,10 @@ impl Verification {
             return result.map(|_| Step::Continue).map_err(Failure::Store);
         }
         let Some(first) = self.segments.front() else {
-            return result.map(|_| Step::Propose(TierChange::LocalStart(self.verified_to))).map_err(Failure::Void);
+            result.map_err(Failure::Void)?;
+            let local_start = Step::Propose(TierChange::LocalStart(self.verified.end));
+            return Ok(self.audited.take().map_or(local_start, Step::Audited));
         };
-        let upload_again = |object: String| Ok(Step::UploadAgain { from: self.verified_to, object });
         let summary = first.summary().under(prefix);
         match (result, self.has_listed) {
             (Ok(StoreOutput::Listed { objects, next }), false) => {
@@ -77,22 +113,31 @@ impl Verification {
                 self.page = next;
                 // Reading a summary that is too short would fail like an outage.
                 if self.has_listed && self.listed.get(&summary) != Some(&first.summary_bytes) {
-                    return upload_again(summary);
+                    return Ok(self.finish_segment(Some(summary)));
                 }
             }
             (Ok(StoreOutput::Read(bytes)), true) => {
-                let Ok(summary) = Summary::decode(bytes, first.summary_hash) else { return upload_again(summary) };
-                let mut chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
-                if let Some((name, _)) = chunks.find(|(name, len)| self.listed.get(name) != Some(len)) {
-                    return upload_again(name);
-                }
-                self.verified_to = first.end;
-                self.segments.pop_front();
-                self.listed.clear();
-                self.has_listed = false;
+                let missing = match Summary::decode(bytes, first.summary_hash) {
+                    Ok(summary) => {
+                        let mut chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
+                        chunks.find(|(name, len)| self.listed.get(name) != Some(len)).map(|(name, _)| name)
+                    }
+                    // The damage may be in the response alone, and an audit must not give up records because of that.
+                    Err(error) if self.audited.is_some() && self.damaged_reads < FAILED_READS_MAX => {
+                        self.damaged_reads += 1;
+                        return Err(Failure::Store(StoreError::Failed(error.to_string())));
+                    }
+                    Err(_) => Some(summary),
+                };
+                return Ok(self.finish_segment(missing));
             }
-            (Err(StoreError::Missing), true) => return upload_again(summary),
-            (result, _) => {
+            (Err(StoreError::Missing), true) => return Ok(self.finish_segment(Some(summary))),
+            // The listing shows that the summary exists. One that is archived or denied must not stop the audit.
+            (Err(_), true) if self.audited.is_some() && self.failed_reads >= FAILED_READS_MAX => {
+                return Ok(self.finish_segment(None));
+            }
+            (result, has_listed) => {
+                self.failed_reads += u32::from(has_listed);
                 // The store may have rejected the token.
                 self.page = None;
                 return Err(Failure::of(result));

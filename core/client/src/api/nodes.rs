@@ -20,6 +20,11 @@ pub enum NodeOperation {
     Promote(NodeId, DirectoryId),
     /// Makes the voter with this data directory a learner.
     Demote(NodeId, DirectoryId),
+    /// Makes the cluster continue with an object store that is outdated or ahead, which begins a new history in it.
+    TakeOverStore {
+        /// Whether to give up the records that the store lacks. Otherwise the operation fails if there are any.
+        accepts_loss: bool,
+    },
 }
 
 /// A broker or a separate controller.
@@ -44,10 +49,10 @@ pub struct NodeDescription {
     pub draining_replicas: usize,
     /// Why it needs an operator, such as an outdated data directory, and the way out.
     pub problem: Option<String>,
-    /// The state of its object store: `usable`, `unchecked`, `unreachable` or `marker missing`. `None` if the node has no
-    /// store or is down, and below feature level 13.
+    /// The state of its object store: `usable`, `unchecked`, `unreachable`, `marker missing`, `failing`, `outdated` or
+    /// `ahead`. `None` if the node has no store or is down, and below feature level 13.
     pub store_health: Option<String>,
-    /// The age and the reason of its last failed request to the store.
+    /// The age and the reason of its last failed request to the store, or why the store is outdated or ahead.
     pub store_error: Option<(Duration, String)>,
     /// The running nodes whose messages do not reach it. Empty below feature level 14.
     pub unreachable_from: Vec<i32>,

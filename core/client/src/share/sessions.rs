@@ -382,8 +382,8 @@ impl Sessions {
         if has_failed && !has_acquired {
             session.not_before = now + self.retry_backoff;
         }
-        session.is_drained =
-            !has_failed && !has_acquired && !session.partitions.is_empty() && response.throttle_time_ms == 0;
+        let is_withheld = response.is_loading || response.throttle_time_ms != 0;
+        session.is_drained = !has_failed && !has_acquired && !is_withheld && !session.partitions.is_empty();
     }
 
     /// Returns the last error of each session whose latest fetch has failed.

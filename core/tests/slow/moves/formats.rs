@@ -1,4 +1,4 @@
-//! The formats of feature levels 9 and 14 stay readable. Add files for a new version instead of changing these.
+//! The formats of feature levels 9, 14 and 15 stay readable. Add files for a new version instead of changing these.
 
 use bytes::Bytes;
 use tidelog_core::controller::command::{Command, CommandError, CreateTopic};
@@ -145,4 +145,34 @@ fn envelope_of_version_16_is_written_and_read() {
     ] {
         assert!(text.contains(&field), "{text}");
     }
+}
+
+#[test]
+fn commands_of_version_12_and_snapshot_of_version_11_are_written_and_read() {
+    let level = FeatureLevel::STORE_COUNTER;
+    let mut cluster = founders(level);
+    for bytes in samples(include_str!("../../golden/controller_commands_v12.hex")) {
+        assert_eq!(Command::decode(bytes.clone(), FeatureLevel::LINKS), Err(CommandError::Version(12)));
+        let command = Command::decode(bytes.clone(), level).unwrap();
+        assert_eq!(command.encode(), bytes);
+        cluster.apply(command).unwrap();
+    }
+    // The fields are private.
+    let state = "number: 1, tickets: {1: 7, 10: 8}, has_uploads: true, takeover: Some(Takeover { accepts_loss: true })";
+    assert!(format!("{:?}", cluster.image).contains(state), "{:?}", cluster.image);
+
+    let golden = samples(include_str!("../../golden/controller_snapshot_v11.hex")).remove(0);
+    assert_eq!(format!("{:x}", cluster.image.encode()), format!("{golden:x}"));
+    assert_eq!(Image::decode(golden.clone(), level), Ok(cluster.image));
+    assert_eq!(Image::decode(golden, FeatureLevel::LINKS), Err(SnapshotError::Version(11)));
+}
+
+#[test]
+fn envelope_of_version_17_is_written_and_read() {
+    let frame = samples(include_str!("../../golden/envelopes_v17.hex")).remove(0);
+    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::LINKS), Err(BadEnvelope::Version(17)));
+    let envelope = Envelope::decode(frame.clone(), FeatureLevel::STORE_COUNTER).unwrap();
+    assert_eq!(envelope.encode().concat()[4..], frame);
+    let text = format!("{envelope:?}");
+    assert!(text.contains("health: Outdated, last_error: None, verdict: Behind, audit: Lacking"), "{text}");
 }

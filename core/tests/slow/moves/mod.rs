@@ -10,6 +10,8 @@ mod outdated;
 mod recovery;
 mod remote_segments;
 mod requests;
+mod store_counter;
+mod store_health;
 mod support;
 mod tiered;
 mod transactions;

@@ -83,6 +83,17 @@ impl Fixture {
         self.cluster.create(NodeId(1), conn, ("new", 1, 1), configs)
     }
 
+    pub(super) fn store_status(&self, node: u32) -> (StoreHealth, String) {
+        let status = self.metrics(node).store.status;
+        (status.health, status.last_error.unwrap_or_default().1)
+    }
+
+    /// Waits until all running brokers report this state of their store.
+    #[track_caller]
+    pub(super) fn until_store(&mut self, health: StoreHealth) {
+        self.until(health.name(), |it| it.cluster.running().iter().all(|node| it.store_status(*node).0 == health));
+    }
+
     fn restart_with_store(&mut self, node: u32, has_store: bool) {
         self.cluster.options.store = has_store.then(store_settings);
         let stopped = self.stop([node]);
@@ -128,7 +139,7 @@ impl Fixture {
         !format!("{:?}", self.image()).contains("purges: {}")
     }
 
-    fn objects_of_t(&self) -> usize {
+    pub(super) fn objects_of_t(&self) -> usize {
         self.cluster.store.objects.keys().filter(|name| name.contains("/t/")).count()
     }
 }
@@ -243,7 +254,7 @@ fn move_waits_for_a_store_with_the_marker_but_not_for_an_outage() {
     fixture.cluster.store.holds = |node, _| node == NodeId(2);
     fixture.restart_with_store(2, true);
     fixture.pass(2_000);
-    assert!(!fixture.until_state("waiting"), "the broker has not read the marker");
+    assert!(fixture.is_moving(), "the broker has not read the marker");
     fixture.cluster.release_store_commands();
     assert!(fixture.until_state("broker 2 cannot read the cluster's marker"));
     let nodes = fixture.request(call::describe_nodes()).nodes;
@@ -373,6 +384,8 @@ fn forget(fixture: &mut Fixture, forgotten: impl FnOnce(&mut Fixture)) {
     fixture.cluster.start_joiner(2, Some(survivor), |_| {});
     fixture.cluster.start_joiner(1, Some(broker), |_| {});
     fixture.pass(5_000);
+    // The controller has forgotten the newest counts too, so the store is ahead of it.
+    assert_eq!(fixture.take_over(false), Ok(()));
 }
 
 #[test]

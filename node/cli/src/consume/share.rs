@@ -70,7 +70,7 @@ async fn poll(
     let mut last_record = Instant::now();
     while left > 0 && !signals.received() {
         let poll = call::acquire(left.min(limits::CLIENT_POLL_RECORDS), Duration::from_millis(limits::CLIENT_POLL_MS));
-        let Acquired { records, is_drained, .. } =
+        let Acquired { records, partitions, is_drained, .. } =
             signals.run_to_completion(driver.request(poll)).await.map_err(failed)?;
         left -= records.len();
         let mut printed = Vec::new();
@@ -88,7 +88,11 @@ async fn poll(
             break;
         } else if args.exit_at_end && last_record.elapsed() > driver.timeout().max(limits::CLIENT_ASSIGNMENT_MAX) {
             let last_error = driver.client().retriable_errors().into_iter().next();
-            let why = last_error.map_or("the group assigns this member no partition".to_owned(), |it| it.to_string());
+            let why = match last_error {
+                Some(error) => error.to_string(),
+                None if partitions.is_empty() => "the group assigns this member no partition".to_owned(),
+                None => "a quota or a slow object store holds its records back; raise --timeout".to_owned(),
+            };
             return Err(CommandError::Failed(format!("cannot read all of {}: {why}", label(&args.topics()))));
         }
     }

@@ -24,7 +24,7 @@ def round_trip(store, settings, *flags, **environment):
             file = write_properties(broker.directory / "store.properties", broker.settings)
             assert f"verified {len(RECORDS)} records" in broker.cli("topic", "restore", "--store", file, "--verify")
         broker.cli("topic", "delete", "events")
-        wait_until(lambda: len(store.names("tiers/")) == 1, "only the marker to remain", retry_on=(FileNotFoundError,))
+        wait_until(lambda: len(store.names("tiers/")) == 2, "the marker and a count alone", retry_on=(FileNotFoundError,))
         assert broker.metric("remote_errors_total") == 0
         broker.assert_hides_secrets()
         broker.assert_healthy()
@@ -95,7 +95,8 @@ def test_azurite():
             container | {"storage.azure.connection.string": string},
         ]:
             round_trip(server, settings)
-            server.request("DELETE", "/" + server.names("")[0])
+            for name in server.names(""):
+                server.request("DELETE", "/" + name)
             assert_reports(settings | {"storage.azure.container.name": "other"}, "404 ContainerNotFound")
         assert_reports(account | {"storage.azure.sas.token": "sv=2019-12-12&sig=s3cret"}, "shared access signature")
 

@@ -418,10 +418,11 @@ const TIERED_STORAGE: &[Metric<Source>] = &[
     metric(
         "tidelog_remote_store_failing",
         Gauge,
-        "1 if this broker has an object store, but cannot read the cluster's marker in it. The broker then neither \
-         uploads nor deletes.",
+        "1 if some kind of request to this broker's object store keeps failing or hangs, or if the store lacks the \
+         cluster's marker, is outdated, or is ahead of the cluster.",
         Source::Broker(|it| {
-            matches!(it.store.status.health, StoreHealth::Unreachable | StoreHealth::MarkerMissing).into()
+            let health = it.store.status.health;
+            (!matches!(health, StoreHealth::Absent | StoreHealth::Unchecked | StoreHealth::Usable)).into()
         }),
     ),
     metric(

@@ -220,3 +220,11 @@ fn azure_account_that_refuses_a_dot_at_the_end_of_a_folder_is_usable() {
     assert_eq!(server.store.delete("c/.../id/1"), Ok(()));
     assert_eq!(server.store.get("c/.../id/1", None), Err(Error::Missing));
 }
+
+#[test]
+fn anonymous_gcs_client_sends_no_credentials() {
+    let server = StandIn::start(Api::AnonymousGcs);
+    server.intercept(|request, _| request.headers.get("authorization").map(|_| refusal(401, "InvalidToken")));
+    assert_eq!(put(&server), Ok(()));
+    assert_eq!(server.store.get("a", None), Ok("good".into()));
+}

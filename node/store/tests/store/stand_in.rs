@@ -15,6 +15,7 @@ use tidelog_testkit::Scratch;
 pub(crate) enum Api {
     S3,
     Gcs,
+    AnonymousGcs,
     Azure,
 }
 
@@ -101,6 +102,7 @@ fn config(api: Api, address: SocketAddr, scratch: &Scratch) -> StoreConfig {
     let settings = match api {
         Api::S3 => "s3.bucket.name=b|~aws.access.key.id=k|~aws.secret.access.key=s|~s3".to_owned(),
         Api::Gcs => format!("gcs.bucket.name=b|~gcs.credentials.path={}|~gcs", token.display()),
+        Api::AnonymousGcs => "gcs.bucket.name=b|~gcs.credentials.default=false|~gcs".to_owned(),
         Api::Azure => "azure.container.name=b|~azure.account.name=a|~azure.account.key=a2V5|~azure".to_owned(),
     };
     let text = format!("~{settings}.endpoint.url=http://{address}").replace('~', "~storage.");

@@ -255,27 +255,53 @@ fn restored_backups_diverge_only_if_their_records_do() {
     node.upload();
     node.run("produce t", "b\n");
     node.process.stop();
-    let continue_backup = |name: &str, input: &str| {
+    let continue_backup = |name: &str, input: &str, state: &str| {
         exits(0, Command::new("cp").arg("-R").args([store.0.join("original"), store.0.join(name)]));
         let node = store.node(name);
+        wait_until(|| node.run("cluster status", "").contains(&format!("store of broker 1: {state}")));
+        assert_eq!(node.run("cluster health", "").contains("take-over-store"), state == "ahead");
+        assert_eq!(objects(&node.run("cluster take-over-store --json", ""))[0]["taken_over"], state == "ahead");
         node.run("produce t", input);
         node.upload();
         node
     };
     // The segment with only `b` becomes an orphan, because the next one has the same record and another.
-    drop(continue_backup("first", ""));
-    drop(continue_backup("second", "c\n"));
+    drop(continue_backup("first", "", "usable"));
+    drop(continue_backup("second", "c\n", "ahead"));
     assert_eq!(exits(0, &mut command(&store.restore("--verify"))).0.lines().count(), 1);
 
-    let node = continue_backup("third", "x\ny\n");
+    let node = continue_backup("third", "x\ny\n", "ahead");
     let restore = |flags: &str| node.command(&store.restore(&format!("{} {flags}", store.from())));
     let shown = objects(&fails(&mut restore("copy --json"), "--history 0=1"));
     assert_eq!(shown.iter().map(|it| it["end"].clone()).collect::<Vec<_>>(), [4, 3]);
+    assert_eq!((&shown[0]["takeovers"], &shown[0]["recoveries"]), (&json!(2), &json!(0)));
     assert_eq!(node.run("topic list", ""), "t\n");
     for (number, values) in [(1, "abxy"), (2, "abc")] {
         exits(0, &mut restore(&format!("copy{number} --history 0={number}")));
         assert_eq!(node.values(&format!("copy{number}")), values);
     }
+}
+
+#[test]
+fn abandoned_history_must_be_chosen_even_if_it_is_the_only_one() {
+    let store = Store::new();
+    let mut node = store.node("original");
+    node.run(&format!("topic create t --partitions 1 {TIERED}"), "");
+    node.process.stop();
+    exits(0, Command::new("cp").arg("-R").args([store.0.join("original"), store.0.join("backup")]));
+    let node = store.node("original");
+    node.run("produce t", "abandoned\n");
+    node.upload();
+    drop(node);
+
+    let node = store.node("backup");
+    wait_until(|| node.run("cluster status", "").contains("store of broker 1: ahead"));
+    node.run("cluster take-over-store", "");
+    let restore = |flags: &str| node.command(&store.restore(&format!("{} {flags}", store.from())));
+    wait_until(|| exits(0, &mut restore("")).0.contains("takeovers 0  abandoned"));
+    fails(&mut restore("copy"), "--history 0=1");
+    exits(0, &mut restore("copy --history 0=1"));
+    assert_eq!(node.values("copy"), "abandoned");
 }
 
 #[test]

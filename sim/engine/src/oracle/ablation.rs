@@ -16,7 +16,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
     controllers_lost store_delay store_error store_hold store_damaged_response \
-    store_outage own_store lifecycle_deletion bad_lookup new_ip stalled_read delayed_verification";
+    store_outage own_store lifecycle_deletion damaged_upload outdated_store foreign_count \
+    bad_lookup new_ip stalled_read delayed_verification";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -184,6 +185,9 @@ impl Without {
             ("store_outage", &mut spec.outages),
             ("own_store", &mut spec.own_stores),
             ("lifecycle_deletion", &mut spec.lifecycle_deletions),
+            ("damaged_upload", &mut spec.damaged_uploads),
+            ("outdated_store", &mut spec.outdated_stores),
+            ("foreign_count", &mut spec.foreign_counts),
         ];
         faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
     }

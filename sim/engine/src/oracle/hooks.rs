@@ -1,5 +1,7 @@
 //! The trait that every oracle implements, and the arguments of its hooks.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use tidelog_core::broker::{Audit, Broker, GroupStatus};
 use tidelog_core::controller::command::Origin;
@@ -10,6 +12,7 @@ use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::{GroupMessage, SnapshotMessage};
 use tidelog_core::security::Identity;
 use tidelog_core::store::StoreCommand;
+use tidelog_core::store::names::Count;
 use tidelog_core::time::{Now, Timestamp};
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
@@ -188,15 +191,23 @@ pub(crate) enum Access<'a> {
     Response(RequestId, &'a Response),
 }
 
-/// The argument of [`Oracle::on_store_change`], with the name of the object.
+/// The argument of [`Oracle::on_store_change`], with the name of the object if it concerns one.
 #[derive(Clone, Copy)]
 pub(crate) enum StoreChange<'a> {
     Put(&'a str, &'a Bytes),
-    /// The object goes to a store that only this broker has.
+    /// The object goes to a store that only this broker has, or is damaged on its way.
     PutElsewhere(&'a str, &'a Bytes),
     Deleted(&'a str),
     /// A lifecycle rule deletes the object.
     Expired(&'a str),
+    /// The broker gets an empty store of its own.
+    Unmounted,
+    /// The store returns to an earlier state, which lacks these objects.
+    RolledBack(&'a BTreeMap<String, Bytes>),
+    /// The operator copies them back.
+    CopiedBack,
+    /// Another copy of the cluster stores this count.
+    ForeignCount(Count),
 }
 
 /// An event of a broker.

@@ -38,6 +38,8 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         None,
         "The only copy of acknowledged records could be lost.",
     ),
+    ("wrong-store-trusted", None, "The cluster could lose more records in an old store, or delete those of its copy."),
+    ("wrong-store-verdict", None, "A healthy cluster stops its uploads, and an operator would give up its records."),
     ("dropped-early", None, "Records that the topic should keep are deleted."),
     ("tiering-misconfigured", None, "Remote records could be deleted by mistake, or differ from the local ones."),
     ("wrong-tiered-read", None, "A consumer of old records would skip some, or receive aborted ones."),

@@ -1,7 +1,7 @@
 //! Parses the names of the objects in the store, and describes them and the brokers' requests.
 
 use tidelog_core::id::Index;
-use tidelog_core::store::names::{self, Kind, Object};
+use tidelog_core::store::names::{self, COUNTER_FOLDER, Count, Kind, Object};
 use tidelog_core::store::{StoreCommand, StoreOutput, StoreResult};
 
 /// The name of a partition's object.
@@ -27,7 +27,14 @@ pub(crate) fn is_marker(name: &str) -> bool {
     name.split_once('/').is_some_and(|(_, file)| file.starts_with("marker-") && !file.contains('/'))
 }
 
+pub(crate) fn parse_count(name: &str) -> Option<Count> {
+    Count::parse(name.split_once('/')?.1.strip_prefix(COUNTER_FOLDER)?.strip_prefix('/')?)
+}
+
 pub(crate) fn describe_object(name: &str) -> String {
+    if let Some(count) = parse_count(name) {
+        return format!("count {}", count.number);
+    }
     let Some(ObjectName { topic, generation, partition, object, .. }) = ObjectName::parse(name) else {
         return if is_marker(name) { "the cluster's marker".to_owned() } else { format!("the foreign object {name}") };
     };
@@ -35,9 +42,10 @@ pub(crate) fn describe_object(name: &str) -> String {
     let text = match object.kind {
         Kind::Chunk(hash) => format!("chunk {:.6} of the segment that ends at offset {offset}", hash.to_string()),
         Kind::Summary(hash) => format!("summary {:.6} of the segment that ends at offset {offset}", hash.to_string()),
+        Kind::Fork(_) => format!("the fork at offset {offset}"),
         Kind::Start => format!("the log start offset {offset}"),
     };
-    let recovery = match object.folder.recoveries {
+    let recovery = match object.folder.forced_recoveries() {
         0 => String::new(),
         recoveries => format!(", recovery {recoveries}"),
     };

@@ -15,6 +15,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     acquisition_fault perturbation stalled_read delayed_verification query_failure brokers_given_up controllers_lost \
     store_delay store_error store_hold store_damaged_response store_outage own_store lifecycle_deletion \
+    damaged_upload outdated_store foreign_count \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -39,6 +40,7 @@ const SITUATIONS: &str = "replica_rebuilt command_of_former_disk disk_drilled ex
     tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
+    store_taken_over \
     unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";
 

@@ -63,6 +63,12 @@ pub struct TieringSpec {
     pub own_stores: u64,
     /// The share of segments of which a lifecycle rule deletes an object while the replicas still have their copies.
     pub lifecycle_deletions: u64,
+    /// The share of uploads that are damaged on their way to a server that ignores checksums.
+    pub damaged_uploads: u64,
+    /// The interval at which the store returns to an earlier state, until the operator copies the newer objects back.
+    pub outdated_stores: u64,
+    /// The interval at which another copy of the cluster raises the store's counter.
+    pub foreign_counts: u64,
     /// The interval at which the operator stops and resumes uploads, makes a mistake, or changes its own topics.
     pub changes: u64,
 }
@@ -91,6 +97,9 @@ impl Default for TieringSpec {
             final_outage: false,
             own_stores: 0,
             lifecycle_deletions: 0,
+            damaged_uploads: 0,
+            outdated_stores: 0,
+            foreign_counts: 0,
             changes: 0,
         }
     }
@@ -156,6 +165,9 @@ impl Scenario {
             own_stores: some(350, pace, 2 * pace),
             lifecycle_deletions: some(400, 50, 300),
             changes: some(750, pace / 12, pace / 3),
+            damaged_uploads: some(400, 10, 100),
+            outdated_stores: some(300, pace / 2, pace),
+            foreign_counts: some(250, pace, 2 * pace),
         });
         // Only sealed segments are uploaded.
         self.sizes.segment = self.sizes.segment.min(scale * [2, 4, 8][rng.below(3) as usize] * 1024);

@@ -27,6 +27,8 @@ impl Machine {
                 }
             }
             TierChange::LocalStart(offset) => self.log.remote.advance_local_start(generation, offset, self.mutants),
+            TierChange::Unlist(end) => self.log.remote.unlist(generation, end, log_start),
+            TierChange::Lose(end) => self.log.remote.lose(generation, end, log_start),
             TierChange::End => {
                 if self.log.remote.end_generation(generation) {
                     self.advance_log_start(index, false, self.log.remote.local_start());

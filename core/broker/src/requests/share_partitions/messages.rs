@@ -221,6 +221,7 @@ pub(super) fn response(cx: &Cx<'_>, request: &mut Request) -> ResponseBody {
             it.acquisition_lock_timeout_ms = lock_ms;
             it.responses = topics.into_iter().map(topic).collect();
             it.node_endpoints = endpoints;
+            it.is_loading = request.is_loading;
         }));
     }
     let topics = by_topic(parts, |part| acknowledge_result(cx, &part, &mut endpoints));

@@ -61,6 +61,8 @@ pub(super) struct Queue {
     buffer: Option<Buffer>,
     /// Whether the buffer has just been read.
     is_fresh: bool,
+    /// Whether the last read waits for the object store, until the timer repeats it.
+    is_loading: bool,
     /// When the buffer is dropped, or when a read that returned nothing is repeated.
     timer: Option<Instant>,
 }
@@ -114,6 +116,7 @@ impl Queue {
     pub(super) fn run_timer(&mut self, now: Instant) {
         if self.timer.take_if(|at| *at <= now).is_some() {
             self.buffer = None;
+            self.is_loading = false;
         }
     }
 
@@ -128,6 +131,7 @@ impl Queue {
     /// Handles an outcome of the pending read.
     pub(super) fn on_read(&mut self, cx: &Cx<'_>, outcome: Outcome, requests: &mut PendingRequests) {
         let Some(mut read) = self.read.take() else { return };
+        self.is_loading = matches!(outcome, Outcome::Remote(Miss::Loading));
         let result = match outcome {
             Outcome::Read(Read::Pending(id), _) => {
                 read.disk = Some(id);
@@ -166,6 +170,11 @@ impl Queue {
             self.serve_waiters(cx, (group, view), writer, requests);
         }
         self.is_fresh = false;
+        if self.is_loading {
+            for key in self.waiters.keys() {
+                requests.table.get_mut(*key).into_iter().for_each(|request| request.is_loading = true);
+            }
+        }
         if self.read.is_none() {
             self.visitors.drain(..).for_each(|(key, slot)| requests.visited(key, slot));
         }

@@ -106,6 +106,8 @@ pub(super) struct Request {
     pub(super) bytes: u64,
     /// The sum of the parts' `available_bytes`.
     pub(super) available_bytes: u64,
+    /// Whether one of its partitions has waited for the object store.
+    pub(super) is_loading: bool,
     /// The number of leading parts that are known not to be fetched.
     unfetched: usize,
     /// The number of operations that are not applied yet.
@@ -132,6 +134,7 @@ impl Request {
             records: 0,
             bytes: 0,
             available_bytes: 0,
+            is_loading: false,
             unfetched: 0,
             pending: 0,
             first: 0,

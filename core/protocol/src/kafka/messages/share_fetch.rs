@@ -226,6 +226,8 @@ pub struct ShareFetchResponse {
     pub responses: Vec<ShareFetchTopicResponse>,
     /// The addresses of the leaders named in the results.
     pub node_endpoints: Vec<NodeEndpoint>,
+    /// Whether a partition has available records that are still being read from the object store. Kafka has no such field.
+    pub is_loading: bool,
 }
 
 impl Wire for ShareFetchResponse {
@@ -236,19 +238,30 @@ impl Wire for ShareFetchResponse {
         w.put(&self.acquisition_lock_timeout_ms);
         w.put(&self.responses);
         w.put(&self.node_endpoints);
-        w.no_tags();
+        w.tags(|tags| {
+            if self.is_loading {
+                tags.put(10000, &self.is_loading);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self {
+        let mut this = Self {
             throttle_time_ms: r.get()?,
             error_code: r.get()?,
             error_message: r.get()?,
             acquisition_lock_timeout_ms: r.get()?,
             responses: r.get()?,
             node_endpoints: r.get()?,
+            is_loading: false,
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.is_loading = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 }

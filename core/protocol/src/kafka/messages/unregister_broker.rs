@@ -10,7 +10,7 @@ use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 pub struct UnregisterBrokerRequest {
     /// The broker id.
     pub broker_id: i32,
-    /// 0 to remove a broker that has no replicas, 1 to move its replicas away first, 2 to cancel that. Kafka has no such field.
+    /// 0 to remove a broker that has no replicas, 1 to move its replicas away first, 2 to cancel that. With broker id -1, 3 takes over the object store, and 4 also gives up the records that it lacks. Kafka has no such field.
     pub action: i8,
 }
 

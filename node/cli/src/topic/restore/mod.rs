@@ -126,7 +126,7 @@ fn process(
         let empty = Report { topic, partition, number: None, stored: None, json };
         for (number, stored) in (1..).zip(histories) {
             if chosen.get(&partition).is_none_or(|chosen| *chosen == number) {
-                let number = (histories.len() > 1).then_some(number);
+                let number = (histories.len() > 1 || stored.is_abandoned()).then_some(number);
                 reports.push(Report { number, stored: Some(stored), ..empty });
             }
         }
@@ -134,16 +134,17 @@ fn process(
             reports.push(empty);
         }
     }
-    let diverging = reports.chunk_by(|a, b| a.partition == b.partition).filter(|same| same.len() > 1);
-    let diverging: Vec<&Report<'_>> = diverging.flatten().collect();
+    let needs_choice = |report: &&Report<'_>| report.number.is_some() && !chosen.contains_key(&report.partition);
+    let diverging: Vec<&Report<'_>> = reports.iter().filter(needs_choice).collect();
     match (&args.new_topic, diverging.first()) {
         (Some(name), None) => target::restore(args, name, count, &reports, failures),
         (Some(_), Some(first)) => {
             diverging.iter().try_for_each(|report| report.print(&report.gaps(), failures))?;
             let index = first.partition;
             Err(format!(
-                "nothing was restored, because these histories diverge: choose one for each partition, as in --history \
-                 {index}=1; the first has the newest generation and the most forced recoveries"
+                "nothing was restored, because these histories diverge or were abandoned: choose one for each \
+                 partition, as in --history {index}=1; the first has the newest generation, and the most takeovers and \
+                 forced recoveries"
             ))?
         }
         (None, _) if args.verify => reports.iter().try_for_each(|report| report.print(&verify(report)?, failures)),

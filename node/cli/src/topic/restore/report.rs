@@ -11,7 +11,7 @@ use crate::error::{CommandError, Failures};
 pub(super) struct Report<'a> {
     pub(super) topic: &'a StoredTopic,
     pub(super) partition: i32,
-    /// The number by which `--history` chooses it, if the partition has several.
+    /// The number by which `--history` chooses it, if the partition has several or this one was abandoned.
     pub(super) number: Option<usize>,
     pub(super) stored: Option<&'a StoredHistory>,
     pub(super) json: bool,
@@ -47,7 +47,9 @@ impl Report<'_> {
             "partition": partition,
             "history": self.stored.map(|_| self.number.unwrap_or(1)),
             "generation": self.stored.map(|it| it.generation.0),
-            "recoveries": self.history().map(|it| it.last.folder.recoveries),
+            "recoveries": self.history().map(|it| it.last.folder.forced_recoveries()),
+            "takeovers": self.history().map(|it| it.last.folder.takeovers()),
+            "abandoned": self.stored.is_some_and(StoredHistory::is_abandoned),
             "start": self.history().map(|it| it.offsets.start.0),
             "end": self.history().map(|it| it.offsets.end.0),
             "bytes": self.history().map_or(0, History::bytes),
@@ -67,12 +69,18 @@ impl Report<'_> {
 
     fn line(&self, tally: &Tally) -> String {
         let name = format!("{}-{}", self.topic.name, self.partition);
-        let Some(StoredHistory { generation, history, .. }) = self.stored else {
+        let Some(stored @ StoredHistory { generation, history, .. }) = self.stored else {
             return format!("{name}  no records in the store");
         };
-        let recoveries = history.last.folder.recoveries;
-        let choice = self.number.map(|it| format!("  history {it}  generation {generation}  recoveries {recoveries}"));
-        let choice = choice.unwrap_or_default();
+        let folder = history.last.folder;
+        let choice = self.number.map_or_else(String::new, |number| {
+            let recoveries = folder.forced_recoveries();
+            let takeovers = folder.takeovers();
+            let remark = if stored.is_abandoned() { "  abandoned" } else { "" };
+            format!(
+                "  history {number}  generation {generation}  recoveries {recoveries}  takeovers {takeovers}{remark}"
+            )
+        });
         let result = match (tally.verified, tally.restored) {
             (Some(records), _) => format!("  verified {records} records"),
             (_, Some((records, 0))) => format!("  restored {records} records"),

@@ -64,7 +64,7 @@ pub(super) struct StoredHistory {
 /// What is kept of the listing of one generation of a partition.
 #[derive(Default)]
 struct Listing {
-    /// The summaries and `start` objects.
+    /// The summaries, forks and `start` objects.
     objects: Vec<Object>,
     /// The segments with a chunk.
     folders: BTreeSet<Folder>,
@@ -151,7 +151,7 @@ impl Bucket {
             let listing = listings.entry((index, Reverse(generation))).or_default();
             match object.kind {
                 Kind::Chunk(_) => _ = listing.folders.insert(object.folder),
-                Kind::Summary(_) | Kind::Start => listing.objects.push(object),
+                Kind::Summary(_) | Kind::Fork(_) | Kind::Start => listing.objects.push(object),
             }
         })?;
         let (last, _) = listings.keys().next_back().ok_or_else(|| format!("{self} has no objects of {topic}"))?;
@@ -215,6 +215,11 @@ fn read_config(file: &Path) -> Result<StoreConfig, CommandError> {
 }
 
 impl StoredHistory {
+    /// Returns whether a cluster has taken the store over without continuing this history.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.starts.iter().any(|start| start.folder.takeovers() > self.history.last.folder.takeovers())
+    }
+
     pub(super) fn get(&self, object: Object) -> Result<Bytes, StoreError> {
         self.bucket.get(&self.prefix, object)
     }

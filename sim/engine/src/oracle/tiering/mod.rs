@@ -3,6 +3,7 @@
 //! It follows every partition from its first batch, because a topic can be enabled at any time. Each forced recovery
 //! starts another [`History`], beside which the replaced replicas may continue theirs.
 
+mod counter;
 mod history;
 mod limits;
 mod objects;
@@ -26,9 +27,10 @@ use super::fastest_clock::FastestClock;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run, StoreChange};
 use crate::machine::host::Host;
-use crate::report::objects::{ObjectName, describe_command, describe_object, is_marker};
+use crate::report::objects::{ObjectName, describe_command, describe_object, is_marker, parse_count};
 use crate::scenario::{Scenario, TieringSpec};
 use crate::workload::topic_names::ARCHIVE_PREFIX;
+use counter::CounterOracle;
 use history::History;
 use limits::Limits;
 use objects::{Objects, State, Stored};
@@ -49,6 +51,9 @@ pub(super) struct TieringOracle {
     generations: BTreeMap<TopicId, Index>,
     /// The marker that the cluster has adopted.
     marker: Option<String>,
+    /// The highest count that any broker has applied.
+    count_number: u64,
+    counter: CounterOracle,
     clock: FastestClock,
     reads: Reads,
     limits: Limits,
@@ -118,6 +123,10 @@ impl Partition {
 impl TieringOracle {
     fn read_metadata(&mut self, cx: &mut Context<'_>, broker: Inspection<'_>) {
         let Some(image) = broker.image() else { return };
+        if let Some(count) = broker.store_count() {
+            self.count_number = self.count_number.max(count.number);
+            self.counter.on_current_count(cx, count);
+        }
         let purges = broker.purges();
         for (topic, below) in &purges {
             // Deleting a topic ends all its generations, whichever the purge names.
@@ -233,7 +242,17 @@ impl TieringOracle {
         cx.findings.situations.insert("local_segment_dropped");
         let prefix = name.prefix(tiers.generation.unwrap_or_default());
         let mut missing = None;
+        let dropped_earlier = |below: i64| {
+            let listed = broker.remote_segments(group, Offset(history.log_start)).into_iter();
+            listed.filter(move |(end, _)| end.0 <= below).filter_map(|(_, summary)| Some(summary?.under(&prefix)))
+        };
+        let first = next;
         for (end, summary) in broker.remote_segments(group, Offset(next)) {
+            if let Some(summary) = summary
+                && end <= tiers.local_start
+            {
+                self.counter.on_drop(cx, &summary.under(&prefix), || dropped_earlier(first).collect());
+            }
             // Each deletion by a broker was checked when it took effect.
             missing = summary.and_then(|it| self.objects.segment(&prefix, it, |state| state != State::Lost).err());
             next = if missing.is_some() { next } else { end.0 };
@@ -289,14 +308,15 @@ impl TieringOracle {
     fn need_for(&self, name: &str) -> Option<String> {
         let Some(ObjectName { topic_id, generation, partition, object, .. }) = ObjectName::parse(name) else {
             let is_candidate = is_marker(name) && self.marker.as_deref() != Some(name);
-            return (!is_candidate).then(|| "no broker may delete it".to_owned());
+            let is_old_count = parse_count(name).is_some_and(|count| count.number < self.count_number);
+            return (!is_candidate && !is_old_count).then(|| "no broker may delete it".to_owned());
         };
         if self.ended.get(topic_id).is_some_and(|(below, _)| generation < *below) {
             return None;
         }
         let is_named = |it: &PartitionName| it.index == partition && it.topic_id.to_string() == topic_id;
         let partition = self.partitions.values().find(|it| it.name.as_ref().is_some_and(is_named));
-        let histories = partition.into_iter().flat_map(|it| it.histories.range(object.folder.recoveries..));
+        let histories = partition.into_iter().flat_map(|it| it.histories.range(object.folder.forced_recoveries()..));
         let log_start = histories.map(|(_, history)| history.log_start).max().unwrap_or(0);
         let is_expired = object.folder.offset.0 + i64::from(object.kind == Kind::Start) <= log_start;
         (!is_expired).then(|| format!("the log start offset of its history is {log_start}"))
@@ -307,7 +327,7 @@ impl Oracle for TieringOracle {
     fn rules() -> &'static str {
         "listed-unstored wrong-upload dropped-unstored dropped-early object-changed needed-object-deleted \
          tiering-misconfigured wrong-tiered-read store-error-unexplained local-read-delayed cache-overfull \
-         store-rate-exceeded tiering-unsettled wrong-restore"
+         store-rate-exceeded tiering-unsettled wrong-restore wrong-store-trusted wrong-store-verdict"
     }
 
     fn new(scenario: &Scenario) -> Self {
@@ -317,8 +337,14 @@ impl Oracle for TieringOracle {
     fn on_exit(&mut self, cx: &mut Context<'_>) {
         self.clock.forget(cx.node);
         self.limits.forget(cx.node);
+        self.counter.on_exit(cx.node);
         self.reads.close(cx.node, None);
         self.partitions.values_mut().for_each(|partition| partition.forcing.retain(|node, _| *node != cx.node));
+    }
+
+    fn on_controller_recovered(&mut self, _: &mut Context<'_>, _: u64) {
+        // The metadata may have forgotten counts, and may name one that was deleted since.
+        self.counter.may_be_ahead = true;
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
@@ -386,6 +412,7 @@ impl Oracle for TieringOracle {
     fn on_timer(&mut self, cx: &mut Context<'_>, host: &Host) {
         let (Some(spec), Some(process)) = (&self.spec, &host.process) else { return };
         self.limits.check_cache(cx, spec, process.broker.inspect().remote_cache_bytes());
+        self.counter.check_health(cx, process.broker.inspect().store_health());
     }
 
     fn on_store_command(&mut self, cx: &mut Context<'_>, host: &Host, command: &StoreCommand) {
@@ -400,6 +427,7 @@ impl Oracle for TieringOracle {
         {
             self.marker = Some(name.clone());
         }
+        self.counter.on_command(cx, command);
         self.limits.on_command(cx, spec, process.clock.read(cx.now).mono, command);
     }
 
@@ -407,6 +435,9 @@ impl Oracle for TieringOracle {
         let changed = (cx.stamp(), self.clock.now());
         match change {
             StoreChange::Put(name, bytes) | StoreChange::PutElsewhere(name, bytes) => {
+                if matches!(change, StoreChange::Put(..)) {
+                    self.counter.on_put(name, !self.objects.0.contains_key(name));
+                }
                 let new = Stored { bytes: bytes.clone(), state: State::Lost, changed };
                 let stored = self.objects.0.entry(name.to_owned()).or_insert(new);
                 if stored.bytes != *bytes {
@@ -431,11 +462,20 @@ impl Oracle for TieringOracle {
                     report(cx, "needed-object-deleted", &action, details);
                 }
             }
+            StoreChange::Unmounted => self.counter.may_be_outdated = true,
+            StoreChange::RolledBack(hidden) => self.counter.roll_back(hidden.keys().cloned().collect()),
+            StoreChange::CopiedBack => self.counter.copy_back(),
+            StoreChange::ForeignCount(count) => {
+                let names = self.objects.present().map(|(name, _)| name);
+                let needed = names.filter(|name| self.need_for(name).is_some()).cloned().collect();
+                self.counter.on_foreign_count(count, cx.stamp(), needed);
+            }
         }
     }
 
     fn on_finish(&mut self, _: &Run<'_>, findings: &mut Findings) {
-        let has_recovered = |it: &Partition| it.listed.iter().any(|(_, summary)| summary.folder.recoveries > 0);
+        let has_recovered =
+            |it: &Partition| it.listed.iter().any(|(_, summary)| summary.folder.forced_recoveries() > 0);
         if self.partitions.values().any(has_recovered) {
             findings.situations.insert("uploaded_after_recovery");
         }

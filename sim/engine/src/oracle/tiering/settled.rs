@@ -6,8 +6,8 @@ use tidelog_core::broker::{Inspection, Tiers};
 use tidelog_core::id::{NodeId, Offset, RaftGroupId};
 use tidelog_core::kafka::batch::Record;
 use tidelog_core::remote::restore::Histories;
-use tidelog_core::store::StoreError;
 use tidelog_core::store::names::{Kind, Object};
+use tidelog_core::store::{StoreError, StoreHealth};
 use tidelog_properties::{DetailedViolation, Details, Fact};
 
 use super::objects::State;
@@ -50,7 +50,14 @@ impl TieringOracle {
                 return Some(Details::new("all uploads and deletions finish", observed).about([leader.name.subject()]));
             }
         }
+        if self.counter.awaits_takeover() {
+            return Some(Details::new("the operator can take the store over", "it is still ahead"));
+        }
         let mut brokers = run.hosts.iter().filter_map(|host| host.process.as_ref());
+        let mut healths = brokers.clone().map(|process| process.broker.inspect().store_health());
+        if let Some(health) = healths.find(|it| matches!(it, StoreHealth::Outdated | StoreHealth::Ahead)) {
+            return Some(Details::new("every broker can use the store", format!("one calls it {}", health.name())));
+        }
         if let Some((topic, _)) = brokers.find_map(|process| process.broker.inspect().purges().pop_first()) {
             return Some(Details::new("all purges finish", format!("the purge of topic {topic} has not finished")));
         }
@@ -64,7 +71,7 @@ impl TieringOracle {
             stored.changed.1 < ended_at + purge_delay
                 && !run.disturbances.excuse(
                     Rule::TieringUnsettled,
-                    [Disturbance::OwnStore],
+                    [Disturbance::OwnStore, Disturbance::OutdatedStore],
                     stored.changed.0.fact("").at,
                 )
         })?;
@@ -108,13 +115,14 @@ impl TieringOracle {
     fn expired_object(&self, leader: &Leader<'_>) -> Option<String> {
         let Tiers { log_start, recoveries, generation, .. } = leader.tiers;
         let objects = self.objects_of(leader);
-        let is_current =
-            |it: &Object| (it.folder.offset, it.folder.recoveries, it.kind) == (log_start, recoveries, Kind::Start);
+        let is_current = |it: &Object| {
+            (it.folder.offset, it.folder.forced_recoveries(), it.kind) == (log_start, recoveries, Kind::Start)
+        };
         if generation.is_some() && !objects.keys().any(is_current) {
             return Some(format!("has not stored its log start offset {log_start}"));
         }
         let is_expired = |it: &Object| it.folder.offset.0 + i64::from(it.kind == Kind::Start) <= log_start.0;
-        let (_, name) = objects.iter().find(|(it, _)| is_expired(it) && it.folder.recoveries <= recoveries)?;
+        let (_, name) = objects.iter().find(|(it, _)| is_expired(it) && it.folder.forced_recoveries() <= recoveries)?;
         Some(format!("has not deleted {}", describe_object(name)))
     }
 
@@ -175,7 +183,7 @@ impl TieringOracle {
                 .all(|it| restored.next_if(|next| **next == it).is_some() || it.offset.0 < committed.compacted_below)
                 && restored.next().is_none()
         };
-        let has_diverged = self.partitions[&group].histories.len() > 1;
+        let has_diverged = self.partitions[&group].histories.len() > 1 || self.counter.was_taken_over;
         if found.histories.len() > 1 && !has_diverged {
             return Some(format!("finds {} histories, although no recovery was forced", found.histories.len()));
         }

@@ -157,7 +157,8 @@ impl Scope<'_> {
         else {
             return None;
         };
-        let name = ObjectName::parse(name).filter(|name| name.object.kind != ObjectKind::Start)?;
+        let name = ObjectName::parse(name)
+            .filter(|name| matches!(name.object.kind, ObjectKind::Chunk(_) | ObjectKind::Summary(_)))?;
         let (partition, end) = (format!("{}-{}", name.topic, name.partition), name.object.folder.offset.0);
         let group = self.names.groups(&partition).next_back()?;
         let log = self.log(group);

@@ -230,6 +230,9 @@ fn check_tiering(scenario: &Scenario) -> Result<(), String> {
         ("holds (per thousand)", spec.holds, PER_MILLE),
         ("damaged_responses (per thousand)", spec.damaged_responses, PER_MILLE),
         ("lifecycle_deletions (per thousand)", spec.lifecycle_deletions, PER_MILLE),
+        ("damaged_uploads (per thousand)", spec.damaged_uploads, PER_MILLE),
+        ("outdated_stores (microseconds)", spec.outdated_stores, 0..=DURATION_MAX),
+        ("foreign_counts (microseconds)", spec.foreign_counts, 0..=DURATION_MAX),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }

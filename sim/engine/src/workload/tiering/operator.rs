@@ -1,11 +1,12 @@
-//! Enables tiered storage on every topic that it finds, stops and resumes uploads, and makes mistakes.
+//! Enables tiered storage on every topic that it finds, stops and resumes uploads, and makes mistakes. It takes the
+//! store over when a broker reports it as ahead.
 //!
 //! Disabling deletes records, which the checkers of the other workloads would take for a loss. The operator therefore
 //! writes to topics of its own, which it also disables, deletes and compacts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
+use tidelog_core::client::{CallId, Config, Failure, NodeOperation, Operation, Outcome, Record};
 use tidelog_core::id::{Offset, TopicId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
@@ -23,6 +24,10 @@ const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const PAUSE: u64 = SECOND / 12;
 /// The share of turns, per thousand, in which the operator looks for new topics.
 const DESCRIPTIONS: u64 = 200;
+/// The share of turns in which it takes over a store that is ahead.
+const TAKEOVERS: u64 = 50;
+/// The pause between two looks at the store's state once all other work is done, in microseconds.
+const WATCH_PAUSE: u64 = SECOND / 2;
 const WRITES_PENDING_MAX: usize = 10;
 
 #[derive(Debug)]
@@ -165,7 +170,11 @@ impl TieringOperator {
         Some((Call::Resume(name.clone()), alter(name, &[(COPY_DISABLE, Some("false"))])))
     }
 
-    fn next_call(&mut self, now: u64) -> Option<(Call, Operation)> {
+    fn next_call(&mut self, now: u64, is_store_ahead: bool) -> Option<(Call, Operation)> {
+        // The pause lets the brokers restart and the records expire meanwhile.
+        if is_store_ahead && self.rng.per_mille(if self.idle() { 1_000 } else { TAKEOVERS }) {
+            return Some((Call::Change, Operation::Nodes(NodeOperation::TakeOverStore { accepts_loss: false })));
+        }
         if self.is_draining {
             return self.resume();
         }
@@ -216,7 +225,7 @@ impl Program for TieringOperator {
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if !self.is_busy
-            && let Some((call, operation)) = self.next_call(cx.now)
+            && let Some((call, operation)) = self.next_call(cx.now, cx.shared.is_store_ahead)
         {
             self.is_busy = true;
             self.pending.begin(call, operation, cx);
@@ -227,9 +236,8 @@ impl Program for TieringOperator {
         {
             self.write(own, cx);
         }
-        if !self.idle() {
-            cx.wake = Some(cx.now + self.rng.between(1, 2 * PAUSE));
-        }
+        let has_work = !self.is_draining || !self.stopped.is_empty();
+        cx.wake = Some(cx.now + if has_work { self.rng.between(1, 2 * PAUSE) } else { WATCH_PAUSE });
     }
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {

@@ -3,6 +3,7 @@
 pub(super) mod acquisitions;
 mod bulk_damage;
 pub(super) mod disks;
+mod diverged_store;
 mod lost_majorities;
 pub(super) mod nemesis;
 pub(super) mod perturbations;

@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tidelog_core::broker::Inspection;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{NodeId, OpId};
 use tidelog_core::rng::Rng;
 use tidelog_core::store::names::Kind;
 use tidelog_core::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
 
+use super::diverged_store::Divergence;
 use crate::disturbances::Disturbance;
 use crate::machine::host::Host;
 use crate::machine::store::ObjectStore;
@@ -77,9 +79,11 @@ pub(crate) struct Store {
     mounts: Vec<Mount>,
     requests: BTreeMap<u64, Request>,
     last_number: u64,
-    /// Whether a broker has read the marker. An earlier failed mount would need an operator to create it.
-    has_marker: bool,
+    /// Whether a broker has uploaded a chunk. Until then, no broker can tell a failed mount from a corrected setting.
+    has_uploads: bool,
+    divergence: Divergence,
     has_final_outage_begun: bool,
+    has_final_outage_ended: bool,
     /// The folders whose summary a broker has read, after which the replicas may drop their copies at any time.
     verified: BTreeSet<String>,
 }
@@ -93,8 +97,10 @@ impl Store {
             mounts: (0..scenario.nodes()).map(|_| Mount::default()).collect(),
             requests: BTreeMap::new(),
             last_number: 0,
-            has_marker: false,
+            has_uploads: false,
+            divergence: Divergence::None,
             has_final_outage_begun: false,
+            has_final_outage_ended: false,
             verified: BTreeSet::new(),
         }))
     }
@@ -179,7 +185,7 @@ impl Store {
         &mut self,
         rt: &mut Runtime,
         machines: &mut Machines,
-        clients: &Clients,
+        clients: &mut Clients,
         oracles: &mut Oracles,
         event: StoreEvent,
     ) {
@@ -191,7 +197,11 @@ impl Store {
                 let input = Input::StoreDone { op, result: *result };
                 machines.deliver(rt, broker_index, incarnation, input);
             }
-            StoreEvent::Poll => self.poll(rt, machines, clients),
+            StoreEvent::Poll => {
+                rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::Store(StoreEvent::Poll));
+                self.poll_divergence(rt, machines, clients, oracles);
+                self.poll(rt, machines, clients, oracles);
+            }
         }
     }
 
@@ -204,6 +214,18 @@ impl Store {
                 notify(rt, oracles, node, StoreChange::PutElsewhere(name, bytes));
             }
             self.mounts[broker_index as usize].own_store.execute(&command, page_len)
+        } else if let StoreCommand::Put { name, bytes } = &command
+            && !bytes.is_empty()
+            && !self.shared.objects.contains_key(name)
+            && self.hits(rt, "damaged_upload", self.spec.damaged_uploads)
+        {
+            // The host reads the object back. Its attempt to repair it fails, so the damaged one stays.
+            let mut damaged = bytes.to_vec();
+            damaged[self.rng.below(bytes.len() as u64) as usize] ^= 0x10;
+            self.shared.objects.insert(name.clone(), damaged.into());
+            notify(rt, oracles, node, StoreChange::PutElsewhere(name, bytes));
+            rt.disturbances.add(Disturbance::StoreFailure(node), rt.now);
+            Err(StoreError::Failed("the stored object differs from the upload".to_owned()))
         } else {
             self.before_shared_command(rt, oracles, broker_index, &command);
             self.shared.execute(&command, page_len)
@@ -246,6 +268,7 @@ impl Store {
             StoreCommand::Put { name, bytes } => {
                 notify(rt, oracles, node, StoreChange::Put(name, bytes));
                 if matches!(kind(name), Some(Kind::Chunk(_))) {
+                    self.has_uploads = true;
                     if self.rng.per_mille(FOREIGN_OBJECTS) {
                         self.shared.objects.insert(format!("{name}.bak"), bytes.clone());
                     }
@@ -254,15 +277,17 @@ impl Store {
                     rt.add_to_timeline(Some(broker_index), text);
                 }
             }
-            StoreCommand::Delete { name } if self.shared.objects.contains_key(name) => {
+            StoreCommand::Delete { name } => {
+                if !self.divergence.forget(name) && !self.shared.objects.contains_key(name) {
+                    return;
+                }
                 if matches!(kind(name), Some(Kind::Summary(_))) {
                     let text = format!("broker {node} deletes {}", describe_object(name));
                     rt.add_to_timeline(Some(broker_index), text);
                 }
                 notify(rt, oracles, node, StoreChange::Deleted(name));
             }
-            StoreCommand::Get { name, .. } if kind(name).is_none() => self.has_marker = true,
-            // Only a verification lists the folder of a segment.
+            // Only a verification or an audit lists the folder of a segment.
             StoreCommand::List { prefix, .. } if kind(&format!("{prefix}start")).is_some() => {
                 self.maybe_expire_object(rt, oracles, broker_index, prefix);
             }
@@ -298,13 +323,29 @@ impl Store {
         damaged.into()
     }
 
+    /// Lets the store diverge from the cluster, and calls the operator if it needs a takeover.
+    fn poll_divergence(&mut self, rt: &mut Runtime, machines: &Machines, clients: &mut Clients, oracles: &mut Oracles) {
+        let brokers = machines.hosts.iter().filter_map(|host| Some(host.process.as_ref()?.broker.inspect()));
+        let current = brokers.clone().filter_map(Inspection::store_count).max_by_key(|count| count.number);
+        let is_ahead = brokers.map(Inspection::store_health).any(|health| health == StoreHealth::Ahead);
+        clients.shared.is_store_ahead = is_ahead;
+        self.divergence.poll(rt, oracles, &mut self.shared, &mut self.rng, current);
+        // No counter can show what has happened before its first count.
+        if rt.phase != Phase::Faults || !matches!(self.divergence, Divergence::None) || current.is_none() || is_ahead {
+            return;
+        }
+        if self.rng.per_mille(odds(self.spec.outdated_stores)) {
+            self.divergence = Divergence::copy(rt, &self.shared, &mut self.rng);
+        } else if self.rng.per_mille(odds(self.spec.foreign_counts)) {
+            self.divergence = Divergence::count(rt, oracles, &mut self.shared, &mut self.rng);
+        }
+    }
+
     /// Begins outages and failed mounts, none of which outlasts the other faults.
-    fn poll(&mut self, rt: &mut Runtime, machines: &mut Machines, clients: &Clients) {
+    fn poll(&mut self, rt: &mut Runtime, machines: &mut Machines, clients: &Clients, oracles: &mut Oracles) {
         if rt.phase != Phase::Faults {
             return self.poll_final_outage(rt, machines, clients);
         }
-        rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::Store(StoreEvent::Poll));
-        let odds = |interval: u64| (POLL_INTERVAL * 1_000).checked_div(interval).unwrap_or(0);
         let broker_index = self.rng.below(self.mounts.len() as u64) as u32;
         let node = NodeId(broker_index + 1);
         let until = (rt.now + self.rng.between(POLL_INTERVAL, OUTAGE_MAX)).min(rt.scenario.chaos);
@@ -316,13 +357,14 @@ impl Store {
             let subject = if is_total { "all brokers".to_owned() } else { format!("broker {node}") };
             let text = format!("fault: {subject} cannot reach the object store for {} ms", lasts / 1_000);
             rt.add_lasting_fault(broker_index, text, lasts);
-        } else if self.has_marker && self.hits(rt, "own_store", odds(self.spec.own_stores)) {
+        } else if self.has_uploads && self.hits(rt, "own_store", odds(self.spec.own_stores)) {
             let mount = &mut self.mounts[broker_index as usize];
             if mount.unmounted_until < rt.now {
                 mount.own_store = ObjectStore::default();
             }
             mount.unmounted_until = until;
             rt.disturbances.add(Disturbance::OwnStore, until);
+            notify(rt, oracles, node, StoreChange::Unmounted);
             let text = format!("fault: broker {node} has an object store of its own for {} ms", lasts / 1_000);
             rt.add_lasting_fault(broker_index, text, lasts);
         }
@@ -333,8 +375,12 @@ impl Store {
     /// A failed mount has not ended for its broker until that has read the marker again. Moves to it rightly wait until
     /// then, so its outage begins afterwards.
     fn poll_final_outage(&mut self, rt: &mut Runtime, machines: &mut Machines, clients: &Clients) {
+        if self.has_final_outage_ended {
+            return;
+        }
         let Phase::Settling { quiet_from, .. } = rt.phase else {
             // The clients have finished since the last poll.
+            self.has_final_outage_ended = true;
             return machines.hosts.iter_mut().for_each(|host| host.store_cut_until = 0);
         };
         if !self.spec.final_outage {
@@ -351,13 +397,19 @@ impl Store {
         }
         let is_probing = clients.all.iter().any(|it| it.program.label() == write_probe::LABEL && !it.program.idle());
         if is_probing || machines.stuck_brokers().is_some() {
-            return rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::Store(StoreEvent::Poll));
+            return;
         }
+        self.has_final_outage_ended = true;
         machines.hosts.iter_mut().for_each(|host| host.store_cut_until = 0);
         rt.tally.mark("written_during_store_outage");
         rt.add_to_timeline(None, "the brokers can reach the object store again".to_owned());
         rt.phase = Phase::Settling { deadline: rt.now + rt.scenario.settle, quiet_from };
     }
+}
+
+/// Returns the share of polls, per thousand, at which a fault with this mean interval begins.
+fn odds(interval: u64) -> u64 {
+    (POLL_INTERVAL * 1_000).checked_div(interval).unwrap_or(0)
 }
 
 fn notify(rt: &Runtime, oracles: &mut Oracles, node: NodeId, change: StoreChange<'_>) {
