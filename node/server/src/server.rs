@@ -17,6 +17,7 @@ use std::time::Duration;
 use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
 use tidelog_service::caller::Access;
+use tidelog_service::durability::is_data_discarded;
 use tidelog_service::http::Handler;
 use tidelog_service::metrics::Exporter;
 use tidelog_service::net::{limit_rest_share, raise_file_limit};
@@ -339,7 +340,8 @@ fn start_store(
     }
     let config = config.unwrap_or_else(|| StoreConfig::folder(directory.path().join("remote")));
     info!("tiered storage uses {config}");
-    let threads = StoreThreads::start(Store::open_or_create(&config), inbox, store::DEADLINE)?;
+    let open = if is_data_discarded() { Store::open_temporary } else { Store::open_or_create };
+    let threads = StoreThreads::start(open(&config), inbox, store::DEADLINE)?;
     driver.set_store(move |op, command| threads.submit(op, command));
     Ok(())
 }

@@ -27,6 +27,8 @@ const RENAME_ATTEMPTS: usize = 100;
 pub(crate) struct Folder {
     root: PathBuf,
     must_create_root: AtomicBool,
+    /// Whether the objects need not survive a crash of the machine.
+    is_temporary: bool,
 }
 
 /// A page that is being filled.
@@ -38,7 +40,11 @@ struct Walk<'a> {
 
 impl Folder {
     pub(crate) fn new(root: PathBuf, creates_root: bool) -> Self {
-        Self { root, must_create_root: creates_root.into() }
+        Self { root, must_create_root: creates_root.into(), is_temporary: false }
+    }
+
+    pub(crate) fn temporary(root: PathBuf) -> Self {
+        Self { is_temporary: true, ..Self::new(root, true) }
     }
 
     /// Runs an operation. Its result counts only if the root still exists, since a missing mount is not an empty store.
@@ -58,7 +64,7 @@ impl Folder {
             DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
             for parent in self.root.ancestors().skip(1) {
                 // One that this user cannot open was not created here.
-                let _ = sync_directory(parent);
+                let _ = self.sync_directory(parent);
             }
             self.must_create_root.store(false, Ordering::Relaxed);
         }
@@ -75,14 +81,14 @@ impl Folder {
 
     fn write(&self, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
         // A file system that forbids changes would refuse to replace the file. One that cannot be read is replaced.
-        if holds(&self.root.join(name), bytes).unwrap_or(false) {
+        if self.holds(&self.root.join(name), bytes).unwrap_or(false) {
             return self.sync_directories(name);
         }
         self.create_directories(temporary)?;
         self.remove_abandoned_files();
         let temporary = self.root.join(temporary);
-        File::create_new(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))?;
-        if !holds(&temporary, bytes)? {
+        File::create_new(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| self.sync(&file)))?;
+        if !self.holds(&temporary, bytes)? {
             return Err(io::Error::other("a file was read back with other bytes than were written"));
         }
         let rename = || self.create_directories(name).and_then(|()| fs::rename(&temporary, self.root.join(name)));
@@ -94,10 +100,37 @@ impl Folder {
         Err(ErrorKind::NotFound.into())
     }
 
+    fn sync(&self, file: &File) -> io::Result<()> {
+        if self.is_temporary { Ok(()) } else { file.sync_all() }
+    }
+
+    /// Whether a file durably has exactly these bytes. On Linux, they are read from the device and not from the cache.
+    fn holds(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
+        let mut file = File::open(path)?;
+        if file.metadata()?.len() != bytes.len() as u64 {
+            return Ok(false);
+        }
+        self.sync(&file)?;
+        // A file system without a cache may refuse the advice.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        let mut content = Vec::with_capacity(bytes.len());
+        file.read_to_end(&mut content)?;
+        Ok(content == bytes)
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        match self.sync(&File::open(path)?) {
+            // Some network file systems cannot sync a directory, and change it synchronously instead.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
+            result => result,
+        }
+    }
+
     /// Syncs all directories of a name, because a process that was killed may have created any of their entries.
     fn sync_directories(&self, name: &str) -> io::Result<()> {
         // A directory is gone only if the object has been deleted since.
-        directories(name).chain([""]).try_for_each(|it| if_found(sync_directory(&self.root.join(it))).map(drop))
+        directories(name).chain([""]).try_for_each(|it| if_found(self.sync_directory(&self.root.join(it))).map(drop))
     }
 
     fn remove_abandoned_files(&self) {
@@ -198,29 +231,6 @@ impl Backend for Folder {
 /// Returns the directories of a name, the outermost first.
 fn directories(name: &str) -> impl DoubleEndedIterator<Item = &str> {
     name.match_indices('/').map(|(end, _)| &name[..end])
-}
-
-/// Whether a file durably has exactly these bytes. On Linux, they are read from the device and not from the cache.
-fn holds(path: &Path, bytes: &[u8]) -> io::Result<bool> {
-    let mut file = File::open(path)?;
-    if file.metadata()?.len() != bytes.len() as u64 {
-        return Ok(false);
-    }
-    file.sync_all()?;
-    // A file system without a cache may refuse the advice.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
-    let mut content = Vec::with_capacity(bytes.len());
-    file.read_to_end(&mut content)?;
-    Ok(content == bytes)
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    match File::open(path)?.sync_all() {
-        // Some network file systems cannot sync a directory, and change it synchronously instead.
-        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
-        result => result,
-    }
 }
 
 fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -89,6 +89,16 @@ impl Store {
         Self::new(config, true, Throttle::default())
     }
 
+    /// Like [`Self::open_or_create`], but the files of a folder are never synced.
+    #[doc(hidden)]
+    pub fn open_temporary(config: &StoreConfig) -> Self {
+        let mut store = Self::open_or_create(config);
+        if let Location::Folder(root) = &config.location {
+            store.backend = Box::new(Folder::temporary(root.clone()));
+        }
+        store
+    }
+
     /// Like [`Self::open`], but calls are repeated with backoff until the store has been busy for a minute.
     #[doc(hidden)]
     pub fn open_with_retries(config: &StoreConfig) -> Self {
