@@ -15,6 +15,7 @@ COMMANDS = {
     "counts": ("counts.main", "Count the instructions, allocations and copies of Produce requests"),
     "scaling": ("scaling.main", "Measure partition moves and a decommission"),
     "tiered": ("tiered.main", "Measure tiered storage"),
+    "backup": ("backup.main", "Measure backups and restores"),
     "large_group": ("large_group.main", "Measure how fast a large consumer group forms"),
     "queues": ("queues.main", "Measure how fast a share group acknowledges records"),
     "security": ("security.main", "Measure the cost of TLS, SCRAM, ACLs and failed logins"),

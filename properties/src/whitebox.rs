@@ -185,8 +185,9 @@ impl Whitebox {
         }
         if audit.overdue_leases > 0 {
             self.violations.add("lease-overdue", format!("{node:?}"), || {
-                let message =
-                    format!("Broker {node} keeps files pinned for a follower that is gone or no longer needs them.");
+                let message = format!(
+                    "Broker {node} keeps files pinned for a follower or a backup that is gone or no longer needs them."
+                );
                 let details =
                     Details::new("no pinned files", format!("files pinned for {} transfers", audit.overdue_leases));
                 (message, details.fact(idle()))

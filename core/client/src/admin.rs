@@ -166,7 +166,9 @@ impl AdminRequest {
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
             Self::GroupAdmin(request) => request.is_mutation(),
-            Self::Nodes(operation) => *operation != NodeOperation::Describe,
+            Self::Nodes(operation) => {
+                !matches!(operation, NodeOperation::Describe | NodeOperation::DescribePause | NodeOperation::Backup(..))
+            }
             Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
             Self::Transaction(request) => request.is_mutation(),
@@ -215,6 +217,7 @@ impl AdminRequest {
                 | ReadRequest::Fetch(ScanFetch { broker, .. }),
             )
             | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
+            Self::Nodes(NodeOperation::Backup(broker, _)) => broker.map(|broker| broker.0.cast_signed()),
             Self::GroupAdmin(request) => request.broker(),
             Self::Partitions(operation) => partition_admin::broker(operation),
             _ => None,

@@ -2,8 +2,8 @@
 
 use tidelog_protocol::id::{NodeId, TopicId};
 use tidelog_protocol::kafka::messages::{
-    AddRaftVoterListener, AddRaftVoterRequest, DescribeClusterMember, DescribeClusterV2Request, RemoveRaftVoterRequest,
-    UnregisterBrokerRequest,
+    AddRaftVoterListener, AddRaftVoterRequest, DescribeClusterMember, DescribeClusterV2Request,
+    DescribeClusterV2Response, RemoveRaftVoterRequest, UnregisterBrokerRequest,
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
@@ -26,9 +26,13 @@ pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody
         request.into()
     };
     match operation {
-        NodeOperation::Describe => {
+        NodeOperation::Describe | NodeOperation::DescribePause | NodeOperation::Backup(..) => {
             let mut request = DescribeClusterV2Request::default();
-            request.include_members = true;
+            request.include_members = *operation == NodeOperation::Describe;
+            request.include_pause = *operation == NodeOperation::DescribePause;
+            if let NodeOperation::Backup(_, message) = operation {
+                request.backup = message.clone();
+            }
             request.into()
         }
         NodeOperation::Decommission(node) => unregister(id(node), DECOMMISSION),
@@ -62,23 +66,35 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
         ResponseBody::AddRaftVoter(response) => (response.error_code, &response.error_message, changed()),
         ResponseBody::RemoveRaftVoter(response) => (response.error_code, &response.error_message, changed()),
         ResponseBody::DescribeCluster(response) => {
-            (response.error_code, &response.error_message, Outcome::Nodes { nodes: Vec::new(), wanted_voters: 0 })
+            (response.error_code, &response.error_message, described(operation, &Default::default()))
         }
         ResponseBody::DescribeClusterV2(response) => {
-            let nodes = response.members.iter().map(describe).collect();
-            let wanted_voters = usize::try_from(response.wanted_voters).unwrap_or(0);
-            (response.error_code, &response.error_message, Outcome::Nodes { nodes, wanted_voters })
+            (response.error_code, &response.error_message, described(operation, response))
         }
         _ => return incomplete_response(),
     };
     let subject = match operation {
-        NodeOperation::Describe | NodeOperation::TakeOverStore { .. } => "the cluster".to_owned(),
+        NodeOperation::Describe
+        | NodeOperation::DescribePause
+        | NodeOperation::Backup(..)
+        | NodeOperation::TakeOverStore { .. } => "the cluster".to_owned(),
         NodeOperation::Decommission(node)
         | NodeOperation::CancelDecommission(node)
         | NodeOperation::Promote(node, _)
         | NodeOperation::Demote(node, _) => format!("node {node}"),
     };
     classify_error(code, message.as_ref(), &subject, true).unwrap_or(AdminReply::Done(outcome))
+}
+
+fn described(operation: &NodeOperation, response: &DescribeClusterV2Response) -> Outcome {
+    match operation {
+        NodeOperation::DescribePause => Outcome::Pause { is_paused: response.is_paused },
+        NodeOperation::Backup(..) => Outcome::Backup(response.backup.clone()),
+        _ => Outcome::Nodes {
+            nodes: response.members.iter().map(describe).collect(),
+            wanted_voters: usize::try_from(response.wanted_voters).unwrap_or(0),
+        },
+    }
 }
 
 fn describe(member: &DescribeClusterMember) -> NodeDescription {

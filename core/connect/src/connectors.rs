@@ -15,6 +15,7 @@ use super::config::{ConnectorConfig, WorkerConfig};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
 use super::keys::PATTERN;
+use super::pause::Pause;
 use super::worker_options::{CREATION, WorkerOptions};
 use super::{ProviderValues, Providers, Settings, State, TaskId, TaskMetrics, TaskSpec, TaskStatus, ToTask};
 use crate::client;
@@ -199,11 +200,18 @@ pub(super) struct Connectors {
     live: BTreeMap<TaskId, LiveTask>,
     versions: i64,
     started: u64,
+    pub(super) pause: Pause,
 }
 
 impl Connectors {
     pub(super) fn new(config: WorkerConfig, client: client::Config) -> Self {
-        Self { config, client, all: BTreeMap::new(), live: BTreeMap::new(), versions: 0, started: 0 }
+        let pause = Pause::NotPaused;
+        Self { config, client, all: BTreeMap::new(), live: BTreeMap::new(), versions: 0, started: 0, pause }
+    }
+
+    /// Returns whether the cluster is known not to be paused, which [`Self::start_task`] requires.
+    pub(super) fn may_start_tasks(&self) -> bool {
+        self.pause == Pause::NotPaused
     }
 
     pub(super) fn mutants(&self) -> Mutants {
@@ -260,7 +268,7 @@ impl Connectors {
         let [unassigned, running, paused, restarting, failed] = TaskStatus::STATES;
         let live_task = self.live.get(task);
         let (state, trace) = match live_task.and_then(|live_task| live_task.state.as_ref()) {
-            None => (unassigned, None),
+            None => (unassigned, self.pause.obstacle()),
             Some(_) if live_task.is_some_and(|live_task| live_task.is_restarting) => (restarting, None),
             Some(State::Running) => (running, None),
             Some(State::Paused) => (paused, None),
@@ -441,6 +449,7 @@ impl Connectors {
         (member, first): (String, ToTask),
         out: &mut Vec<WorkerEffect>,
     ) {
+        debug_assert!(self.may_start_tasks(), "no task starts while the cluster may be paused");
         self.started += 1;
         let connector = &self.all[&task.connector];
         let mut spec = spec(&self.config, &self.client, member, task, config, self.started);

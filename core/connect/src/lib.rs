@@ -50,6 +50,7 @@ mod new_topics;
 mod offset_admin;
 mod offsets;
 mod overrides;
+mod pause;
 mod rest;
 #[doc(hidden)]
 pub mod schema_converters;

@@ -12,6 +12,7 @@ use super::api::{RestResponse, WorkerEffect};
 use super::cluster_id::{self, ClusterId};
 use super::connectors::{Connectors, TargetState};
 use super::overrides::sink_group;
+use super::pause::{self, PauseCheck};
 use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::collections::SharedSort;
@@ -76,8 +77,9 @@ pub(super) struct OffsetAdmin {
     alarm: Option<Instant>,
     pending: Vec<PendingRequest>,
     last_call: u64,
-    /// Shares the Kafka client.
+    /// These two share the Kafka client, and have the lowest call ids.
     pub(super) cluster_id: ClusterId,
+    pub(super) pause_check: PauseCheck,
 }
 
 /// Returns Kafka's error for modifying the offsets of a connector that is not stopped.
@@ -168,7 +170,14 @@ impl OffsetAdmin {
     pub(super) fn new(client: &client::Config) -> Self {
         let client_id = "connect-worker".to_owned();
         let client = Client::new(client::Config { client_id, delivery_timeout: REQUEST_TIMEOUT, ..client.clone() });
-        Self { client, alarm: None, pending: Vec::new(), last_call: 0, cluster_id: ClusterId::default() }
+        Self {
+            client,
+            alarm: None,
+            pending: Vec::new(),
+            last_call: pause::CALL.0,
+            cluster_id: ClusterId::default(),
+            pause_check: PauseCheck::skipped(),
+        }
     }
 
     /// Queues a request. The response is sent later.
@@ -197,6 +206,7 @@ impl OffsetAdmin {
             return self.drive(now, out);
         }
         self.cluster_id.respond(now.mono, out);
+        self.pause_check.explain(now.mono, &self.client, out);
         for expired in self.pending.extract_if(.., |request| request.deadline <= now.mono) {
             let (seconds, last_error) =
                 (REQUEST_TIMEOUT.as_millis() / 1_000, self.client.retriable_errors().into_iter().next());
@@ -249,6 +259,7 @@ impl OffsetAdmin {
     /// Returns the operations that are due, if any.
     fn next_calls(&mut self, now: Instant) -> Option<Vec<(CallId, Operation)>> {
         let mut calls = Vec::from_iter(self.cluster_id.next_call());
+        calls.extend(self.pause_check.next_call(now));
         for request in self.pending.iter_mut().filter(|request| request.is_ready() && request.next_at <= now) {
             self.last_call += 1;
             request.call = Some(CallId(self.last_call));
@@ -266,6 +277,9 @@ impl OffsetAdmin {
                 client::Effect::WakeAt(at) => self.alarm = Some(at),
                 client::Effect::Completed { call: cluster_id::CALL, result } => {
                     self.cluster_id.on_completed(now.mono, result, out);
+                }
+                client::Effect::Completed { call: pause::CALL, result } => {
+                    self.pause_check.on_completed(now.mono, result, out);
                 }
                 client::Effect::Completed { call, result } => {
                     let Some(nth) = self.pending.iter().position(|request| request.call == Some(call)) else {
@@ -285,7 +299,7 @@ impl OffsetAdmin {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let retries = self.pending.iter().filter(|request| request.is_ready()).map(|request| request.next_at);
         let deadlines = self.pending.iter().map(|request| request.deadline).chain(self.cluster_id.deadline());
-        deadlines.chain(retries).chain(self.alarm).min()
+        deadlines.chain(retries).chain(self.alarm).chain(self.pause_check.deadline()).min()
     }
 }
 

@@ -97,8 +97,9 @@ impl Standalone {
             targets.push((task.clone(), target.unwrap_or(TargetState::Stopped)));
         }
         targets.iter().for_each(|(task, target)| connectors.set_task_target(task, *target, out));
+        let starts_tasks = !self.is_stopping && connectors.may_start_tasks();
         let may_start =
-            |name: &str| !self.is_stopping && !blocked.contains(name) && !self.offset_writer.has_unsaved_offsets(name);
+            |name: &str| starts_tasks && !blocked.contains(name) && !self.offset_writer.has_unsaved_offsets(name);
         let mut to_start = Vec::new();
         for connector in connectors.all().values().filter(|connector| may_start(&connector.name)) {
             let missing = connector.task_ids().filter(|task| !connectors.is_live(task));

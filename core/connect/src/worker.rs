@@ -8,6 +8,7 @@ use super::connectors::{Change, Connector, Connectors, TargetState};
 use super::herder::Herder;
 use super::offset_admin::OffsetAdmin;
 use super::offsets::{OffsetWriter, Offsets};
+use super::pause::{Pause, PauseCheck};
 use super::rest::{self, Probe, Tasks as _};
 use super::shared::SharedResponse;
 use super::standalone::Standalone;
@@ -66,7 +67,18 @@ impl Worker {
             }
             (Mode::Standalone(Box::new(Standalone::new(name, OffsetWriter::new(offsets, rewrite)))), notes)
         };
-        Ok(Self { connectors: all, mode, offset_admin: OffsetAdmin::new(client), alarm: None, notes, halted: false })
+        let offset_admin = OffsetAdmin::new(client);
+        let worker = Self { connectors: all, mode, offset_admin, alarm: None, notes, halted: false };
+        Ok(if config.is_distributed() { worker.with_pause_check() } else { worker })
+    }
+
+    /// Makes a new worker start no task until a broker has reported that the cluster is not paused after a restore.
+    /// A distributed worker always does that. The host must perform [`WorkerEffect::Net`].
+    #[must_use]
+    pub fn with_pause_check(mut self) -> Self {
+        self.offset_admin.pause_check = PauseCheck::new();
+        self.follow_pause();
+        self
     }
 
     /// Handles one input and appends the resulting effects to `out`, in order.
@@ -109,7 +121,10 @@ impl Worker {
             (WorkerInput::Stop, Mode::Distributed(herder)) => herder.stop(),
             (WorkerInput::Wake | WorkerInput::Saved(_) | WorkerInput::LookedUp(_), _) => {}
         }
-        let (is_finished, deadline) = self.drive(now, out);
+        let (mut is_finished, mut deadline) = self.drive(now, out);
+        while self.follow_pause() {
+            (is_finished, deadline) = self.drive(now, out);
+        }
         if is_finished && !std::mem::replace(&mut self.halted, true) {
             out.push(WorkerEffect::Halt);
         }
@@ -132,6 +147,19 @@ impl Worker {
     /// Returns whether a connection in [`WorkerEffect::Net`] belongs to the admin client, which `admin.*` configures.
     pub fn is_admin_connection(conn: u64) -> bool {
         conn < crate::link::CONN_IDS
+    }
+
+    /// Passes the result of the pause check on to the parts that start tasks. Returns whether it has changed.
+    fn follow_pause(&mut self) -> bool {
+        let pause = self.offset_admin.pause_check.pause();
+        if self.connectors.pause == *pause {
+            return false;
+        }
+        self.connectors.pause = pause.clone();
+        if let Mode::Distributed(herder) = &mut self.mode {
+            herder.on_pause_changed();
+        }
+        true
     }
 
     /// Does the work that is due. Returns whether the worker has stopped, and when more work is due.
@@ -190,8 +218,12 @@ impl Worker {
     }
 
     /// Returns what a connector's own code must check before the host submits this request. `found` is the same as in
-    /// [`WorkerInput::Ask`].
+    /// [`WorkerInput::Ask`]. There is no check while the cluster is paused after a restore, because that code may
+    /// contact the connector's external system.
     pub fn external_check(&self, request: &RestRequest, found: &ProviderValues) -> Option<ExternalCheck> {
+        if self.connectors.pause == Pause::Paused {
+            return None;
+        }
         let mut providers = self.connectors.providers().clone();
         providers.set_values(found.clone());
         let stored = |name: &str| self.connectors.resolved_settings(name, &providers);

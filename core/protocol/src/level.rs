@@ -101,6 +101,9 @@ impl FeatureLevel {
     /// The first level at which a cluster and its object store share a counter.
     #[doc(hidden)]
     pub const STORE_COUNTER: Self = Self(15);
+    /// The first level at which a cluster can be paused, and so the lowest of one that was restored from a backup.
+    #[doc(hidden)]
+    pub const RESTORES: Self = Self(15);
 
     /// Returns the formats written at this level.
     ///

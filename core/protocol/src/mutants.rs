@@ -555,6 +555,8 @@ pub enum Mutant {
     LeadersNotRelayed,
     /// A broker that sends counts as up, although it receives nothing.
     DeafBrokerUp,
+    /// A broker confirms the pins of a backup, although its partitions have changed since.
+    BackupUnconfirmed,
 }
 
 /// Selects the planted bug, if any.

@@ -79,6 +79,9 @@ pub struct WallClock {
     /// How long the clock is distrusted after startup, when it may not have been set yet.
     startup_distrust: Duration,
     distrusted_until: Instant,
+    /// Whether nothing may expire, because the cluster was restored from a backup of any age.
+    #[doc(hidden)]
+    pub is_paused: bool,
 }
 
 /// The smallest deviation from the monotonic clock that counts as a jump, and also how long the clock is distrusted
@@ -88,7 +91,7 @@ const JUMP: Duration = Duration::from_secs(60 * 60);
 impl WallClock {
     /// Creates a clock that is not trusted until `startup_distrust` after its first observation.
     pub const fn new(startup_distrust: Duration) -> Self {
-        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0) }
+        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0), is_paused: false }
     }
 
     /// Records the current time. If the wall clock has jumped, returns the size of the jump in milliseconds.
@@ -114,7 +117,7 @@ impl WallClock {
     /// Returns the time to use for retention and expiry. Returns `None` just after startup and for an hour after a
     /// jump.
     pub fn trusted(&self) -> Option<Timestamp> {
-        self.last.filter(|now| self.distrusted_until <= now.mono).map(|now| now.wall)
+        self.last.filter(|now| self.distrusted_until <= now.mono && !self.is_paused).map(|now| now.wall)
     }
 
     #[doc(hidden)]

@@ -234,8 +234,8 @@ fn emptied_changelog_fails_a_query_without_a_local_store() {
 fn foreign_and_old_stores_are_restored_from_the_changelog() {
     let mut world = running(SUM);
     let name = connector_name(&world.query());
-    // The checkpoint starts with the id of the changelog, and ends with its time.
-    let cases = [(0, "of another changelog"), (26, "older than half")];
+    // The checkpoint has the id of the changelog, an offset, a time from byte 24, and the cluster id from byte 32.
+    let cases = [(0, "of another changelog"), (26, "older than half"), (32, "of another cluster")];
     for (count, (byte, reason)) in (2..).zip(cases) {
         pause(&mut world);
         let entries = &mut world.process.stores.get_mut(&name).unwrap().entries.0;
@@ -247,7 +247,20 @@ fn foreign_and_old_stores_are_restored_from_the_changelog() {
         process(&mut world, 1, count);
         assert!(world.process.log.contains(reason), "{reason}");
     }
-    assert_eq!(world.output(), [1, 2, 3]);
+    assert_eq!(world.output(), [1, 2, 3, 4]);
+}
+
+#[test]
+fn store_without_a_cluster_id_is_restored_from_the_changelog() {
+    let mut world = running(SUM);
+    pause(&mut world);
+    let name = connector_name(&world.query());
+    let entries = &mut world.process.stores.get_mut(&name).unwrap().entries.0;
+    entries.get_mut(&[u8::MAX][..]).unwrap().truncate(32);
+    world.sql("RESUME ALL;");
+    process(&mut world, 2, 2);
+    assert!(world.process.log.contains("names no cluster"));
+    assert_eq!(world.output(), [1, 3]);
 }
 
 #[test]

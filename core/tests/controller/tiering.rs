@@ -84,7 +84,7 @@ fn first_marker_stays_and_plain_topics_leave_no_purge() {
     }
     create(&mut cluster, "t", "").unwrap();
     cluster.delete(name("t")).unwrap();
-    assert_state(&cluster, &["marker: Some(0), topics: {}, purges: {}"]);
+    assert_state(&cluster, &["marker: Some(0),", "topics: {}, purges: {}"]);
 }
 
 #[test]

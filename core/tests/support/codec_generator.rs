@@ -188,7 +188,7 @@ impl Field {
         match default.as_str() {
             "None" => format!("self.{name}.is_some()"),
             "false" => format!("self.{name}"),
-            "String::new()" | "Vec::new()" => format!("!self.{name}.is_empty()"),
+            "String::new()" | "Vec::new()" | "Bytes::new()" => format!("!self.{name}.is_empty()"),
             _ => format!("self.{name} != {default}"),
         }
     }

@@ -2708,6 +2708,8 @@ impl Draw for DescribeClusterV2Request {
         this.include_fenced_brokers = d.draw_if(v >= 2, false);
         this.include_members = d.draw();
         this.include_tiers = d.draw();
+        this.include_pause = d.draw();
+        this.backup = d.draw();
         this
     }
 }
@@ -2727,6 +2729,8 @@ impl Draw for DescribeClusterV2Response {
         this.members = d.draw();
         this.wanted_voters = d.draw();
         this.tiers = d.draw();
+        this.is_paused = d.draw();
+        this.backup = d.draw();
         this
     }
 }

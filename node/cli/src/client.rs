@@ -176,7 +176,7 @@ fn run_boxed(config: Config, security: Security, command: BoxedCommand<'_>) -> R
     })
 }
 
-fn runtime() -> Result<Runtime, String> {
+pub(super) fn runtime() -> Result<Runtime, String> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
         format!("could not start the async runtime ({error}): check the limits on memory and open files")
     })

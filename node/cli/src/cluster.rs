@@ -27,7 +27,7 @@ use super::output::{self, Rows};
 use super::partition::moves;
 use tidelog_service::client::Driver;
 use tidelog_service::cluster_status::{
-    BrokerState, ClusterState, awaits_admission, no_leader_hint, partition_counts, role,
+    BrokerState, ClusterState, PAUSED, awaits_admission, no_leader_hint, partition_counts, role,
 };
 
 /// Arguments of `tidelog cluster`.
@@ -209,6 +209,7 @@ fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
         "nodes": members::to_json(state),
         "wanted_voters": state.wanted_voters,
         "single_replica_topics": state.single_replica_topics(),
+        "paused": state.is_paused,
     })
 }
 
@@ -225,6 +226,9 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest, .. } = &state;
     let (partitions, under_replicated, offline) = partition_counts(topics);
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
+    if state.is_paused {
+        writeln!(out, "{PAUSED}")?;
+    }
     let mut rows = Rows::new(["BROKER", "ADDRESS", "STATE"]);
     for BrokerState { node, address, state: health, silent } in brokers {
         let silent = if *health == "up" { None } else { *silent };

@@ -6,6 +6,7 @@
 mod acl;
 mod added_flags;
 mod apply;
+mod backup;
 mod cert;
 mod change;
 mod client;
@@ -40,6 +41,7 @@ mod schema;
 mod services;
 mod signals;
 mod sql;
+mod store_flag;
 mod temporary;
 mod test_broker;
 mod topic;
@@ -60,6 +62,7 @@ use tidelog_service::build_info;
 
 pub use acl::AclArgs;
 pub use apply::ApplyArgs;
+pub use backup::BackupArgs;
 pub use cert::CertArgs;
 pub use client::ClientArgs;
 pub use cluster::{ClusterArgs, ClusterCommand};
@@ -174,6 +177,9 @@ pub enum Command {
     Profile(ProfileCommandArgs),
     /// Run temporary brokers with every service for a test suite, or control them
     TestBroker(TestBrokerArgs),
+    /// Back up a running cluster, and verify, restore and delete backups
+    #[command(alias = "backups")]
+    Backup(BackupArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -221,6 +227,7 @@ fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
     let result = match cli.command {
         Command::Node(args) => node::run(args),
         Command::KafkaScript(args) => kafka_scripts::run(&args),
+        Command::Backup(args) => backup::run(&args),
         Command::Cert(args) => cert::run(&args),
         Command::Topic(args) => topic::run(args, added),
         Command::Partition(args) => partition::run(args),

@@ -25,7 +25,7 @@ use tidelog_service::durability::sync_all;
 use tidelog_service::warn;
 
 use crate::disk::{is_full, space};
-use crate::error::{StartError, disk_full_message};
+use crate::error::{RESTORE, StartError, disk_full_message};
 use crate::host::{free_bytes, random};
 use crate::platform::platform;
 
@@ -193,6 +193,56 @@ pub fn is_formatted(path: &Path) -> bool {
     path.join(META).exists()
 }
 
+/// A data directory that a restore is writing. No node starts on it until [`Self::finish`] has written `meta.json`.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RestoringDir {
+    path: PathBuf,
+    _lock: Lock,
+}
+
+impl RestoringDir {
+    /// Returns the text that [`Self::begin`] has stored in the directory, if any. Changes nothing.
+    ///
+    /// # Errors
+    /// If the directory has other data, or cannot be read.
+    pub fn interrupted(path: &Path) -> Result<Option<String>, StartError> {
+        if !path.exists() {
+            return Ok(None);
+        }
+        match fs::read_to_string(path.join(RESTORE)) {
+            Ok(text) if !text.is_empty() && !is_formatted(path) => Ok(Some(text)),
+            _ => require_empty(path, &[RESTORE]).map(|()| None),
+        }
+    }
+
+    /// Creates and locks the directory, and stores the text that identifies the restore.
+    ///
+    /// # Errors
+    /// If another process uses the directory, or it cannot be written.
+    pub fn begin(path: &Path, text: &str) -> Result<Self, StartError> {
+        create(path)?;
+        let lock = lock(path)?;
+        if Self::interrupted(path)?.is_some_and(|other| other != text) {
+            return Err(StartError::NotEmpty { directory: path.to_owned(), found: RESTORE.to_owned() });
+        }
+        // The node reports a failure of this.
+        let _ = space::disable_copy_on_write(path);
+        let written = overwrite(&path.join(RESTORE), text.as_bytes()).and_then(|()| sync_directory(path));
+        written.map_err(|error| StartError::file("write", path.join(RESTORE), error))?;
+        Ok(Self { path: path.to_owned(), _lock: lock })
+    }
+
+    /// Makes the directory that of `node`. Its files must have been synced.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn finish(self, node: NodeId, directory: DirectoryId, boots: u64) -> Result<(), StartError> {
+        sync_directory(&self.path).map_err(|error| StartError::file("sync", &self.path, error))?;
+        write(&self.path, &Meta { format: FORMAT, node: node.0, directory: directory.to_string(), boots })
+    }
+}
+
 /// Creates the directory if it is missing, durably. Only its owner can enter it.
 fn create(path: &Path) -> Result<(), StartError> {
     if path.is_dir() {
@@ -252,15 +302,20 @@ fn read(path: &Path) -> Result<Option<Meta>, StartError> {
 
 /// Generates the metadata of an unformatted directory. Fails if the directory contains unrelated files.
 fn new_meta(path: &Path, node: NodeId) -> Result<Meta, StartError> {
+    require_empty(path, &[])?;
+    Ok(Meta { format: FORMAT, node: node.0, directory: DirectoryId(random()).to_string(), boots: 0 })
+}
+
+fn require_empty(path: &Path, allowed: &[&str]) -> Result<(), StartError> {
     let entries = fs::read_dir(path).map_err(|error| StartError::file("read", path, error))?;
     for entry in entries {
         let entry = entry.map_err(|error| StartError::file("read", path, error))?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if !IGNORED.contains(&name.as_str()) {
+        if !IGNORED.iter().chain(allowed).any(|ignored| *ignored == name) {
             return Err(StartError::NotEmpty { directory: path.to_owned(), found: name });
         }
     }
-    Ok(Meta { format: FORMAT, node: node.0, directory: DirectoryId(random()).to_string(), boots: 0 })
+    Ok(())
 }
 
 /// Replaces `meta.json` atomically: a crash leaves either the old or the new contents.

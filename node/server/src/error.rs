@@ -244,6 +244,9 @@ impl StartError {
                 "tidelog cannot open Apache Kafka's files, so choose another directory with --data-dir or log.dirs, \
                  and copy the topics with the mirror connector"
             }
+            Self::NotEmpty { directory, .. } if directory.join(RESTORE).exists() => {
+                "its restore has not finished, so repeat `tidelog backup restore`"
+            }
             Self::NotEmpty { .. } | Self::WornOut { .. } => "choose another directory with --data-dir or log.dirs",
             Self::System { .. } => "fix the cause, or choose another directory with --data-dir",
         })
@@ -251,6 +254,9 @@ impl StartError {
 }
 
 impl std::error::Error for StartError {}
+
+/// The file that identifies the restore which has written a data directory.
+pub(crate) const RESTORE: &str = "restored-from";
 
 /// Describes a full disk: the space needed, the space available, and the consequence.
 pub(crate) fn disk_full_message(directory: Option<&Path>, needed: u64, free: Option<u64>, starting: bool) -> String {

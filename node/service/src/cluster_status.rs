@@ -2,13 +2,18 @@
 
 use tidelog_client::call::{self, Call, Cluster, Features, Nodes, Output, Quorum};
 use tidelog_client::{
-    Broker, Failure, Moves, NodeDescription, Operation, Outcome, Partition, PartitionMove, QuorumMember, Topic,
+    Broker, ErrorCode, Failure, Moves, NodeDescription, Operation, Outcome, Partition, PartitionMove, QuorumMember,
+    Topic,
 };
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
 /// A broker that has been silent for this long is shown as unreachable. A healthy one sends several messages a second.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// Explains [`ClusterState::is_paused`]. It completes "the cluster is ...".
+pub const PAUSED: &str = "paused after a restore: retention, compaction, offset expiry, connectors and queries wait \
+                          until you run `tidelog backup resume`";
 
 /// A registered broker.
 pub struct BrokerState {
@@ -110,6 +115,8 @@ pub struct ClusterState {
     /// Empty if the responding broker cannot describe the members.
     pub nodes: Vec<NodeDescription>,
     pub wanted_voters: usize,
+    /// Whether the cluster was restored from a backup and has not been resumed. It serves clients all the same.
+    pub is_paused: bool,
 }
 
 impl ClusterState {
@@ -150,8 +157,26 @@ impl ClusterState {
                 broker.state = "up";
             }
         }
-        let id = cluster_id;
-        Ok(Self { id, brokers, topics, moves, leader, epoch, committed, members, level, newest, nodes, wanted_voters })
+        let is_paused = match run(call::describe_pause().into_operation()).await {
+            Ok(outcome) => matches!(outcome, Outcome::Pause { is_paused: true }),
+            Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. }) => false,
+            Err(failure) => return Err(("check whether the cluster is paused", failure)),
+        };
+        Ok(Self {
+            id: cluster_id,
+            brokers,
+            topics,
+            moves,
+            leader,
+            epoch,
+            committed,
+            members,
+            level,
+            newest,
+            nodes,
+            wanted_voters,
+            is_paused,
+        })
     }
 
     /// Describes each pair of running nodes that cannot exchange messages.

@@ -20,6 +20,7 @@ macro_rules! sharded_test {
 }
 
 mod aimed_faults;
+mod backups;
 mod billing_example;
 mod broker_state;
 mod bulk_files;

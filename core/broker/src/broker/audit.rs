@@ -33,7 +33,7 @@ pub struct Audit {
     pub files: BTreeSet<FileId>,
     /// The number of journal files that cannot be recycled yet, including the one being written.
     pub journal_files: u64,
-    /// The number of snapshot leases that should have ended. Nonzero only briefly.
+    /// The number of snapshot leases and pins of backups that should have ended. Nonzero only briefly.
     pub overdue_leases: u64,
     /// Whether the scrub has files left to read, which may hold damage that the broker has not detected yet.
     pub scrubs: bool,
@@ -278,7 +278,9 @@ impl<'a> Inspection<'a> {
         }
         let limit = self.broker.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let overdue = self.broker.replicas.iter().map(|(_, replica)| replica.overdue_leases(limit));
-        let overdue_leases = overdue.sum();
+        let pins = crate::replica::backup::pinned_runs(&self.broker.replicas);
+        let overdue_leases =
+            overdue.sum::<u64>() + pins.filter(|run| !self.broker.requests.has_backup(*run)).count() as u64;
         let journal = self.broker.storage.journal.as_ref();
         let journal_files = self.journal_files();
         let unsealed = journal.is_some_and(Journal::is_idle_unsealed);

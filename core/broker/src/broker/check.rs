@@ -104,7 +104,8 @@ impl Broker {
     pub fn check_before(&self, now: Now, input: &Input) -> Option<BeforeStep> {
         let journal = self.check_journal()?;
         let trigger = match (input, now.mono >= self.next_tick) {
-            _ if self.replicas.next_tick_slice().is_some() => Trigger::Other,
+            // The step that ends a hold appends the proposals of earlier steps.
+            _ if self.replicas.next_tick_slice().is_some() || self.replicas.hold.is_on => Trigger::Other,
             (Input::Wake, true) if self.stopping.is_none() => {
                 let (transferring, waits) = self.cluster.preferred.check_waits();
                 let replicas = self.replicas.check_before_tick(journal, &self.config);
@@ -258,6 +259,7 @@ impl Broker {
             loads.checkpointing > 0 && journal.files_needed() + enabled >= u64::from(settings.journal_files_busy);
         let bytes = loads.unwritten_bytes > settings.unwritten_bytes_max >> enabled;
         let lags = files || bytes || journal.is_backlogged() || self.replicas.follower_lag.is_high();
+        let lags = lags || self.replicas.hold.is_on;
         assert_eq!(self.throttling, !full && lags, "producers are throttled exactly while the disk or a follower lags");
     }
 
@@ -346,7 +348,8 @@ impl Broker {
             });
             // Skip a full disk: compaction is not proposed then, and a delayed compaction may replace segments later in
             // the step.
-            if !full && replica.raft.serving() && !replica.raft.is_transferring_leadership() {
+            let waits = full || self.clock.is_paused || self.replicas.hold.is_on;
+            if !waits && replica.raft.serving() && !replica.raft.is_transferring_leadership() {
                 replica.check_cleanup_proposals(end.unwrap_or(replica.raft.last()), self.clock.trusted());
             }
         }

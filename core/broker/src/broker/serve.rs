@@ -17,6 +17,7 @@ use crate::kafka::{ApiKey, ErrorCode, Request, RequestBody};
 use crate::log::Fetch;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::peer::TxnMessage;
+use crate::replica::backup;
 use crate::requests::connections::Reply;
 use crate::requests::{Action, Caller, Cx, Outcome, Requests, Waiter};
 use crate::time::Duration;
@@ -153,6 +154,9 @@ impl Broker {
                 Some((waiter, self.read(group, waiter, fetch, committed, out)))
             }
             Action::Find { group, waiter, search } => Some((waiter, self.find(group, waiter, search, out))),
+            Action::Backup { waiter, action } => {
+                Some((waiter, self.with_replicas(out, |replicas, cx| backup::execute(replicas, waiter, action, cx))?))
+            }
             Action::Compute { waiter, job: job_input } => {
                 let job = self.numbers.next_job_id();
                 self.jobs.insert(job, JobOwner::Request(waiter));

@@ -5,6 +5,7 @@ use super::storage::Owner;
 use super::{Broker, JobOwner, Phase};
 use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
+use crate::controller::restore;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::{CommandOutcome, Event};
@@ -14,7 +15,7 @@ use crate::journal::{Journal, Ticket};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
-use crate::log::{self, UPLOAD_READS};
+use crate::log::{self, BACKUP_READS, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
 use crate::peer::Envelope;
@@ -81,6 +82,7 @@ impl Broker {
                 self.reconcile(out);
             }
             self.scrub_tick(out);
+            self.clock.is_paused = self.replicas.image().is_some_and(restore::is_paused);
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
@@ -151,6 +153,9 @@ impl Broker {
         let supported = self.cluster.formation().durable_level() >= FeatureLevel::BULK_FILES
             || self.config.mutants.planted(Mutant::BulkUngated);
         self.storage.journal().allow_bulk_files(supported && !disk_full);
+        if disk_full || self.lacks_space() {
+            self.with_replicas(out, replica::backup::free_space);
+        }
         self.with_replicas(out, Replicas::reclaim_tick);
         self.with_replicas(out, replica::erasure::tick);
     }
@@ -388,6 +393,9 @@ impl Broker {
                     let read = tiering::Done::Read(bytes);
                     self.with_tiering(out, |tiering, cx| tiering.step_done(copy.0 ^ UPLOAD_READS, read, cx));
                 }
+                log::Done::Copied(copy, bytes) if copy.0 & BACKUP_READS != 0 => {
+                    self.resume(Waiter::of_backup_read(copy.0 ^ BACKUP_READS), requests::Outcome::Piece(bytes), out);
+                }
                 log::Done::Copied(copy, bytes) => {
                     self.replicas.piece_read(copy, bytes);
                     self.take_messages();
@@ -492,7 +500,8 @@ impl Broker {
         let (bytes_needed, journal_full) = (journal.refused(), journal.is_full());
         let full = loads.full > 0 || self.storage.journal_full || journal_full;
         let follower_lags = self.replicas.follower_lag.is_high();
-        let behind = (loads.unwritten_bytes > unwritten_max || journal_lags || follower_lags) && !full;
+        let must_wait = journal_lags || follower_lags || self.replicas.hold.is_on;
+        let behind = (loads.unwritten_bytes > unwritten_max || must_wait) && !full;
         if full {
             self.note_disk_full(bytes_needed, out);
         } else {

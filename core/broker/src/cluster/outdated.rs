@@ -110,7 +110,8 @@ impl Outdated {
             };
             return Some(format!(
                 "the data directory of node {node} {cause}, so the node has stopped its replicas: start it on its \
-                 current directory, or on an empty one and run `tidelog cluster admit {node}`"
+                 current directory, or on an empty one and run `tidelog cluster admit {node}`. If all nodes started \
+                 from disk snapshots, use `tidelog backup restore`, or follow \"Snapshots of different ages\" in the manual"
             ));
         }
         let mut names: Vec<String> = self.contradicted.iter().take(NAMED_MAX).map(|group| name_of(*group)).collect();
@@ -120,7 +121,9 @@ impl Outdated {
             format!(
                 "node {node} has committed other entries than the leader of {}. Both versions are kept, and such a \
                  partition refuses clients while node {node} runs: stop it, and choose one as \"Older copies\" in the \
-                 manual describes. `tidelog cluster admit {node}` on an empty directory keeps the leader's",
+                 manual describes. `tidelog cluster admit {node}` on an empty directory keeps the leader's. If all \
+                 nodes started from disk snapshots, use `tidelog backup restore`, or follow \"Snapshots of different \
+                 ages\"",
                 names.join(" and of ")
             )
         })

@@ -2,7 +2,7 @@
 //! the balancer, for the whole cluster or for one broker.
 
 use super::command::{AlterBrokerConfigs, Change};
-use super::configs::dynamic::{BALANCER_PREFIX, dynamic_config};
+use super::configs::dynamic::{BALANCER_PREFIX, RESTORE_PAUSED, dynamic_config};
 use super::configs::{Overrides, TopicDefaults, changed_defaults};
 use super::image::{Image, Rejection};
 use crate::id::NodeId;
@@ -56,7 +56,7 @@ impl Image {
         let before = self.broker_configs.get(&alter.broker).filter(|_| !alter.replaces);
         let configs =
             changed_defaults(before.unwrap_or(&Overrides::new()), &alter.changes, self.level).map_err(invalid)?;
-        match configs.keys().find(|name| name.starts_with(BALANCER_PREFIX)) {
+        match configs.keys().find(|name| name.starts_with(BALANCER_PREFIX) || *name == RESTORE_PAUSED) {
             Some(name) if alter.broker.is_some() => {
                 Err(invalid(format!("Cannot set {name} for one broker. Set it as a default of the cluster.")))
             }

@@ -47,6 +47,11 @@ pub struct BrokerInfo {
 }
 
 impl BrokerInfo {
+    /// Returns whether clients can be sent to the broker. A restored one has no address until it registers.
+    pub(crate) fn has_address(&self) -> bool {
+        self.port > 0
+    }
+
     /// Returns whether `directory` is one of the broker's previous data directories.
     pub fn has_retired(&self, directory: DirectoryId) -> bool {
         self.retired.contains(&directory)

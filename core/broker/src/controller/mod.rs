@@ -45,6 +45,7 @@ pub mod placement;
 pub(crate) mod placement_policy;
 mod rejection;
 pub mod responses;
+pub(crate) mod restore;
 mod security;
 pub mod snapshot;
 pub(crate) mod survivors;

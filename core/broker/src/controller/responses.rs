@@ -216,7 +216,7 @@ fn operations(requested: bool) -> i32 {
 /// A broker that is down is omitted only if it is fenced. Otherwise a broker that is cut off from its peers would list
 /// only itself, and its clients could never leave it.
 fn listed_brokers<'a>(image: &'a Image, routes: &impl Routes) -> impl Iterator<Item = (NodeId, &'a BrokerInfo)> {
-    let brokers = image.brokers().iter().map(|(node, info)| (*node, info));
+    let brokers = image.brokers().iter().filter(|(_, info)| info.has_address()).map(|(node, info)| (*node, info));
     brokers.filter(|(node, info)| image.role(*node).is_broker() && !(info.fenced && routes.is_offline(*node)))
 }
 

@@ -1,4 +1,4 @@
-//! A snapshot of a log that cannot write a checkpoint, because its disk is full.
+//! A snapshot of a log without a checkpoint: for a backup, or because the disk is too full to write one.
 //!
 //! It has the same files as a checkpoint, so the receiver cannot tell the difference. The parts that are not on disk
 //! are served from memory: the state blob, the unwritten batches, and the indexes that have no file yet. The sender

@@ -14,6 +14,8 @@ pub struct SnapshotReadId(pub u64);
 
 /// The bit that distinguishes the reads of uploads from those of snapshot transfers.
 pub(crate) const UPLOAD_READS: u64 = 1 << 63;
+/// The same for the reads of backups.
+pub(crate) const BACKUP_READS: u64 = 1 << 62;
 
 /// The purpose of an in-flight disk command.
 #[derive(Debug)]

@@ -31,6 +31,11 @@ impl PinnedSnapshot {
     pub fn has(&self, file: FileId) -> bool {
         self.files.contains(&file) || self.unwritten.contains_key(&file)
     }
+
+    /// Returns whether `log` would remove one of the files, if it were not pinned.
+    pub(crate) fn keeps_removed_files(&self, log: &Log) -> bool {
+        log.removable.iter().any(|file| self.files.contains(file))
+    }
 }
 
 /// A read for a snapshot transfer or an upload that was not issued yet.

@@ -69,6 +69,8 @@ pub struct RaftGroup {
     held: Vec<Message>,
     /// The proposals of this step, each with the CRC of its data if that is known.
     proposals: Vec<(Token, Option<u32>, Entry)>,
+    /// Whether a leader keeps them instead of appending them, for the cut of a backup.
+    pub(crate) holds_proposals: bool,
     /// Those CRCs, until the entries are appended to the journal.
     data_crcs: journal::DataCrcs,
     pending: BTreeMap<Index, (Term, Token)>,
@@ -200,6 +202,7 @@ impl RaftGroup {
             hard_ticket: None,
             held: Vec::new(),
             proposals: Vec::new(),
+            holds_proposals: false,
             data_crcs: journal::DataCrcs::new(),
             pending: BTreeMap::new(),
             reads: Vec::new(),

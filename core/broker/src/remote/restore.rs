@@ -45,6 +45,8 @@ pub enum Cause {
     Chunk(Object),
     /// The segment of this summary has an invalid batch.
     Batch(Object, Damage),
+    /// A backup is damaged in this way.
+    Backup(String),
 }
 
 impl fmt::Display for Cause {
@@ -55,6 +57,7 @@ impl fmt::Display for Cause {
             Self::Summary(object, error) => write!(f, "{object}: {error}"),
             Self::Chunk(object) => write!(f, "{object}: the chunk does not match its hash"),
             Self::Batch(object, damage) => write!(f, "{object}: {damage}"),
+            Self::Backup(problem) => f.write_str(problem),
         }
     }
 }
@@ -330,7 +333,7 @@ impl<'a> SegmentReader<'a> {
         let hash = self.summary.chunks[nth];
         let object = Object { folder: self.object.folder, kind: Kind::Chunk(hash) };
         let mut chunk = (self.get)(object).map_err(|error| Cause::Store(object, error))?;
-        if chunk.len() as u64 != positions.end - positions.start || ObjectHash::of(&chunk) != hash {
+        if chunk.len() as u64 != positions.end - positions.start || !object.holds(&chunk) {
             return Err(Cause::Chunk(object));
         }
         chunk.advance(skipped as usize);

@@ -7,6 +7,7 @@
 //! [`Replicas`] holds all replicas of a broker. [`transfer`] sends snapshots to followers that are too far behind,
 //! [`repair`] replaces damaged files, and [`suspended`] handles Raft groups whose journal data was lost.
 
+pub(crate) mod backup;
 mod check;
 mod checkpoint_body;
 mod compaction;
@@ -31,7 +32,6 @@ mod tick_round;
 mod transfer;
 mod unerased;
 
-use checkpoint_body::CheckpointBody;
 use compaction::Horizon;
 use erasure::ErasedBelow;
 use recovering::Recovering;
@@ -55,6 +55,7 @@ use crate::raft::{Committed, Conf, Output, RaftGroup, Recovered, Setup, is_chang
 use crate::time::{Instant, Now, Timestamp};
 
 pub(crate) use check::{BeforeRequest, BeforeTick};
+pub(crate) use checkpoint_body::CheckpointBody;
 pub(crate) use compaction::LogJob;
 pub(crate) use follower_lag::FollowersInWindow;
 pub(crate) use moves::BrokerHealth;
@@ -125,6 +126,7 @@ pub(crate) struct Replica {
     checks: bool,
     /// Snapshot transfers to followers or from the leader.
     pub(crate) transfer: Transfer,
+    backup_pins: Vec<backup::BackupPin>,
     /// The state of any repair of damaged files.
     pub(crate) repair: Repair,
     /// An entry that this version cannot decode. Applying stops there and the broker halts.
@@ -196,6 +198,7 @@ impl Replica {
             mutants,
             checks,
             transfer: Transfer::default(),
+            backup_pins: Vec::new(),
             repair: Repair::of(lost, window_bytes),
             unknown,
             idle_ticks: 0,

@@ -147,6 +147,7 @@ pub(crate) struct Replicas {
     /// The replicas that are downloading a snapshot. Finished downloads are removed lazily.
     pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,
+    pub(crate) hold: super::backup::Hold,
     pub(super) throttles: Throttles,
     pub(super) moves: LocalMoves,
     pub(crate) loads: Loads,

@@ -235,6 +235,10 @@ impl Replicas {
         let has_follower_readers =
             group == RaftGroupId::CONTROLLER || (cx.options.follower_fetching && cx.config.rack.is_some());
         replica.raft.defer_commit_notices(cx.options.defers_commit_notices && !has_follower_readers);
+        replica.raft.holds_proposals = self.hold.is_on && group != RaftGroupId::CONTROLLER;
+        if replica.raft.holds_proposals {
+            self.hold.groups.insert(group);
+        }
         let was_serving = replica.raft.serving();
         let window_bytes = replica.raft.window_bytes();
         let mut output = Output::default();

@@ -1,10 +1,10 @@
-//! DescribeCluster with `include_fenced_brokers` (KIP-1073), or with tidelog's `include_members`.
+//! DescribeCluster with `include_fenced_brokers` (KIP-1073), or with tidelog's own fields.
 
 use super::unsupported::build;
 use super::view::ViewRoutes;
 use super::{Caller, Cx, members};
 use crate::controller::image::BrokerInfo;
-use crate::controller::responses;
+use crate::controller::{responses, restore};
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
@@ -21,12 +21,14 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         endpoint_type,
         include_members,
         include_tiers,
+        include_pause,
         ..
     } = *request;
     let request = DescribeClusterRequest { include_cluster_authorized_operations, endpoint_type };
     let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
     let live = responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, &request);
-    let is_complete = live.brokers.len() == image.broker_count() && !include_members && !include_tiers;
+    let is_paused = include_pause && restore::is_paused(image);
+    let is_complete = live.brokers.len() == image.broker_count() && !(include_members || include_tiers || is_paused);
     if live.error_code != ErrorCode::None.code() || is_complete {
         return cx.respond(caller, live);
     }
@@ -46,6 +48,7 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     if include_tiers {
         response.tiers = super::replicas::describe_tiers(cx, image);
     }
+    response.is_paused = is_paused;
     response.cluster_id = live.cluster_id;
     response.controller_id = live.controller_id;
     response.cluster_authorized_operations = live.cluster_authorized_operations;

@@ -16,6 +16,7 @@
 mod alterations;
 mod audit;
 mod authorize;
+pub(crate) mod backup;
 pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
@@ -67,6 +68,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::backup_protocol::Pin;
 use crate::compute::{Job, Output};
 use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin, TopicKind};
@@ -122,6 +124,7 @@ register_handlers! {
     shares: share_partitions::SharePartitions => ShareEntry = 50, ShareRead = 51, ShareState = 52;
     share_offsets: share_offsets::ShareOffsetQueries => ShareOffsets = 43;
     descriptions: describe_configs::Descriptions => DescribeConfigs = 60;
+    backups: backup::Backups => Backup = 61;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -161,6 +164,11 @@ impl Waiter {
     /// The waiter for the results of a share entry that an earlier leader of the partition proposed.
     pub(crate) fn of_inherited_share_entry(partition: RaftGroupId) -> Self {
         Self { kind: Kind::ShareEntry, key: Key(partition.0), slot: 0 }
+    }
+
+    /// The waiter for the disk read of the backup request with this key.
+    pub(crate) fn of_backup_read(key: u64) -> Self {
+        Self::new(Kind::Backup, Key(key), 0)
     }
 
     fn new(kind: Kind, key: Key, slot: usize) -> Self {
@@ -226,6 +234,8 @@ pub(crate) enum Action {
     /// Finds a batch by timestamp. Yields [`Outcome::Found`] at once. If that is [`Lookup::Pending`],
     /// [`Outcome::FindDone`] follows.
     Find { group: RaftGroupId, waiter: Waiter, search: Search },
+    /// Holds proposals, or pins and reads replicas.
+    Backup { waiter: Waiter, action: backup::PinAction },
     /// Runs a CPU-heavy job outside the broker's step. Yields [`Outcome::Computed`].
     Compute { waiter: Waiter, job: Job },
     /// Submits a command to the controller. Yields [`Outcome::CommandApplied`], or [`Outcome::CommandTimedOut`] at
@@ -282,6 +292,13 @@ pub(crate) enum Outcome {
     /// fetches are woken, and a search yields another immediate outcome.
     Remote(Miss),
     Computed(Output),
+    /// The states of some Raft groups, and the groups that a later slice must pin.
+    Pinned {
+        pins: Vec<Pin>,
+        rest: Vec<RaftGroupId>,
+    },
+    /// Bytes of a pinned file, unless they cannot be read.
+    Piece(Option<Bytes>),
     /// The partition was removed from this broker.
     PartitionGone,
     CommandApplied(Result<Applied, Rejection>),
@@ -453,6 +470,9 @@ impl Requests {
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
             RequestBody::DescribeConfigs(request) => handlers.descriptions.start(cx, caller, request),
             RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),
+            RequestBody::DescribeClusterV2(request) if !request.backup.is_empty() => {
+                handlers.backups.start(cx, key, caller, request.backup);
+            }
             RequestBody::DescribeClusterV2(request) => fenced_brokers::describe_cluster(cx, &caller, &request),
             RequestBody::CreateTopics(request) => {
                 handlers.topics.create(cx, key, caller, &request);
@@ -602,6 +622,16 @@ impl Requests {
         }
         handler.expire(cx, key);
         true
+    }
+
+    /// Ends the work that would delay a shutdown.
+    pub(crate) fn shut_down(&mut self, cx: &mut Cx<'_>) {
+        self.handlers.backups.shut_down(cx);
+    }
+
+    /// Returns whether a backup has a lease.
+    pub(crate) fn has_backup(&self, run: u64) -> bool {
+        self.handlers.backups.has_run(run)
     }
 
     /// Handles the host's notification that a [`Reply::Flush`] response was written.

@@ -235,7 +235,9 @@ impl dyn View + '_ {
         let Some(leader) = leader.filter(|leader| leader.node != own) else {
             return LeaderIdAndEpoch::default();
         };
-        let Some(broker) = self.image().and_then(|image| image.brokers().get(&leader.node)) else {
+        let Some(broker) =
+            self.image().and_then(|image| image.brokers().get(&leader.node).filter(|it| it.has_address()))
+        else {
             return LeaderIdAndEpoch::default();
         };
         let node_id = i32::try_from(leader.node.0).unwrap_or(-1);

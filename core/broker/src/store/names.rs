@@ -174,6 +174,11 @@ impl Object {
         (object.to_string() == name).then_some(object)
     }
 
+    /// Returns whether this is a chunk with these bytes.
+    pub fn holds(self, bytes: &[u8]) -> bool {
+        self.kind == Kind::Chunk(ObjectHash::of(bytes))
+    }
+
     /// Returns the object's whole name.
     pub fn under(self, partition_prefix: &str) -> String {
         format!("{partition_prefix}{self}")

@@ -302,9 +302,8 @@ impl Counter {
                 }
                 return Some(Request::Command(CounterChange::Sync));
             }
-            // The image can have passed a count between two looks at it.
-            let has_later_count = listing.counts.first().is_some_and(|count| count.number > listing.first_number);
-            if verdict == Verdict::Behind && has_later_count && state.number != listing.first_number {
+            // The pages of a listing can miss both a count that is stored meanwhile and the one that it replaces.
+            if verdict == Verdict::Behind && state.number != listing.first_number {
                 self.is_listing_due = true;
                 return None;
             }

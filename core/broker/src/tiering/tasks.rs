@@ -20,7 +20,7 @@ use crate::compute::Job;
 use crate::controller::tiering::TieringCommand;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{Index, Offset, RaftGroupId, Term, TopicId};
+use crate::id::{FileId, Index, Offset, RaftGroupId, Term, TopicId};
 use crate::log::{Log, ReadError, SnapshotReadId, TierChange, TierOperation, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
@@ -274,11 +274,7 @@ impl Tasks {
                 task.paused_until = cx.now + cx.config.settings.request_timeout;
             }
             (Step::UploadAgain { offsets: Range { start, end }, object }, _) => {
-                cx.out.event(Event::Sometimes(coverage::UPLOAD_REPEATED));
-                let name = cx.replicas.name_of(group);
-                cx.out.event(Event::Note(format!(
-                    "the object {object} is missing or damaged, so {name} is uploaded again from offset {start}"
-                )));
+                report_repeated_upload(group, start, &object, cx);
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.settings().backoff(u32::MAX);
                 if self.rounds.is_enabled {
@@ -302,10 +298,7 @@ impl Tasks {
                 }
             }
             (Step::ReportDamage, Work::Upload(upload)) => {
-                cx.out.event(Event::Sometimes(coverage::UPLOAD_FOUND_DAMAGE));
-                let file = upload.segment.file;
-                let what = "checksum or length mismatch".to_owned();
-                log_of(group, cx).record_damage(file, &ReadError::Damaged { file, what });
+                report_damage(group, upload.segment.file, cx);
                 self.end(id);
             }
             (Step::ReadChunk(Range { start, end }), Work::Upload(upload)) => {
@@ -320,6 +313,19 @@ impl Tasks {
             _ => unreachable!("only an upload reads the log, and only a sweep rests"),
         }
     }
+}
+
+fn report_repeated_upload(group: RaftGroupId, start: Offset, object: &str, cx: &mut Cx<'_>) {
+    cx.out.event(Event::Sometimes(coverage::UPLOAD_REPEATED));
+    let name = cx.replicas.name_of(group);
+    let text = format!("the object {object} is missing or damaged, so {name} is uploaded again from offset {start}");
+    cx.out.event(Event::Note(text));
+}
+
+fn report_damage(group: RaftGroupId, file: FileId, cx: &mut Cx<'_>) {
+    cx.out.event(Event::Sometimes(coverage::UPLOAD_FOUND_DAMAGE));
+    let what = "checksum or length mismatch".to_owned();
+    log_of(group, cx).record_damage(file, &ReadError::Damaged { file, what });
 }
 
 impl Task {

@@ -1,5 +1,6 @@
 //! The operations on the members of a cluster. Only tidelog's brokers support them.
 
+use bytes::Bytes;
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::time::Duration;
 
@@ -25,6 +26,12 @@ pub enum NodeOperation {
         /// Whether to give up the records that the store lacks. Otherwise the operation fails if there are any.
         accepts_loss: bool,
     },
+    /// Asks whether the cluster is paused after a restore. Returns [`Outcome::Pause`](super::Outcome), and needs no
+    /// rights.
+    DescribePause,
+    /// Sends a message of `tidelog backup create` to this broker, or to any.
+    #[doc(hidden)]
+    Backup(Option<NodeId>, Bytes),
 }
 
 /// A broker or a separate controller.

@@ -296,6 +296,14 @@ pub enum Outcome {
     },
     /// A change of a member was made, or has started.
     NodeChanged,
+    /// The result of [`NodeOperation::DescribePause`](super::NodeOperation::DescribePause).
+    Pause {
+        /// Whether the cluster was restored from a backup, and has not been resumed.
+        is_paused: bool,
+    },
+    /// A broker's response to a backup. It is empty if the broker has no backups.
+    #[doc(hidden)]
+    Backup(bytes::Bytes),
     /// The result of a share consumer's poll.
     Acquired {
         /// The records, which stay locked until they are acknowledged or their locks expire.

@@ -156,6 +156,11 @@ pub fn describe_nodes() -> Call<Nodes> {
     Call(Operation::Nodes(NodeOperation::Describe), PhantomData)
 }
 
+/// See [`NodeOperation::DescribePause`].
+pub fn describe_pause() -> Call<Outcome> {
+    Operation::Nodes(NodeOperation::DescribePause).into()
+}
+
 calls! {
     SecurityOperation:
     describe_acls = DescribeAcls(filter: AclFilter) -> Vec<Acl>;

@@ -189,6 +189,11 @@ impl Herder {
         self.is_stale = true;
     }
 
+    /// Lets the next [`Herder::drive`] start the tasks that have waited for the end of the cluster's pause.
+    pub(crate) fn on_pause_changed(&mut self) {
+        self.is_stale = true;
+    }
+
     /// Publishes a task's new state. `has_ended` is whether its attempt has ended.
     pub(crate) fn on_task_state(&mut self, now: Instant, task: &TaskId, has_ended: bool, connectors: &Connectors) {
         if has_ended {

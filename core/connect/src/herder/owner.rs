@@ -111,7 +111,9 @@ impl Owner {
                 let (epoch, is_source) = (assignment.epoch, assignment.transactional_id.is_some());
                 Owned { epoch, is_source, is_spent: !is_wanted, failure: None, lease: Instant(0), offsets: None }
             });
+            // On a paused cluster the worker holds the assignment without a task, and can release it at any time.
             if !owned.is_spent
+                && connectors.may_start_tasks()
                 && let Some(parsed) = resolver.parse(&task.connector, connectors)
             {
                 let started = parsed.as_ref().map_err(String::clone);

@@ -35,7 +35,7 @@ impl Tasks for ClusterTasks<'_> {
         let own = self.owner.report(self.now, (task, assignment.epoch), self.worker(), self.connectors);
         let own = own.map(|report| self.owner.with_suspension(report));
         let report = own.or_else(|| self.cluster.statuses.task(task, assignment.epoch));
-        report.unwrap_or_else(|| TaskReport::new("UNASSIGNED", &assignment.worker, None))
+        report.unwrap_or_else(|| TaskReport::new("UNASSIGNED", &assignment.worker, self.connectors.pause.obstacle()))
     }
 
     fn has_tasks(&self, connector: &str) -> bool {

@@ -14,7 +14,11 @@ use crate::kafka::messages::{
 pub(super) fn request(body: RequestBody) -> RequestBody {
     match body {
         RequestBody::DescribeClusterV2(request)
-            if !request.include_fenced_brokers && !request.include_members && !request.include_tiers =>
+            if !(request.include_fenced_brokers
+                || request.include_members
+                || request.include_tiers
+                || request.include_pause)
+                && request.backup.is_empty() =>
         {
             DescribeClusterRequest {
                 include_cluster_authorized_operations: request.include_cluster_authorized_operations,
@@ -37,6 +41,8 @@ pub(super) fn response(body: ResponseBody) -> ResponseBody {
         ResponseBody::DescribeClusterV2(response)
             if response.members.is_empty()
                 && response.tiers.is_empty()
+                && !response.is_paused
+                && response.backup.is_empty()
                 && !response.brokers.iter().any(|broker| broker.is_fenced) =>
         {
             let broker = |DescribeClusterV2Broker { broker_id, host, port, rack, .. }| DescribeClusterBroker {

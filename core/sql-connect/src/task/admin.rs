@@ -1,8 +1,9 @@
-//! The calls of a task besides its reads: the configs of its topics, and the copy of its positions in a group.
-//! That copy is for lag tools, and for the joins that wait for this query.
+//! The calls of a task besides its reads: the cluster id, the configs of its topics, and the copy of its positions in a
+//! group. That copy is for lag tools, and for the joins that wait for this query.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use tidelog_client::link::Link;
 use tidelog_client::{CallId, ErrorCode, Failure as CallFailure, Offset, Operation, Outcome};
 use tidelog_protocol::time::{Duration, Instant};
@@ -20,6 +21,10 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Admin {
     pub(super) link: Link,
+    /// The request for the cluster id, which only a query with a local store makes.
+    identifying: Option<CallId>,
+    /// Empty until that request has completed.
+    pub(super) cluster_id: Bytes,
     /// The requests for configs, each with its index in `limits`.
     describing: BTreeMap<CallId, usize>,
     /// Those of the output, of the changelog and of the results topic.
@@ -51,8 +56,12 @@ impl Admin {
         let describe =
             |(index, name): (_, Option<_>)| Some((link.call(Operation::DescribeTopicConfigs { name: name? }), index));
         let describing = topics.filter_map(describe).collect();
+        let identifying =
+            spec.query.plan.is_stateful().then(|| link.call(Operation::Describe { topics: Some(Vec::new()) }));
         Self {
             link,
+            identifying,
+            cluster_id: Bytes::new(),
             describing,
             limits,
             copy: None,
@@ -65,11 +74,11 @@ impl Admin {
         }
     }
 
-    /// Returns the limits of the output and of the changelog, once they are known.
+    /// Returns the limits of the output and of the changelog, once they and the cluster id are known.
     pub(super) fn limits(&self) -> Option<[Limits; 2]> {
         let [mut output, changelog, results] = self.limits;
         output.record_bytes = output.record_bytes.min(results.record_bytes);
-        self.describing.is_empty().then_some([output, changelog])
+        (self.describing.is_empty() && self.identifying.is_none()).then_some([output, changelog])
     }
 
     pub(super) fn copy_positions(&mut self, spec: &QuerySpec, inputs: &[Vec<PartitionProgress>]) {
@@ -88,6 +97,10 @@ impl Admin {
 
     pub(super) fn drive(&mut self, now: Instant, messages: &mut Vec<FromConnector>) -> Result<(), Failure> {
         for (call, result) in self.link.take_completed() {
+            if self.identifying.take_if(|it| *it == call).is_some() {
+                self.cluster_id = read_cluster_id(result)?;
+                continue;
+            }
             self.is_copying &= self.describing.contains_key(&call);
             match (self.describing.remove(&call), result) {
                 (Some(index), Ok(Outcome::TopicConfigs { entries, .. })) => self.limits[index] = Limits::new(&entries),
@@ -134,4 +147,13 @@ impl Admin {
             (false, false, false) => None,
         }
     }
+}
+
+fn read_cluster_id(result: Result<Outcome, CallFailure>) -> Result<Bytes, Failure> {
+    let why = match result {
+        Ok(Outcome::Cluster { cluster_id: Some(id), .. }) => return Ok(id.into()),
+        Ok(_) => "the broker has reported none".to_owned(),
+        Err(failure) => failure.to_string(),
+    };
+    Err(Failure::Query(Class::Retriable, format!("cannot read the cluster id: {why}")))
 }

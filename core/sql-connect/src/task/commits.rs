@@ -61,7 +61,8 @@ impl Commits {
             self.flush_at.get_or_insert(now + FLUSH_INTERVAL);
             // A broker may not report the offset of a duplicate. An older checkpoint only makes a restore longer.
             if let Some(offset) = sent.changelog_end {
-                self.checkpoint = Checkpoint { offset, time: sent.ended_at, ..self.checkpoint };
+                self.checkpoint.offset = offset;
+                self.checkpoint.time = sent.ended_at;
             }
         }
     }
@@ -82,12 +83,12 @@ impl Commits {
         if self.flush_at.take_if(is_due).is_none() {
             return Ok(false);
         }
-        engine.flush(self.step, &mut Checkpointed(store, self.checkpoint)).map(|()| true)
+        engine.flush(self.step, &mut Checkpointed(store, self.checkpoint.clone())).map(|()| true)
     }
 
     /// Writes all steps to the store, for a planted bug.
     pub(super) fn flush_uncommitted(&mut self, engine: &mut Engine, store: &mut dyn Store) -> Result<(), StoreError> {
-        let checkpoint = Checkpoint { offset: (self.checkpoint.offset - 1).max(0), ..self.checkpoint };
+        let checkpoint = Checkpoint { offset: (self.checkpoint.offset - 1).max(0), ..self.checkpoint.clone() };
         engine.flush(u64::MAX, &mut Checkpointed(store, checkpoint))
     }
 

@@ -17,8 +17,13 @@ pub trait LocalStore: Store {
 }
 
 /// A part of each write to a local store.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+///
+/// The cluster id is encoded last. Release 0.4.0 writes none, and takes a value with one for a missing checkpoint, so
+/// the store is restored from the changelog after an upgrade and after a rollback.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Checkpoint {
+    /// A cluster that was restored from a backup has the same topic ids, but other records after the backup's end.
+    pub(super) cluster_id: Bytes,
     pub(super) changelog: TopicId,
     /// The store reflects all committed records before this offset.
     pub(super) offset: i64,
@@ -30,15 +35,21 @@ impl Checkpoint {
     pub(super) fn read(store: &mut dyn Store) -> Result<Option<Self>, StoreError> {
         let decode = |bytes: Bytes| {
             let (id, rest) = bytes.split_first_chunk()?;
-            let (offset, time) = rest.split_first_chunk()?;
-            let time = i64::from_be_bytes(time.try_into().ok()?);
-            Some(Self { changelog: TopicId(*id), offset: i64::from_be_bytes(*offset), time })
+            let (offset, rest) = rest.split_first_chunk()?;
+            let (time, cluster_id) = rest.split_first_chunk()?;
+            Some(Self {
+                cluster_id: Bytes::copy_from_slice(cluster_id),
+                changelog: TopicId(*id),
+                offset: i64::from_be_bytes(*offset),
+                time: i64::from_be_bytes(*time),
+            })
         };
         Ok(store.get(CHECKPOINT_KEY)?.and_then(decode))
     }
 
     pub(super) fn change(&self) -> Change {
-        let value = [&self.changelog.0[..], &self.offset.to_be_bytes(), &self.time.to_be_bytes()].concat();
+        let Self { cluster_id, changelog, offset, time } = self;
+        let value = [&changelog.0[..], &offset.to_be_bytes(), &time.to_be_bytes(), &cluster_id[..]].concat();
         (Bytes::from_static(CHECKPOINT_KEY), Some(value.into()))
     }
 }

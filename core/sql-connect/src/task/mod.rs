@@ -264,7 +264,9 @@ impl QueryTask {
                 if self.spec.query.plan.is_stateful() {
                     self.restore(now, opening, store, out)?;
                 } else {
-                    let checkpoint = Checkpoint { changelog: self.spec.binding.changelog, offset: 0, time: 0 };
+                    let cluster_id = self.admin.cluster_id.clone();
+                    let changelog = self.spec.binding.changelog;
+                    let checkpoint = Checkpoint { cluster_id, changelog, offset: 0, time: 0 };
                     self.run(opening, checkpoint, store).map_err(|error| Failure::of(error, &self.spec))?;
                 }
                 Ok(true)
@@ -316,7 +318,9 @@ impl QueryTask {
         out: &mut Output,
     ) -> Result<(), Failure> {
         let changelog = (self.spec.service.changelog_topic(&self.spec.query), self.spec.binding.changelog);
-        let (restore, reason) = Restore::new(now, self.new_link(), changelog, opening.changelog.tombstone_ms, store)?;
+        let cluster_id = self.admin.cluster_id.clone();
+        let tombstone_ms = opening.changelog.tombstone_ms;
+        let (restore, reason) = Restore::new(now, self.new_link(), cluster_id, changelog, tombstone_ms, store)?;
         out.messages.extend(reason.as_deref().map(restoring_again));
         self.phase = Phase::Restoring(opening, Box::new(restore));
         Ok(())

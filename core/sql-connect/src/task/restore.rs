@@ -65,12 +65,17 @@ impl Restore {
     pub(super) fn new(
         now: Now,
         link: Link,
+        cluster_id: Bytes,
         (topic, id): (String, TopicId),
         tombstone_ms: i64,
         store: &mut dyn LocalStore,
     ) -> Result<(Self, Option<String>), StoreError> {
         let (found, reason) = match Checkpoint::read(store) {
             Err(error) => (None, Some(error.to_string())),
+            Ok(Some(it)) if it.cluster_id.is_empty() => (None, Some("the local state names no cluster".to_owned())),
+            Ok(Some(it)) if it.cluster_id != cluster_id => {
+                (None, Some("the local state is of another cluster".to_owned()))
+            }
             Ok(Some(it)) if it.changelog != id => (None, Some("the local state is of another changelog".to_owned())),
             Ok(Some(it)) if is_too_old(it.time, now, tombstone_ms) => (None, Some(TOO_OLD.to_owned())),
             Ok(found) => (found, None),
@@ -78,11 +83,11 @@ impl Restore {
         if found.is_none() {
             store.clear()?;
         }
-        let start = found.map_or(Start::Earliest, |checkpoint| Start::Offsets(vec![checkpoint.offset]));
+        let start = found.as_ref().map_or(Start::Earliest, |checkpoint| Start::Offsets(vec![checkpoint.offset]));
         let restore = Self {
             feed: Feed::new(link, vec![FeedInput { topic, id, start }]).bounded_at_high_watermarks(),
             is_from_start: found.is_none(),
-            checkpoint: found.unwrap_or(Checkpoint { changelog: id, offset: 0, time: now.wall.0 }),
+            checkpoint: found.unwrap_or(Checkpoint { cluster_id, changelog: id, offset: 0, time: now.wall.0 }),
             tombstone_ms,
             started_at: now.wall.0,
             batch: Batch::default(),
@@ -122,7 +127,7 @@ impl Restore {
             let changes = std::mem::take(&mut self.batch.changes).into_iter().chain([self.checkpoint.change()]);
             store.write(&changes.collect::<Vec<_>>())?;
         }
-        Ok(Ok(if is_done { Restored::Done(self.checkpoint) } else { Restored::NotYet }))
+        Ok(Ok(if is_done { Restored::Done(self.checkpoint.clone()) } else { Restored::NotYet }))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::client::{ClientArgs, print_json};
 use crate::error::CommandError;
 use crate::output;
 use tidelog_service::cluster_status::{
-    ClusterState, awaits_admission, has_store_problem, no_leader_hint, partition_counts, store_state,
+    ClusterState, PAUSED, awaits_admission, has_store_problem, no_leader_hint, partition_counts, store_state,
 };
 
 const CHECK_PAUSE: Duration = Duration::from_millis(250);
@@ -47,6 +47,7 @@ pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
                     "healthy": false,
                     "problems": [message],
                     "warnings": [],
+                    "paused": null,
                     "brokers": null,
                     "partitions": null,
                 });
@@ -79,13 +80,17 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
     let replica_warnings = replica_warnings(state);
     // Producers and readers of recent records do not need the store.
     let store_warnings = state.nodes.iter().filter(|node| has_store_problem(node)).filter_map(store_state);
-    let store_warnings: Vec<String> = store_warnings.collect();
+    let mut warnings: Vec<String> = store_warnings.collect();
+    if state.is_paused {
+        warnings.push(format!("the cluster is {PAUSED}"));
+    }
     let mut out = output::stdout();
     if json {
         let value = json!({
             "healthy": problems.is_empty(),
             "problems": problems,
-            "warnings": ([replica_warnings, store_warnings].concat()),
+            "warnings": ([replica_warnings, warnings].concat()),
+            "paused": state.is_paused,
             "brokers": {"total": brokers, "up": up},
             "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
         });
@@ -101,7 +106,7 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
         for warning in &replica_warnings {
             writeln!(out, "  warning: {warning}; run `tidelog partition move TOPIC --replication-factor 3`")?;
         }
-        store_warnings.iter().try_for_each(|warning| writeln!(out, "  warning: {warning}"))?;
+        warnings.iter().try_for_each(|warning| writeln!(out, "  warning: {warning}"))?;
     }
     out.flush()?;
     if problems.is_empty() { Ok(()) } else { Err(CommandError::Reported) }

@@ -10,7 +10,8 @@ use tidelog_protocol::security::AclOperation;
 use tidelog_service::http::StatusCode;
 
 use crate::cluster_status::{
-    BrokerState, ClusterState, awaits_admission, has_store_problem, no_leader_hint, partition_counts, role, store_state,
+    BrokerState, ClusterState, PAUSED, awaits_admission, has_store_problem, no_leader_hint, partition_counts, role,
+    store_state,
 };
 use crate::context::Cx;
 use crate::damage::{DamagedPartition, damaged_partitions};
@@ -112,6 +113,9 @@ fn notices(cluster: &ClusterState) -> Markup {
         @if leader.is_none() {
             p.notice.error { strong { "No quorum: " } (no_leader_hint(members).unwrap_or_else(|lost| lost)) "." }
         }
+        @if cluster.is_paused {
+            (warning(&format!("The cluster is {PAUSED}.")))
+        }
         @for problem in cluster.nodes.iter().filter_map(|node| node.problem.as_deref()) {
             p.notice.error { strong { "Data directory: " } (escape(problem)) "." }
         }
@@ -142,6 +146,7 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damage: &Damage) 
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
         Some(_) if !cluster.broken_links().is_empty() => ("warn", "Degraded"),
         Some(_) if !damage.unchecked.is_empty() => ("warn", "Unknown"),
+        Some(_) if cluster.is_paused => ("warn", "Paused"),
         Some(_) => ("ok", "Healthy"),
     };
     let bound = if sizes.len() < cluster.brokers.len() { "at least " } else { "" };

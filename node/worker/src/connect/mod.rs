@@ -230,7 +230,8 @@ impl Plan {
         let (rest, name) = self.listen()?;
         let client = self.config.client(u64::from_ne_bytes(random()));
         let worker = Worker::new(&self.config, &self.connectors, &known, &client, &name)
-            .map_err(|why| format!("{}: {why}", file.display()))?;
+            .map_err(|why| format!("{}: {why}", file.display()))?
+            .with_pause_check();
         let is_distributed = self.is_distributed();
         let Listener { host, account, .. } = self.config.listener;
         let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);

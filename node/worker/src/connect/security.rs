@@ -32,7 +32,10 @@ impl WorkerSecurity {
             let security = worker.derive(&base, &properties).map_err(|why| format!("{prefix}* settings: {why}"));
             security.map(|security| (properties, security))
         });
-        Ok(Self { producer: producer?, consumer: consumer?, admin: admin?.1, worker })
+        let (producer, consumer, admin) = (producer?, consumer?, admin?.1);
+        // No task starts until this client has reached a broker, and a standalone worker needs no `admin.*` settings.
+        let admin = [&admin, &producer.1, &consumer.1].into_iter().find(|it| !it.is_plaintext()).unwrap_or(&admin);
+        Ok(Self { admin: admin.clone(), producer, consumer, worker })
     }
 
     /// Gives all clients the same settings. Connectors must not override them.

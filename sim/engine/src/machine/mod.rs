@@ -1,6 +1,7 @@
 //! A simulated machine: its clocks, its disk and the broker process on it.
 
 pub(crate) mod clock;
+pub(crate) mod command_host;
 pub mod disk;
 pub(crate) mod host;
 pub(crate) mod offline;

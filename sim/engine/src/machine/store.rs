@@ -6,7 +6,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectStore {
     pub(crate) objects: BTreeMap<String, Bytes>,
 }

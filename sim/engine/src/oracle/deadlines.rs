@@ -15,6 +15,8 @@ const GRACE: u64 = 1_500_000;
 const REBALANCE: u64 = 8_000_000;
 /// How long a group request may wait for a new coordinator to start serving, in microseconds.
 const COORDINATOR_WAIT: u64 = 2_000_000;
+/// The limit for a step of a backup, in microseconds. Its reads take longest.
+const BACKUP_WAIT: u64 = 10_000_000;
 /// The limit for altering configs, in microseconds. These requests carry no timeout.
 const ALTER_CONFIGS: u64 = 30_000_000;
 /// A broker's clock runs slow by less than `1 / DRIFT`.
@@ -120,6 +122,7 @@ pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u6
         | RequestBody::AlterShareGroupOffsets(_)
         | RequestBody::DeleteShareGroupOffsets(_)
         | RequestBody::OffsetDelete(_) => request_timeout + COORDINATOR_WAIT,
+        RequestBody::DescribeClusterV2(request) if !request.backup.is_empty() => BACKUP_WAIT,
         RequestBody::Metadata(_)
         | RequestBody::ApiVersions(_)
         | RequestBody::ApiVersionsUnsupported

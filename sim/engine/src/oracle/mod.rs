@@ -16,6 +16,7 @@
 pub(crate) mod ablation;
 mod access;
 mod assignments;
+mod backups;
 mod bulk_files;
 mod cleanup;
 pub(crate) mod cluster_state;
@@ -83,6 +84,7 @@ dispatch::register! {
     reads: reads::ReadsOracle,
     timers: timers::TimersOracle,
     erasure: erasure::ErasureOracle,
+    backups: backups::BackupsOracle,
 }
 
 /// The rules for Connect workers.

@@ -164,3 +164,5 @@ pub(crate) const TIMERS: u64 = 9801;
 pub(crate) const FETCH_SESSIONS: u64 = 227;
 /// Whether a run limits its links: `[TRANSPORT]`. Lookups, connection attempts and backoffs: `[TRANSPORT, 1]`.
 pub(crate) const TRANSPORT: u64 = 9192;
+/// Whether a run has backups: `[BACKUPS]`. The operators: `[BACKUPS, 1, operator]`. A restore: `[BACKUPS, 2]`.
+pub(crate) const BACKUPS: u64 = 321;

@@ -40,7 +40,7 @@ const SITUATIONS: &str = "replica_rebuilt command_of_former_disk disk_drilled ex
     tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
-    store_taken_over \
+    store_taken_over backup_created backups_pruned backup_restored \
     unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";
 

@@ -87,6 +87,7 @@ impl Scenario {
         scenario.draw_perturbations();
         scenario.draw_links();
         scenario.draw_timers();
+        scenario.draw_backups(shape);
         scenario
     }
 

@@ -4,6 +4,7 @@
 //! combinations. The field names of these types are keys in saved runs and must not change.
 
 mod aimed_faults;
+mod backups;
 mod bulk_files;
 mod changes;
 mod connect;
@@ -39,6 +40,7 @@ mod volumes;
 
 pub(crate) use aimed_faults::PerturbationSpec;
 pub use aimed_faults::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
+pub(crate) use backups::BackupSpec;
 pub use bulk_files::BulkFileSpec;
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;

@@ -3,8 +3,8 @@
 //! Of twenty consecutive seeds, eight focus on one feature, four on any pair, and seven on related features. Each kind
 //! follows a cycle of its own. The multiple of twenty is a long run, which costs as much as about ten focused ones.
 //!
-//! Tiered storage works on the topics of the other features. It therefore has no turns of its own, and joins theirs.
-//! Rolling upgrades join some turns too, because every real upgrade has other features.
+//! Tiered storage and backups work on the topics of the other features. They have no turns of their own, and join
+//! theirs. Rolling upgrades join some turns too, because every real upgrade has other features.
 
 use super::features::{Feature, FeatureSet};
 
@@ -37,6 +37,7 @@ pub(super) fn of_seed(seed: u64) -> FeatureSet {
     match seed % 14 {
         3 | 10 => features.with(Feature::Tiered),
         5 => features.with(Feature::Upgrade),
+        9 => features.with(Feature::Backups),
         _ => features,
     }
 }
@@ -82,5 +83,8 @@ fn pairs() -> Vec<FeatureSet> {
         let round = (0..firsts).map(|first| [all[first], all[(first + distance) % all.len()]]);
         pairs.extend(round.map(FeatureSet::from_iter));
     }
+    // Backups join too few turns to meet every feature there.
+    let others = Feature::all().filter(|feature| *feature != Feature::Backups);
+    pairs.extend(others.map(|feature| FeatureSet::from_iter([feature, Feature::Backups])));
     pairs
 }

@@ -121,6 +121,9 @@ pub struct Variations {
     /// The object store and its use, if the brokers have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tiering: Option<super::TieringSpec>,
+    /// The backups, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backups: Option<super::BackupSpec>,
     /// The newest feature levels that the older and the newer version of a rolling upgrade support.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) levels: Option<(u32, u32)>,

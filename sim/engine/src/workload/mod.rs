@@ -3,6 +3,8 @@
 //!
 //! The client ids that the workloads send are part of the trace hash, so some differ from the module names.
 
+pub(crate) mod backup_store;
+mod backups;
 pub(crate) mod cluster_view;
 mod compacted_topic;
 pub(crate) mod connect;
@@ -163,6 +165,7 @@ fn feature_programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Progra
     programs.extend(misbehaving_members::stubborn(scenario));
     programs.extend(misbehaving_consumers::stubborn(scenario));
     programs.extend(observer::program(scenario));
+    programs.extend(backups::programs(scenario));
     programs
 }
 

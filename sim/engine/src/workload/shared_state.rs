@@ -234,6 +234,7 @@ pub(crate) struct SharedState {
     pub(crate) workers: SharedWorkers,
     pub(crate) lasting_fault: SharedLastingFault,
     pub(crate) scaling: super::cluster_view::SharedScaling,
+    pub(crate) backups: super::backup_store::SharedBackups,
     /// Whether a broker reports that its object store is ahead.
     pub(crate) is_store_ahead: bool,
     /// The defensive branches that clients and Connect workers have reached.

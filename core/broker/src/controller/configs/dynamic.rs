@@ -25,6 +25,7 @@ pub(crate) const BALANCER_MOVES: &str = "tidelog.balancer.moves.per.broker";
 pub(crate) const BALANCER_DISK_PERCENT: &str = "tidelog.balancer.disk.max.percent";
 pub(crate) const HEAL_ENABLE: &str = "tidelog.balancer.heal.enable";
 pub(crate) const HEAL_DELAY: &str = "tidelog.balancer.heal.delay.ms";
+pub(crate) const RESTORE_PAUSED: &str = "tidelog.restore.paused";
 
 /// The definition of such a config.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +70,7 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
         Rule::Long(0),
         "How long a broker is fenced before its replicas are rebuilt elsewhere.",
     ),
+    effective(RESTORE_PAUSED, Boolean, Rule::Boolean, "Whether retention, expiry and connectors wait after a restore."),
     ignored("background.threads", Int, POSITIVE_INT),
     ignored("log.cleaner.backoff.ms", Long, Some(Rule::Long(0))),
     ignored("log.cleaner.dedupe.buffer.size", Long, POSITIVE_LONG),
@@ -103,7 +105,11 @@ pub(crate) fn dynamic_config(name: &str) -> Option<&'static DynamicConfig> {
 impl DynamicConfig {
     /// Returns the first feature level that has this config.
     pub(crate) fn level(&self) -> FeatureLevel {
-        if [HEAL_ENABLE, HEAL_DELAY].contains(&self.name) { FeatureLevel::LINKS } else { FeatureLevel::SCALING }
+        match self.name {
+            RESTORE_PAUSED => FeatureLevel::RESTORES,
+            HEAL_ENABLE | HEAL_DELAY => FeatureLevel::LINKS,
+            _ => FeatureLevel::SCALING,
+        }
     }
 
     /// Returns the value after `change`, or `None` if it is deleted.

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::controller::command::Origin;
 use crate::controller::digest::Digest;
+use crate::controller::origin::Origin;
 use crate::store::names::Count;
 
 /// Tickets accumulate only while brokers keep crashing before they finish a round.

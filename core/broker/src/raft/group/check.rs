@@ -92,10 +92,14 @@ impl RaftGroup {
             raft.lead_transferee.is_some(),
             "leadership transfer state differs from raft-rs"
         );
-        assert!(self.proposals.is_empty() && self.reads.is_empty(), "proposals and reads must be flushed to raft-rs");
+        let is_held = self.holds_proposals && !self.proposals.is_empty();
+        assert!(
+            (self.proposals.is_empty() || is_held) && self.reads.is_empty(),
+            "proposals and reads must be flushed to raft-rs"
+        );
         assert_eq!(
             self.awaits_proposals(),
-            !self.pending.is_empty(),
+            !self.pending.is_empty() || is_held,
             "awaits_proposals disagrees with the pending proposals"
         );
         assert!(

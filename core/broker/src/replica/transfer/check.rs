@@ -36,6 +36,7 @@ impl Replica {
             assert!(transfer.pinned().contains(&lease.index), "every leased checkpoint is listed as pinned");
             lease.pinned.check(&mut pinned);
         }
+        self.backup_pins.iter().for_each(|pin| pin.snapshot.check(&mut pinned));
         if let Some(download) = &transfer.download {
             download.files.check(&mut pinned);
             assert!(

@@ -345,6 +345,7 @@ impl Replicas {
             index >= replica.machine.applied,
             "no entry beyond a snapshot is applied while its record is written"
         );
+        replica.unpin_backups(|_, _| true);
         replica.machine.log.install(received);
         replica.machine.load(index, index_term, loaded);
         test_assert!(

@@ -102,6 +102,15 @@ impl<'a> Check<'a> {
         if self.authorizer.allows(operation, resource.0, resource.1) {
             return Ok(());
         }
+        self.deny(operation, resource)
+    }
+
+    /// Always denies, because the requests of super users are not checked.
+    pub(super) fn super_user(&mut self) -> Access {
+        self.deny(AclOperation::All, CLUSTER)
+    }
+
+    fn deny(&mut self, operation: AclOperation, resource: Resource<'_>) -> Access {
         let error = match resource.0 {
             ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
             ResourceType::Group => ErrorCode::GroupAuthorizationFailed,

@@ -127,6 +127,8 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
 fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) -> Decision {
     use RequestBody as Api;
     match body {
+        // A backup has every record and every password hash, so no ACL grants it.
+        Api::DescribeClusterV2(it) if !it.backup.is_empty() => denied!(check.super_user(), DescribeClusterV2Response),
         Api::DescribeClusterV2(it) if it.include_members || it.include_tiers => {
             denied!(check.cluster(Describe), DescribeClusterV2Response)
         }

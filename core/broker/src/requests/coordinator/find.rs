@@ -105,7 +105,7 @@ pub(in crate::requests) fn replication_factor(configured: u16, image: &Image) ->
 /// The id, host and port of a key's coordinator, if it is known.
 fn find(cx: &Cx<'_>, kind: TopicKind, key: &str) -> Option<(i32, String, i32)> {
     let leader = cx.view.leader(partition_of(cx.view, kind, key)?)?;
-    let broker = cx.view.image()?.brokers().get(&leader.node)?;
+    let broker = cx.view.image()?.brokers().get(&leader.node).filter(|broker| broker.has_address())?;
     Some((i32::try_from(leader.node.0).ok()?, broker.host.clone(), i32::from(broker.port)))
 }
 

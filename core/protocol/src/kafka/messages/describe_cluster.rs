@@ -2,6 +2,8 @@
 //!
 //! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
+use bytes::Bytes;
+
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// Describes the cluster and its brokers.
@@ -170,6 +172,10 @@ pub struct DescribeClusterV2Request {
     pub include_members: bool,
     /// Whether to describe the tiered replicas of the broker that responds. Kafka has no such field.
     pub include_tiers: bool,
+    /// Whether to report that the cluster is paused after a restore. Kafka has no such field.
+    pub include_pause: bool,
+    /// A request of `tidelog backup create`, which replaces the description. Kafka has no such field.
+    pub backup: Bytes,
 }
 
 impl Default for DescribeClusterV2Request {
@@ -180,6 +186,8 @@ impl Default for DescribeClusterV2Request {
             include_fenced_brokers: false,
             include_members: false,
             include_tiers: false,
+            include_pause: false,
+            backup: Bytes::new(),
         }
     }
 }
@@ -201,6 +209,12 @@ impl Wire for DescribeClusterV2Request {
             if self.include_tiers {
                 tags.put(10001, &self.include_tiers);
             }
+            if self.include_pause {
+                tags.put(10002, &self.include_pause);
+            }
+            if !self.backup.is_empty() {
+                tags.put(10003, &self.backup);
+            }
         });
     }
 
@@ -212,11 +226,15 @@ impl Wire for DescribeClusterV2Request {
             include_fenced_brokers: r.get_if(v >= 2, false)?,
             include_members: false,
             include_tiers: false,
+            include_pause: false,
+            backup: Bytes::new(),
         };
         r.tags(|tag, r| {
             match tag {
                 10000 => this.include_members = r.get()?,
                 10001 => this.include_tiers = r.get()?,
+                10002 => this.include_pause = r.get()?,
+                10003 => this.backup = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -251,6 +269,10 @@ pub struct DescribeClusterV2Response {
     pub wanted_voters: i32,
     /// The tiered replicas of the broker that responds, if they were requested. Kafka has no such field.
     pub tiers: Vec<DescribeClusterTiers>,
+    /// Whether the cluster is paused after a restore, if that was requested. Kafka has no such field.
+    pub is_paused: bool,
+    /// The response to the request of a backup. Kafka has no such field.
+    pub backup: Bytes,
 }
 
 impl Default for DescribeClusterV2Response {
@@ -267,6 +289,8 @@ impl Default for DescribeClusterV2Response {
             members: Vec::new(),
             wanted_voters: 0,
             tiers: Vec::new(),
+            is_paused: false,
+            backup: Bytes::new(),
         }
     }
 }
@@ -294,6 +318,12 @@ impl Wire for DescribeClusterV2Response {
             if !self.tiers.is_empty() {
                 tags.put(10002, &self.tiers);
             }
+            if self.is_paused {
+                tags.put(10003, &self.is_paused);
+            }
+            if !self.backup.is_empty() {
+                tags.put(10004, &self.backup);
+            }
         });
     }
 
@@ -311,12 +341,16 @@ impl Wire for DescribeClusterV2Response {
             members: Vec::new(),
             wanted_voters: 0,
             tiers: Vec::new(),
+            is_paused: false,
+            backup: Bytes::new(),
         };
         r.tags(|tag, r| {
             match tag {
                 10000 => this.members = r.get()?,
                 10001 => this.wanted_voters = r.get()?,
                 10002 => this.tiers = r.get()?,
+                10003 => this.is_paused = r.get()?,
+                10004 => this.backup = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)

@@ -144,10 +144,10 @@ impl Tags {
     pub fn put<T: Wire>(&mut self, tag: u32, value: &T) {
         let mut field = Writer::new(self.version, true);
         field.put(value);
-        assert!(field.head.is_none(), "records are never tagged");
+        let value = field.into_bytes();
         put_uvarint(&mut self.bytes, tag);
-        put_uvarint(&mut self.bytes, u32::try_from(field.open.len()).expect("a tagged field is smaller than 4 GiB"));
-        self.bytes.put_slice(&field.open);
+        put_uvarint(&mut self.bytes, u32::try_from(value.len()).expect("a tagged field is smaller than 4 GiB"));
+        self.bytes.put_slice(&value);
         self.count += 1;
     }
 }

@@ -6,5 +6,6 @@ mod exactly_once;
 mod fixture;
 mod migration;
 mod offsets;
+mod paused_cluster;
 mod registry_outage;
 mod requests;

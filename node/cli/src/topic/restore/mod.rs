@@ -1,5 +1,7 @@
-//! `tidelog topic restore`: lists, verifies and restores the tiered topics in an object store, which it only reads.
+//! `tidelog topic restore`: lists, verifies and restores the tiered topics in an object store, or restores a topic of a
+//! backup. It only reads the store.
 
+mod from_backup;
 mod report;
 mod source;
 mod target;
@@ -14,11 +16,12 @@ use serde_json::json;
 use crate::client::{ClientArgs, print_json};
 use crate::error::{CommandError, Failures};
 use crate::output::{self, Rows};
-use crate::values;
-use report::{Report, Tally};
+use crate::{backup, values};
+use report::Report;
 use source::{Bucket, Partitions, StoredTopic};
+use target::{Source, Tally};
 
-/// List, verify or restore the tiered topics in an object store
+/// Restore a topic from a backup, or list, verify or restore the tiered topics in an object store
 ///
 /// Without --from, this lists the topics in the store. With it, this shows a topic's partitions, or writes their
 /// committed records to NEW_TOPIC. Offsets are not kept. Repeat an interrupted command to continue it. The store is
@@ -31,6 +34,9 @@ pub(crate) struct RestoreArgs {
     /// Read the store that the rsm.config.* settings in this file name, or this folder of objects
     #[arg(long, value_name = "FILE")]
     store: PathBuf,
+    /// Read this backup, or `latest`, instead of the store's tiered topics; --from is then only a topic's name
+    #[arg(long, value_name = "BACKUP", value_parser = backup::parse_choice, conflicts_with_all = ["verify", "histories"])]
+    backup: Option<backup::Choice>,
     /// Select a topic; append /TOPIC_ID if the store has several with its name
     #[arg(long, value_name = "CLUSTER_ID/TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     from: Option<String>,
@@ -63,6 +69,9 @@ fn history_choice(text: &str) -> Result<(i32, usize), &'static str> {
 }
 
 pub(crate) fn restore(args: &RestoreArgs) -> Result<(), CommandError> {
+    if let Some(choice) = args.backup {
+        return from_backup::restore(args, choice);
+    }
     let bucket = Bucket::open(&args.store)?;
     let topics = bucket.topics(args.from.as_deref().unwrap_or_default())?;
     let mut failures = Failures::default();
@@ -137,7 +146,10 @@ fn process(
     let needs_choice = |report: &&Report<'_>| report.number.is_some() && !chosen.contains_key(&report.partition);
     let diverging: Vec<&Report<'_>> = reports.iter().filter(needs_choice).collect();
     match (&args.new_topic, diverging.first()) {
-        (Some(name), None) => target::restore(args, name, count, &reports, failures),
+        (Some(name), None) => {
+            let sources: Vec<&dyn Source> = reports.iter().map(|report| report as _).collect();
+            target::restore(args, name, count, &sources, failures)
+        }
         (Some(_), Some(first)) => {
             diverging.iter().try_for_each(|report| report.print(&report.gaps(), failures))?;
             let index = first.partition;

@@ -4,6 +4,7 @@ use serde_json::json;
 use tidelog_core::remote::restore::{History, Loss};
 
 use super::source::{StoredHistory, StoredTopic};
+use super::target::{Reader, Source, Tally};
 use crate::client::print_result;
 use crate::error::{CommandError, Failures};
 
@@ -17,15 +18,6 @@ pub(super) struct Report<'a> {
     pub(super) json: bool,
 }
 
-/// The result of reading a history.
-#[derive(Default)]
-pub(super) struct Tally {
-    pub(super) verified: Option<i64>,
-    /// The records that the new topic has, and how many of them an earlier command wrote.
-    pub(super) restored: Option<(i64, i64)>,
-    pub(super) losses: Vec<Loss>,
-}
-
 impl Report<'_> {
     fn history(&self) -> Option<&History> {
         self.stored.map(|stored| &stored.history)
@@ -36,8 +28,54 @@ impl Report<'_> {
         Tally { losses: self.history().into_iter().flat_map(History::gaps).collect(), ..Tally::default() }
     }
 
-    /// Prints the result, and reports each loss as a failure.
-    pub(super) fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError> {
+    fn line(&self, tally: &Tally) -> String {
+        let name = format!("{}-{}", self.topic.name, self.partition);
+        let Some(stored @ StoredHistory { generation, history, .. }) = self.stored else {
+            return format!("{name}  no records in the store");
+        };
+        let folder = history.last.folder;
+        let choice = self.number.map_or_else(String::new, |number| {
+            let recoveries = folder.forced_recoveries();
+            let takeovers = folder.takeovers();
+            let remark = if stored.is_abandoned() { "  abandoned" } else { "" };
+            format!(
+                "  history {number}  generation {generation}  recoveries {recoveries}  takeovers {takeovers}{remark}"
+            )
+        });
+        let result = match (tally.verified, tally.restored) {
+            (Some(records), _) => format!("  verified {records} records"),
+            (_, Some((records, 0))) => format!("  restored {records} records"),
+            (_, Some((records, earlier))) => format!("  restored {records} records, {earlier} of them earlier"),
+            (None, None) => String::new(),
+        };
+        let last = history.offsets.end.0 - 1;
+        format!("{name}{choice}  offsets {} to {last}  {} bytes{result}", history.offsets.start, history.bytes())
+    }
+}
+
+impl Source for Report<'_> {
+    fn partition(&self) -> i32 {
+        self.partition
+    }
+
+    fn reader(&self) -> Reader {
+        let stored = self.stored.cloned();
+        Box::new(move |emit| {
+            let Some(stored) = stored else { return Ok(()) };
+            for item in stored.history.read(&|object| stored.get(object)) {
+                let item = match item {
+                    Ok(batch) => Ok(batch),
+                    Err(loss) => Err(stored.unless_outage(loss)?),
+                };
+                if emit(item).is_break() {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError> {
         let Self { topic, partition, .. } = self;
         let lost = tally.losses.iter().map(|Loss { offsets, cause, .. }| {
             json!({"start": offsets.start.0, "end": offsets.end.0, "cause": cause.to_string()})
@@ -65,29 +103,5 @@ impl Report<'_> {
             failures.report(Err(message.into()))?;
         }
         Ok(())
-    }
-
-    fn line(&self, tally: &Tally) -> String {
-        let name = format!("{}-{}", self.topic.name, self.partition);
-        let Some(stored @ StoredHistory { generation, history, .. }) = self.stored else {
-            return format!("{name}  no records in the store");
-        };
-        let folder = history.last.folder;
-        let choice = self.number.map_or_else(String::new, |number| {
-            let recoveries = folder.forced_recoveries();
-            let takeovers = folder.takeovers();
-            let remark = if stored.is_abandoned() { "  abandoned" } else { "" };
-            format!(
-                "  history {number}  generation {generation}  recoveries {recoveries}  takeovers {takeovers}{remark}"
-            )
-        });
-        let result = match (tally.verified, tally.restored) {
-            (Some(records), _) => format!("  verified {records} records"),
-            (_, Some((records, 0))) => format!("  restored {records} records"),
-            (_, Some((records, earlier))) => format!("  restored {records} records, {earlier} of them earlier"),
-            (None, None) => String::new(),
-        };
-        let last = history.offsets.end.0 - 1;
-        format!("{name}{choice}  offsets {} to {last}  {} bytes{result}", history.offsets.start, history.bytes())
     }
 }

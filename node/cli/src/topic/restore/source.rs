@@ -5,20 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_core::id::{Index, Offset};
 use tidelog_core::remote::restore::{Cause, Histories, History, Loss};
 use tidelog_core::store::StoreError;
 use tidelog_core::store::names::{self, Folder, Kind, Object};
-use tidelog_service::{config_providers, text_file};
-use tidelog_store::{Error, Store, StoreConfig};
+use tidelog_store::{Error, Store};
 
 use crate::error::{CommandError, Failures};
-
-/// The pauses before the retries of a failed request. The store itself retries for longer if it is only busy.
-const RETRY_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(2)];
+use crate::store_flag;
 
 /// An object store, without the means to change it.
 #[derive(Clone)]
@@ -73,18 +69,12 @@ struct Listing {
 impl Bucket {
     /// `path` is a broker's settings file, or a folder of objects.
     pub(super) fn open(path: &Path) -> Result<Self, CommandError> {
-        let config = if path.is_dir() { StoreConfig::folder(path.to_owned()) } else { read_config(path)? };
+        let config = store_flag::config(path)?;
         Ok(Self { store: Arc::new(Store::open_with_retries(&config)), name: config.to_string() })
     }
 
     fn retry<T>(&self, request: impl Fn(&Store) -> Result<T, Error>) -> Result<T, Error> {
-        for pause in RETRY_PAUSES {
-            match request(&self.store) {
-                Err(Error::Failed(_)) => std::thread::sleep(pause),
-                result => return result,
-            }
-        }
-        request(&self.store)
+        store_flag::retry(|| request(&self.store))
     }
 
     fn error(&self, cause: impl fmt::Display) -> CommandError {
@@ -194,24 +184,6 @@ impl Listing {
         tidelog_service::warn!("{problem}: their upload had not finished, or the summary is lost");
         Ok(())
     }
-}
-
-fn read_config(file: &Path) -> Result<StoreConfig, CommandError> {
-    let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
-    let trimmed = entries.iter().map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-    let mut settings: BTreeMap<String, String> = trimmed.collect();
-    // The references of other settings may name secrets that were lost with the brokers.
-    let prefix = StoreConfig::settings_prefix(&settings).to_owned();
-    settings.retain(|key, value| key.starts_with(&prefix) || !value.contains("${"));
-    config_providers::resolve(&mut settings)?;
-    let file = file.display();
-    StoreConfig::parse(&settings).map_err(|error| format!("{file}: {error}"))?.ok_or_else(|| {
-        format!(
-            "{file} names no store: set rsm.config.storage.s3.bucket.name or another store in it, or pass the folder \
-             `remote` of a single node's data directory to --store"
-        )
-        .into()
-    })
 }
 
 impl StoredHistory {

@@ -4,6 +4,7 @@
 //! shows where a repeated command continues.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use tidelog_core::client::{
@@ -19,8 +20,6 @@ use tidelog_service::limits;
 use tokio::sync::mpsc;
 
 use super::RestoreArgs;
-use super::report::{Report, Tally};
-use super::source::StoredHistory;
 use crate::client::{failure_message, find_topic, request};
 use crate::error::{CommandError, Failures};
 use crate::topic::topic_error;
@@ -40,11 +39,32 @@ const CONFIGS: [(&str, &str); 7] = [
 /// The batches that are read ahead of the producer.
 const QUEUED_BATCHES_MAX: usize = 16;
 
+/// Passes the batches and the losses of a partition to a function, until that breaks. It may block.
+pub(super) type Reader =
+    Box<dyn FnOnce(&mut dyn FnMut(Result<Committed, Loss>) -> ControlFlow<()>) -> Result<(), CommandError> + Send>;
+
+/// The records for one partition of the new topic.
+pub(super) trait Source {
+    fn partition(&self) -> i32;
+    fn reader(&self) -> Reader;
+    /// Prints the result, and reports each loss as a failure.
+    fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError>;
+}
+
+/// The result of reading a history.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) verified: Option<i64>,
+    /// The records that the new topic has, and how many of them an earlier command wrote.
+    pub(super) restored: Option<(i64, i64)>,
+    pub(super) losses: Vec<Loss>,
+}
+
 pub(super) fn restore(
     args: &RestoreArgs,
     name: &str,
     partitions: i32,
-    reports: &[Report<'_>],
+    sources: &[&dyn Source],
     failures: &mut Failures,
 ) -> Result<(), CommandError> {
     let config = Config {
@@ -57,15 +77,15 @@ pub(super) fn restore(
     args.client.run_on_brokers(config, async |mut driver| {
         create(&mut driver, args, name, partitions).await?;
         let mut ends = Vec::new();
-        for report in reports {
-            let lookup = call::list_offsets(name, report.partition, OffsetSpec::Latest);
+        for source in sources {
+            let lookup = call::list_offsets(name, source.partition(), OffsetSpec::Latest);
             let end = request(&mut driver, &format!("find the end of topic {name}"), lookup).await?.offset;
-            ends.push((report, end.unwrap_or_default().0));
+            ends.push((source, end.unwrap_or_default().0));
         }
         // The partitions with records come first, so that a topic with other content is refused before any write.
         ends.sort_by_key(|(_, end)| *end == 0);
-        for (report, earlier) in ends {
-            let partition = report.partition;
+        for (source, earlier) in ends {
+            let partition = source.partition();
             let mut writer = Writer {
                 driver: &mut driver,
                 name,
@@ -76,8 +96,8 @@ pub(super) fn restore(
                 pending: Pending::default(),
             };
             writer.read_last(args).await?;
-            let tally = writer.write(report, args.skip_lost).await?;
-            report.print(&tally, failures)?;
+            let tally = writer.write(source.reader(), args.skip_lost).await?;
+            source.print(&tally, failures)?;
             if !tally.losses.is_empty() && !args.skip_lost {
                 let hint = "put the objects back and repeat the command, or add --skip-lost";
                 failures.report(Err(format!("{name}-{partition} ends before those offsets: {hint}").into()))?;
@@ -176,15 +196,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn write(&mut self, report: &Report<'_>, skips_lost: bool) -> Result<Tally, CommandError> {
-        let Some(stored) = report.stored else {
-            return if self.earlier == 0 {
-                Ok(Tally { restored: Some((0, 0)), ..Tally::default() })
-            } else {
-                Err(self.mismatch())
-            };
-        };
-        let mut batches = read(stored.clone())?;
+    async fn write(&mut self, reader: Reader, skips_lost: bool) -> Result<Tally, CommandError> {
+        let mut batches = read(reader)?;
         let mut losses = Vec::new();
         while losses.is_empty() || skips_lost {
             let item = tokio::select! {
@@ -195,9 +208,9 @@ impl Writer<'_> {
                 }
                 item = batches.recv() => item,
             };
-            match item.ok_or_else(|| format!("reading {} has failed unexpectedly", report.topic))? {
+            match item.ok_or_else(|| "reading the store has failed unexpectedly".to_owned())?? {
                 Some(Ok(batch)) => self.produce(batch).await?,
-                Some(Err(loss)) => losses.push(stored.unless_outage(loss)?),
+                Some(Err(loss)) => losses.push(loss),
                 None if self.next < self.earlier => return Err(self.mismatch()),
                 None => break,
             }
@@ -261,14 +274,16 @@ impl Writer<'_> {
 }
 
 /// A batch or a loss, or `None` at the end of the history.
-type Item = Option<Result<Committed, Loss>>;
+type Item = Result<Option<Result<Committed, Loss>>, CommandError>;
 
 /// Reads a history on a thread of its own, because the client must keep running while the store is slow.
-fn read(stored: StoredHistory) -> Result<mpsc::Receiver<Item>, CommandError> {
+fn read(reader: Reader) -> Result<mpsc::Receiver<Item>, CommandError> {
     let (sender, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
     let spawned = std::thread::Builder::new().spawn(move || {
-        let get = |object| stored.get(object);
-        _ = stored.history.read(&get).map(Some).chain([None]).try_for_each(|item| sender.blocking_send(item));
+        let send =
+            |item| if sender.blocking_send(item).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
+        let end = reader(&mut |item| send(Ok(Some(item))));
+        _ = send(end.map(|()| None));
     });
     spawned.map_err(|error| format!("could not start a thread ({error}): check the limits on memory and processes"))?;
     Ok(receiver)

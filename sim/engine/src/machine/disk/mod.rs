@@ -212,6 +212,12 @@ fn length(bytes: &[Bytes]) -> u64 {
 }
 
 impl Disk {
+    /// Creates a disk on which these files are durable.
+    pub(crate) fn with_files(files: BTreeMap<FileId, Vec<u8>>) -> Self {
+        let files = files.into_iter().map(|(id, cache)| (id, File { cache, ..File::default() }));
+        Self { files: files.collect(), ..Self::default() }
+    }
+
     /// Copies the files.
     pub(crate) fn copy(&self) -> Self {
         Self { files: self.files.clone(), ..Self::default() }

@@ -137,8 +137,12 @@ fn wasteful_files(host: &Host, broker: Inspection<'_>) -> Vec<(FileId, u64, u64,
     let sector = SECTOR as u64;
     let mut live: BTreeMap<FileId, BTreeSet<u64>> = BTreeMap::new();
     for (.., FileRange { file, at, len, .. }) in broker.bulk_references(|file| host.disk.content(file)) {
-        // The header stays as long as the file.
-        live.entry(file).or_insert_with(|| BTreeSet::from([0])).extend(at / sector..(at + len).div_ceil(sector));
+        // The header stays as long as the file, and so does a partial last sector, because a hole has whole ones.
+        let lasting = || {
+            let end = host.disk.content(file).map_or(0, |content| content.len() as u64);
+            BTreeSet::from([0, if end.is_multiple_of(sector) { 0 } else { end / sector }])
+        };
+        live.entry(file).or_insert_with(lasting).extend(at / sector..(at + len).div_ceil(sector));
     }
     let live_bytes = |file| live.get(&file).map_or(0, |sectors| sectors.len() as u64 * sector);
     let gaps =

@@ -42,6 +42,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.registry = None,
     |it| it.variations.sql = None,
     |it| it.variations.scaling = None,
+    |it| it.variations.backups = None,
     |it| it.variations.tiering = None,
     |it| tiering(it, |spec| (spec.delays, spec.holds) = (0, 0)),
     |it| tiering(it, |spec| (spec.errors, spec.damaged_responses) = (0, 0)),
@@ -90,14 +91,14 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         let Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
             Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, ..Variations::default() };
-        let Variations { perturbations, tiering, levels, .. } = it.variations;
+        let Variations { perturbations, tiering, backups, levels, .. } = it.variations;
         let Variations { stubborn_clients, observer, stalled_reads, .. } = it.variations;
         let pairs = Variations { stubborn_clients, observer, stalled_reads, ..pairs };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         it.variations.perturbations = perturbations;
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
         it.variations.scaling = scaling;
-        it.variations.tiering = tiering;
+        (it.variations.tiering, it.variations.backups) = (tiering, backups);
         it.variations.levels = levels;
         (it.variations.consumer_protocol, it.variations.share_group) = (consumer_protocol, share_group);
     },

@@ -339,6 +339,12 @@ register! {
         },
         ..ENTRY
     };
+    Backups, "backups", "Backups that are created and pruned under faults, and then verified and restored.", Entry {
+        work: &[("backup_restored", 1)],
+        weight: 0,
+        profile: Profile { records_per_second: 25, faults: Rates { client_kill: 8, full: 3, ..CRASHES }, ..PROFILE },
+        ..ENTRY
+    };
 }
 
 impl Feature {

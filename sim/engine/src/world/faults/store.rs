@@ -15,6 +15,7 @@ use tidelog_core::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, St
 
 use super::diverged_store::Divergence;
 use crate::disturbances::Disturbance;
+use crate::machine::command_host;
 use crate::machine::host::Host;
 use crate::machine::store::ObjectStore;
 use crate::oracle::{Oracles, StoreChange};
@@ -22,6 +23,7 @@ use crate::random::streams;
 use crate::report::objects::{ObjectName, describe_command, describe_object};
 use crate::report::trace;
 use crate::scenario::{SECOND, Scenario, TieringSpec};
+use crate::workload::backup_store::SharedBackups;
 use crate::workload::write_probe;
 use crate::world::clients::Clients;
 use crate::world::machines::Machines;
@@ -292,6 +294,13 @@ impl Store {
                 self.maybe_expire_object(rt, oracles, broker_index, prefix);
             }
             _ => {}
+        }
+    }
+
+    /// Answers the reads of the backup commands.
+    pub(crate) fn serve_backups(&mut self, backups: &mut SharedBackups) {
+        for (command, result) in backups.remote.values_mut() {
+            result.get_or_insert_with(|| command_host::request(&mut self.shared, command));
         }
     }
 

@@ -1,0 +1,68 @@
+//! Backups: one snapshot of every Raft group, all from one instant. This module is public only for tidelog's own crates.
+//!
+//! That is the state which a power loss of all brokers at that instant could have left. Offsets, producers,
+//! transactions, groups, users and the topics of services therefore need no code of their own.
+//!
+//! Each command is an `async` function that performs no I/O. It starts operations on a [`Host`] and waits for them, so
+//! the command line and the simulator run the same code.
+//!
+//! - `cut` finds the instant, `create` copies its files, and `packer` stores them in chunks.
+//! - `format` has the names and formats of the objects, `catalog` lists them, and `prune` deletes them.
+//! - `contents` opens and verifies a backup.
+//! - `restore` writes a data directory, and `records` reads the committed records of one topic.
+
+mod catalog;
+mod contents;
+mod create;
+mod cut;
+mod directory;
+mod format;
+mod host;
+mod packer;
+mod prune;
+mod records;
+mod restore;
+mod token;
+
+use std::fmt;
+
+pub use catalog::{Catalog, list};
+pub use contents::Backup;
+pub use create::{CreateOptions, create};
+pub use format::{BackupId, Summary};
+pub use host::{Done, Failure, Host, Next, Op, Output, Progress};
+pub use prune::{Pruned, prune};
+pub use records::TopicReader;
+pub use restore::Restore;
+pub use token::Token;
+
+use crate::time::Duration;
+
+/// The reason why a command has failed. Each has a message for the operator.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Error {
+    /// The command cannot work with these arguments, rights or formats.
+    Refused(String),
+    /// A store or a disk has failed. The command can be repeated.
+    Io(String),
+    /// An object of the backup is missing or damaged.
+    Damaged(String),
+    /// The cluster has changed or is unavailable. A new cut may succeed after this pause.
+    Changed(String, Duration),
+}
+
+impl Error {
+    fn changed(reason: String) -> Self {
+        Self::Changed(reason, Duration::ZERO)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Refused(text) | Self::Io(text) | Self::Damaged(text) | Self::Changed(text, _)) = self;
+        f.write_str(text)
+    }
+}
+
+impl std::error::Error for Error {}

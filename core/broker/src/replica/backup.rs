@@ -1,0 +1,161 @@
+//! The pins and the hold of backups.
+//!
+//! Unlike the lease of a snapshot transfer, a backup's pin survives elections and retains no Raft entries.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{Cx, Replica, Replicas};
+use crate::backup_protocol::{Pin, PinnedRange};
+use crate::event::Event;
+use crate::id::{FileId, FileIds, Index, RaftGroupId};
+use crate::level::FeatureLevel;
+use crate::log::{BACKUP_READS, PinnedSnapshot, SnapshotReadId};
+use crate::mutants::Mutant;
+use crate::requests::backup::PinAction;
+use crate::requests::{Outcome, Waiter};
+use crate::slices::Budget;
+
+/// The work of pinning a small partition.
+const PIN_UNITS: usize = 20;
+/// The bytes of an active segment whose index takes one unit to encode.
+const INDEXED_BYTES_PER_UNIT: u64 = 64 * 1024;
+
+/// A replica's state, pinned for one run.
+#[derive(Debug)]
+pub(super) struct BackupPin {
+    run: u64,
+    index: Index,
+    pub(super) snapshot: PinnedSnapshot,
+}
+
+/// Keeps the partitions from appending proposals.
+#[derive(Debug, Default)]
+pub(crate) struct Hold {
+    pub(crate) is_on: bool,
+    /// The replicas that were settled during the hold, and so may have proposals.
+    pub(super) groups: BTreeSet<RaftGroupId>,
+}
+
+/// Carries out an action, and returns its outcome if it has one.
+pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction, cx: &mut Cx<'_>) -> Option<Outcome> {
+    match action {
+        PinAction::Hold(is_on) => {
+            let held = std::mem::replace(&mut replicas.hold, Hold { is_on, groups: BTreeSet::new() }).groups;
+            replicas.dirty.extend(held.into_iter().filter(|group| replicas.running.contains_key(group)));
+        }
+        PinAction::Pin { run, groups } => {
+            let groups = groups.unwrap_or_else(|| led(replicas).map(|(group, _)| group).collect());
+            return Some(pin_slice(replicas, run, groups, Budget::new(cx.options.slice_units)));
+        }
+        PinAction::ListCommitted => {
+            let is_planted = cx.config.mutants.planted(Mutant::BackupUnconfirmed);
+            let position = |(group, replica): (RaftGroupId, &Replica)| {
+                let pinned = replica.backup_pins.last().filter(|_| is_planted).map(|pin| pin.index);
+                let index = pinned.unwrap_or(replica.raft.commit()).0;
+                Pin { group: group.0, index, term: replica.raft.term().0, manifest: Bytes::new() }
+            };
+            return Some(Outcome::Pinned { pins: led(replicas).map(position).collect(), rest: Vec::new() });
+        }
+        PinAction::Read { run, range } => return Some(Outcome::Piece(read(replicas, waiter, run, range))),
+        PinAction::Scrub(group) => replicas.scrub_first(group),
+        PinAction::Release { run } => _ = release(replicas, |pin, _| pin.run == run),
+    }
+    None
+}
+
+/// Returns the run of each pin.
+pub(crate) fn pinned_runs(replicas: &Replicas) -> impl Iterator<Item = u64> {
+    replicas.iter().flat_map(|(_, replica)| &replica.backup_pins).map(|pin| pin.run)
+}
+
+fn led(replicas: &Replicas) -> impl Iterator<Item = (RaftGroupId, &Replica)> {
+    replicas.iter().filter(|(group, replica)| *group != RaftGroupId::CONTROLLER && replica.raft.serving())
+}
+
+fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut budget: Budget) -> Outcome {
+    let level = replicas.level();
+    let (mut pins, mut rest) = (Vec::new(), Vec::new());
+    for group in groups {
+        let is_partition = group != RaftGroupId::CONTROLLER;
+        let Some(replica) = replicas.running.get_mut(&group).filter(|it| !is_partition || it.raft.serving()) else {
+            continue;
+        };
+        // An entry that commits after the pin would fail the cut.
+        let is_unsettled = replicas.hold.is_on && is_partition && replica.machine.applied < replica.raft.last();
+        if budget.is_spent() || is_unsettled {
+            rest.push(group);
+            continue;
+        }
+        let (index, term) = (replica.machine.applied, replica.raft.term());
+        if !replica.backup_pins.iter().any(|pin| (pin.run, pin.index) == (run, index)) {
+            let indexed = (replica.machine.log.active_bytes() / INDEXED_BYTES_PER_UNIT) as usize;
+            budget.spend(PIN_UNITS + replica.machine.state_size() + indexed);
+            if replica.unpin_backups(|pin, _| pin.run == run) {
+                replicas.disk_pending.insert(group);
+            }
+            let snapshot = replica.pin_applied(level);
+            replica.backup_pins.extend(snapshot.map(|snapshot| BackupPin { run, index, snapshot }));
+        }
+        let pinned = replica.backup_pins.iter().find(|pin| pin.run == run);
+        let manifest = pinned.map(|pin| pin.snapshot.manifest.encode());
+        pins.extend(manifest.map(|manifest| Pin { group: group.0, index: index.0, term: term.0, manifest }));
+    }
+    Outcome::Pinned { pins, rest }
+}
+
+/// Starts to read the part of a range that is on disk, and returns the rest.
+fn read(replicas: &mut Replicas, waiter: Waiter, run: u64, range: PinnedRange) -> Option<Bytes> {
+    let replica = replicas.read(RaftGroupId(range.group))?;
+    let pin = replica.backup_pins.iter().find(|pin| (pin.run, pin.index) == (run, Index(range.index)))?;
+    let file = FileId::from_raw(range.file).filter(|file| pin.snapshot.has(*file))?;
+    let on_disk = pin.snapshot.len_on_disk(file, range.at, range.len.into());
+    let end = pin.snapshot.complete_read(file, range.at + on_disk, u64::from(range.len) - on_disk, Bytes::new());
+    if on_disk + end.len() as u64 != u64::from(range.len) || !replica.machine.log.is_usable() {
+        return None;
+    }
+    if on_disk > 0 {
+        replica.machine.log.read_pinned(SnapshotReadId(BACKUP_READS | waiter.key.0), file, range.at, on_disk);
+    }
+    Some(end)
+}
+
+/// Ends the selected pins, and returns whether there were any.
+fn release(replicas: &mut Replicas, selects: impl Fn(&BackupPin, &crate::log::Log) -> bool) -> bool {
+    let mut has_released = false;
+    for (group, replica) in &mut replicas.running {
+        if replica.unpin_backups(&selects) {
+            replicas.disk_pending.insert(*group);
+            has_released = true;
+        }
+    }
+    has_released
+}
+
+/// Ends the pins that keep removed files on a disk that lacks space.
+pub(crate) fn free_space(replicas: &mut Replicas, cx: &mut Cx<'_>) {
+    if release(replicas, |pin, log| pin.snapshot.keeps_removed_files(log)) {
+        cx.out.event(Event::Note("the disk lacks space, so the deleted files of a running backup are released".into()));
+    }
+}
+
+impl Replica {
+    fn pin_applied(&mut self, level: FeatureLevel) -> Option<PinnedSnapshot> {
+        if self.apply_is_blocked() || self.transfer.is_installing() {
+            return None;
+        }
+        let (version, log_version) = self.checkpoint_versions(level);
+        let state = self.machine.state(version);
+        // No file of a log has the boot counter 0. Frequent backups would use up the ids of this incarnation.
+        self.machine.log.pin_current(state, log_version, &mut FileIds::new(0))
+    }
+
+    /// Ends the selected pins of backups, and returns whether there were any.
+    pub(super) fn unpin_backups(&mut self, selects: impl Fn(&BackupPin, &crate::log::Log) -> bool) -> bool {
+        let log = &mut self.machine.log;
+        let ended: Vec<BackupPin> = self.backup_pins.extract_if(.., |pin| selects(pin, log)).collect();
+        ended.iter().for_each(|pin| log.unpin_snapshot(&pin.snapshot));
+        !ended.is_empty()
+    }
+}

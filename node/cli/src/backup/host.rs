@@ -1,0 +1,240 @@
+//! Performs the I/O of the backup commands: requests to brokers and to stores, and the files of a data directory.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tidelog_core::backup::{Done, Error, Failure, Host, Next, Op, Output, Progress};
+use tidelog_core::client::{self, CallId, NodeOperation, Operation, Outcome};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::store::StoreCommand;
+use tidelog_core::time::{Instant, Now};
+use tidelog_service::client::{Driver, OperationResult, sleep};
+use tidelog_service::clock::Clock;
+use tidelog_service::durability::sync_all;
+use tidelog_service::info;
+use tidelog_store::Store;
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+
+use crate::client::{failure_message, runtime};
+use crate::error::CommandError;
+use crate::store_flag;
+
+const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// The same if stderr is a log file.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+
+impl From<Error> for CommandError {
+    fn from(error: Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// Runs a command that needs no cluster. It may block, unlike a task of a runtime.
+pub(crate) fn block_on<T>(command: impl Future<Output = Result<T, Error>>) -> Result<T, CommandError> {
+    match std::pin::pin!(command).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => Ok(result?),
+        Poll::Pending => unreachable!("a host without a client blocks instead"),
+    }
+}
+
+/// An object store with its name.
+type Named = Arc<(Store, String)>;
+
+/// The targets of the operations that block.
+#[derive(Clone)]
+pub(crate) struct Stores {
+    backups: Named,
+    remote: Option<Named>,
+    data_dir: PathBuf,
+}
+
+fn open(path: &Path, creates_folder: bool) -> Result<Named, CommandError> {
+    // A mistyped name of a settings file must not become a folder, and neither must a missing mount.
+    if creates_folder && !path.exists() && path.extension().is_none() && !path.to_string_lossy().contains("://") {
+        let created = fs::DirBuilder::new().mode(0o700).create(path);
+        created.map_err(|error| format!("cannot create the folder {}: {error}", path.display()))?;
+    }
+    let config = store_flag::config(path)?;
+    Ok(Arc::new((Store::open_with_retries(&config), config.to_string())))
+}
+
+impl Stores {
+    pub(crate) fn open(path: &Path, creates_folder: bool) -> Result<Self, CommandError> {
+        Ok(Self { backups: open(path, creates_folder)?, remote: None, data_dir: PathBuf::new() })
+    }
+
+    pub(super) fn set_remote(&mut self, path: &Path, creates_folder: bool) -> Result<(), CommandError> {
+        self.remote = Some(open(path, creates_folder)?);
+        Ok(())
+    }
+
+    pub(super) fn set_data_dir(&mut self, path: &Path) {
+        self.data_dir = path.to_owned();
+    }
+
+    fn execute(&self, op: Op) -> Done {
+        let (file, result) = match op {
+            Op::Store(command) => return request(&self.backups, &command),
+            Op::Remote(command) => {
+                let hint = "they are only in the store of tiered storage, so pass that as --remote-store";
+                return request(self.remote.as_ref().ok_or_else(|| Failure::Refused(hint.to_owned()))?, &command);
+            }
+            Op::Write(file, at, bytes) => {
+                let opened =
+                    File::options().create(true).truncate(false).write(true).open(self.data_dir.join(file.name()));
+                (file, opened.and_then(|opened| opened.write_all_at(&bytes, at)).map(|()| Vec::new()))
+            }
+            Op::Read(file, at, len) => {
+                let mut bytes = vec![0; len as usize];
+                let opened = File::open(self.data_dir.join(file.name()));
+                (file, opened.and_then(|opened| opened.read_exact_at(&mut bytes, at)).map(|()| bytes))
+            }
+            Op::Sync(file) => {
+                (file, File::open(self.data_dir.join(file.name())).and_then(|it| sync_all(&it)).map(|()| Vec::new()))
+            }
+            Op::Broker(..) => return Err(Failure::Refused("this command has no cluster".to_owned())),
+        };
+        let path = self.data_dir.join(file.name());
+        let failed = |error| format!("cannot write {}: {error}; fix the cause, and repeat the command", path.display());
+        result
+            .map(|bytes| Output { bytes: bytes.into(), ..Output::default() })
+            .map_err(|it| Failure::Failed(failed(it)))
+    }
+}
+
+fn request(named: &Named, command: &StoreCommand) -> Done {
+    let (store, name) = &**named;
+    let result = store_flag::retry(|| match command {
+        StoreCommand::Put { name, bytes } => store.put(name, bytes.clone()).map(|()| Output::default()),
+        StoreCommand::Get { name, range } => {
+            store.get(name, range.clone()).map(|bytes| Output { bytes, ..Output::default() })
+        }
+        StoreCommand::List { prefix, page } => store.list(prefix, page.as_deref()).map(|it| Output {
+            objects: it.objects,
+            next: it.next,
+            ..Output::default()
+        }),
+        StoreCommand::Delete { name } => store.delete(name).map(|()| Output::default()),
+        _ => unreachable!("a backup makes no other requests"),
+    });
+    result.map_err(|error| match error {
+        tidelog_store::Error::Missing => Failure::Missing,
+        error => Failure::Failed(format!("a request to {name} has failed: {error}")),
+    })
+}
+
+/// The host of one command. With a client it runs on the client's runtime, and otherwise under [`block_on`].
+pub(crate) struct CommandHost {
+    pub(super) stores: Stores,
+    driver: Option<Driver>,
+    /// Runs the waits of a host without a client.
+    runtime: Option<Runtime>,
+    clock: Clock,
+    last_ticket: u64,
+    calls: BTreeMap<CallId, u64>,
+    sender: mpsc::UnboundedSender<(u64, Done)>,
+    results: mpsc::UnboundedReceiver<(u64, Done)>,
+    next_report: std::time::Instant,
+    last_reason: String,
+}
+
+impl CommandHost {
+    pub(crate) fn new(stores: Stores) -> Self {
+        let (sender, results) = mpsc::unbounded_channel();
+        Self {
+            stores,
+            driver: None,
+            runtime: None,
+            clock: Clock::start(),
+            last_ticket: 0,
+            calls: BTreeMap::new(),
+            sender,
+            results,
+            next_report: std::time::Instant::now() + REPORT_EVERY,
+            last_reason: String::new(),
+        }
+    }
+
+    pub(super) fn with_client(stores: Stores, driver: Driver) -> Self {
+        Self { driver: Some(driver), ..Self::new(stores) }
+    }
+
+    /// Returns the runtime whose threads run the operations that block.
+    fn threads(&mut self) -> Result<tokio::runtime::Handle, Failure> {
+        if self.driver.is_some() {
+            return Ok(tokio::runtime::Handle::current());
+        }
+        let own = self.runtime.take().map_or_else(runtime, Ok).map_err(Failure::Refused)?;
+        Ok(self.runtime.insert(own).handle().clone())
+    }
+}
+
+fn broker_result(result: OperationResult) -> Done {
+    match result {
+        Ok(Outcome::Backup(bytes)) => Ok(Output { bytes, ..Output::default() }),
+        Ok(_) => Ok(Output::default()),
+        Err(client::Failure::Definite { error: ErrorCode::ClusterAuthorizationFailed, .. }) => Err(Failure::Refused(
+            "only a super user may create a backup: log in as a principal in the brokers' super.users".to_owned(),
+        )),
+        Err(failure @ client::Failure::Definite { error, .. }) if !error.is_retriable() => {
+            Err(Failure::Refused(failure_message("create a backup", &failure)))
+        }
+        Err(failure) => Err(Failure::Failed(failure.to_string())),
+    }
+}
+
+impl Host for CommandHost {
+    fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    fn start(&mut self, op: Op) -> u64 {
+        self.last_ticket += 1;
+        let ticket = self.last_ticket;
+        if let (Op::Broker(node, message), Some(driver)) = (&op, &mut self.driver) {
+            self.calls.insert(driver.call(Operation::Nodes(NodeOperation::Backup(*node, message.clone()))), ticket);
+            return ticket;
+        }
+        let (stores, sender) = (self.stores.clone(), self.sender.clone());
+        match self.threads() {
+            Ok(threads) => drop(threads.spawn_blocking(move || sender.send((ticket, stores.execute(op))))),
+            Err(failure) => _ = sender.send((ticket, Err(failure))),
+        }
+        ticket
+    }
+
+    fn next(&mut self, deadline: Option<Instant>) -> Next<'_> {
+        Box::pin(async move {
+            // Only a command with a client has deadlines.
+            let Some(driver) = &mut self.driver else { return self.results.blocking_recv() };
+            tokio::select! {
+                biased;
+                (call, result) = driver.next() => Some((self.calls.remove(&call)?, broker_result(result))),
+                result = self.results.recv() => result,
+                () = sleep(deadline.map(|at| self.clock.until(at))) => None,
+            }
+        })
+    }
+
+    fn report(&mut self, progress: Progress<'_>) {
+        let now = std::time::Instant::now();
+        match progress {
+            Progress::Bytes(done, total) if now >= self.next_report => {
+                self.next_report = now + if io::stderr().is_terminal() { REPORT_EVERY } else { LOG_EVERY };
+                info!("{:.1} of {:.1} MB done", done as f64 / 1e6, total as f64 / 1e6);
+            }
+            Progress::Retrying(reason) if self.last_reason != reason => {
+                reason.clone_into(&mut self.last_reason);
+                info!("trying again, because {}", tidelog_text::escape(reason));
+            }
+            Progress::Bytes(..) | Progress::Retrying(_) => {}
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! `tidelog backup`: creates, lists, verifies, restores and deletes backups. The core makes all decisions.
+
+pub(crate) mod host;
+mod restore;
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use tidelog_core::backup::{self, Backup, BackupId, CreateOptions, Error, Host as _, Summary};
+use tidelog_core::client::{Operation, Outcome, PartitionOperation, call};
+use tidelog_core::time::{Duration, Timestamp};
+use tidelog_service::host::random;
+use tidelog_service::warn;
+
+use crate::client::{ClientArgs, print_json, print_result, request};
+use crate::error::{CommandError, Failures};
+use crate::output::{self, Rows};
+use crate::values;
+use host::{CommandHost, Stores, block_on};
+
+const CHUNK_BYTES: usize = 8 * 1024 * 1024;
+const PAUSED: &str = "tidelog.restore.paused";
+
+/// Arguments of `tidelog backup`.
+#[derive(Clone, Debug, Args)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum BackupCommand {
+    /// Back up a running cluster, and copy only what the store lacks
+    ///
+    /// The backup has all topics, offsets, transactions, users, ACLs, schemas, connectors and queries as they were at one
+    /// instant. Keep it as private as a data directory. Repeat an interrupted command to continue it.
+    Create(CreateArgs),
+    /// List the backups in a store, oldest first
+    List(StoreArgs),
+    /// Read and check a whole backup, without a cluster
+    Verify {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// The backup to check [default: latest]
+        #[arg(value_parser = parse_choice)]
+        backup: Option<Choice>,
+    },
+    /// Write the data directory of one node of a new cluster
+    ///
+    /// The first restore prints a token, which the restores of the other nodes need. The new cluster has a new id, and is
+    /// paused until `tidelog backup resume`. Repeat an interrupted command to continue it.
+    Restore(restore::RestoreArgs),
+    /// Let retention, compaction, offset expiry, connectors and queries continue in a restored cluster
+    Resume(ClientArgs),
+    /// Delete old backups, and the data that only they need
+    Prune(PruneArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+struct StoreArgs {
+    /// Use the backups in this folder, or in the store that the rsm.config.* settings in this file name
+    #[arg(long, value_name = "STORE")]
+    store: PathBuf,
+    /// Print one JSON object per line
+    #[arg(short = 'J', long)]
+    json: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+struct CreateArgs {
+    /// Write to this folder, or to the store that the rsm.config.* settings in this file name
+    #[arg(long, value_name = "STORE")]
+    store: PathBuf,
+    /// Read the remote segments of tiered topics from this store, which is given in the same way
+    #[arg(long, value_name = "STORE")]
+    remote_store: Option<PathBuf>,
+    /// Read at most this many bytes per second, as in 50MB [default: no limit]
+    #[arg(long, value_name = "BYTES", value_parser = values::size::<u64>(1_000..=1 << 40))]
+    rate: Option<u64>,
+    /// Copy everything, and use no data of earlier backups
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+struct PruneArgs {
+    #[command(flatten)]
+    store: StoreArgs,
+    /// Delete the backups that are older than this, as in 30d, except for the latest of each cluster
+    #[arg(long, value_name = "DURATION", required_unless_present = "delete", value_parser = parse_keep)]
+    keep: Option<u32>,
+    /// Delete this backup, or this unfinished one if it is no longer running; can be repeated
+    #[arg(long, value_name = "BACKUP", value_parser = parse_id)]
+    delete: Vec<BackupId>,
+}
+
+/// A backup, or else the latest.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Choice(pub(crate) Option<BackupId>);
+
+fn parse_id(text: &str) -> Result<BackupId, &'static str> {
+    BackupId::parse(text.trim()).ok_or("expected an id that `tidelog backup list` shows")
+}
+
+pub(crate) fn parse_choice(text: &str) -> Result<Choice, &'static str> {
+    if text == "latest" { Ok(Choice(None)) } else { parse_id(text).map(|id| Choice(Some(id))) }
+}
+
+/// A number without a unit could be meant as a count of backups.
+fn parse_keep(text: &str) -> Result<u32, &'static str> {
+    let seconds = values::seconds(0..=u32::MAX)(text).ok().filter(|_| text.trim().parse::<u64>().is_err());
+    seconds.ok_or("expected a duration with a unit, as in 12h or 30d")
+}
+
+pub(crate) fn run(args: &BackupArgs) -> Result<(), CommandError> {
+    match &args.command {
+        BackupCommand::Create(args) => create(args),
+        BackupCommand::List(args) => list(args),
+        BackupCommand::Verify { store, backup } => verify(store, backup.unwrap_or_default()),
+        BackupCommand::Restore(args) => restore::run(args),
+        BackupCommand::Resume(client) => resume(client),
+        BackupCommand::Prune(args) => prune(args),
+    }
+}
+
+fn time_text(ms: i64) -> String {
+    jiff::Timestamp::from_second(ms.div_euclid(1_000)).map_or_else(|_| ms.to_string(), |time| time.to_string())
+}
+
+fn describe(id: BackupId, summary: &Summary, now: Timestamp) -> Value {
+    json!({
+        "backup": id.to_string(),
+        "state": "complete",
+        "cluster": summary.cluster().to_string(),
+        "time": time_text(summary.time_ms),
+        "timestamp": summary.time_ms,
+        "age_seconds": now.0.saturating_sub(summary.time_ms) / 1_000,
+        "topics": summary.topics,
+        "partitions": summary.partitions,
+        "bytes": summary.bytes,
+        "new_bytes": summary.new_bytes,
+    })
+}
+
+fn create(args: &CreateArgs) -> Result<(), CommandError> {
+    args.client.run_on_brokers(args.client.config(), async |driver| {
+        let mut stores = Stores::open(&args.store, true)?;
+        args.remote_store.iter().try_for_each(|path| stores.set_remote(path, false))?;
+        let host = &mut CommandHost::with_client(stores, driver);
+        let id = BackupId::new(host.now().wall, u64::from_le_bytes(random()));
+        let timeout = Duration::from_secs(args.client.timeout.into());
+        let options = CreateOptions { id, timeout, rate: args.rate, is_full: args.full, chunk_bytes: CHUNK_BYTES };
+        let summary = backup::create(host, options).await.map_err(|error| match error {
+            Error::Changed(..) => format!("could not create a backup: {error}; see `tidelog cluster health`, or raise --timeout"),
+            _ => format!("could not create a backup: {error}"),
+        })?;
+        let Summary { topics, partitions, bytes, new_bytes, .. } = summary;
+        let text = format!(
+            "created backup {id} at {}: {topics} topics, {partitions} partitions, {bytes} bytes, {new_bytes} of them new",
+            time_text(summary.time_ms)
+        );
+        print_result(args.client.json, &describe(id, &summary, host.now().wall), &text)
+    })
+}
+
+fn list(args: &StoreArgs) -> Result<(), CommandError> {
+    let host = &mut CommandHost::new(Stores::open(&args.store, false)?);
+    let catalog = block_on(backup::list(host))?;
+    let mut out = output::stdout();
+    let mut rows = Rows::new(["BACKUP", "TIME", "CLUSTER", "TOPICS", "BYTES", "NEW-BYTES"]);
+    for (id, summary) in &catalog.backups {
+        if args.json {
+            print_json(&mut out, &describe(*id, summary, host.now().wall))?;
+            continue;
+        }
+        let (time, cluster) = (time_text(summary.time_ms), summary.cluster());
+        let Summary { topics, bytes, new_bytes, .. } = summary;
+        let line = format!("{id}  {time}  cluster {cluster}  topics {topics}  bytes {bytes}  new bytes {new_bytes}");
+        rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes]);
+    }
+    rows.print(&mut out)?;
+    out.flush()?;
+    catalog.unfinished.iter().for_each(|id| warn_of_unfinished(*id));
+    let mut failures = Failures::default();
+    catalog.unreadable.into_iter().try_for_each(|(_, error)| failures.report(Err(error.into())))?;
+    // Monitoring must not take a wrong store for a healthy one.
+    if catalog.backups.is_empty() {
+        failures.report(Err("the store has no complete backup: check --store".to_owned().into()))?;
+    }
+    failures.finish()
+}
+
+fn warn_of_unfinished(id: BackupId) {
+    warn!(
+        "backup {id} began at {} and has not finished: unless it is running, `tidelog backup prune --delete {id}` \
+         frees its data",
+        time_text(id.started().0)
+    );
+}
+
+fn verify(args: &StoreArgs, choice: Choice) -> Result<(), CommandError> {
+    let host = &mut CommandHost::new(Stores::open(&args.store, false)?);
+    let backup = block_on(Backup::open(host, choice.0))?;
+    let problems = block_on(backup.verify(host))?;
+    let mut value = describe(backup.id, &backup.summary, host.now().wall);
+    value["problems"] = problems.iter().map(Error::to_string).collect();
+    let (id, Summary { topics, bytes, .. }) = (backup.id, &backup.summary);
+    let text = match problems.len() {
+        0 => format!("backup {id} is intact: {topics} topics, {bytes} bytes"),
+        _ => format!(
+            "backup {id} is damaged, and so may be others that share its data: run `tidelog backup create --full`"
+        ),
+    };
+    let mut failures = Failures::default();
+    problems.into_iter().try_for_each(|problem| failures.report(Err(problem.into())))?;
+    print_result(args.json, &value, &text)?;
+    failures.finish()
+}
+
+fn resume(client: &ClientArgs) -> Result<(), CommandError> {
+    client.run(client.config(), async |mut driver| {
+        let action = "resume the cluster";
+        let was_paused =
+            request(&mut driver, action, call::describe_pause()).await? == Outcome::Pause { is_paused: true };
+        if was_paused {
+            let change = PartitionOperation::AlterClusterConfigs(vec![(PAUSED.to_owned(), None)]);
+            request(&mut driver, action, Operation::Partitions(Box::new(change)).into()).await?;
+        }
+        let text = match was_paused {
+            true => "resumed the cluster: retention, compaction, offset expiry, connectors and queries continue",
+            false => "the cluster is not paused, so nothing was changed",
+        };
+        print_result(client.json, &json!({"resumed": was_paused}), text)
+    })
+}
+
+fn prune(args: &PruneArgs) -> Result<(), CommandError> {
+    let host = &mut CommandHost::new(Stores::open(&args.store.store, false)?);
+    let keep = args.keep.map(|seconds| Duration::from_secs(seconds.into()));
+    let pruned = block_on(backup::prune(host, keep, &args.delete))?;
+    pruned.unfinished.iter().for_each(|id| warn_of_unfinished(*id));
+    let names = |ids: &[BackupId]| ids.iter().map(BackupId::to_string).collect::<Vec<_>>();
+    let (kept, freed) = (pruned.kept, pruned.freed_bytes);
+    let value = json!({"deleted": names(&pruned.deleted), "kept": kept, "unfinished": names(&pruned.unfinished),
+        "freed_bytes": freed});
+    let text = format!("deleted {} backup(s), kept {kept}, and freed {freed} bytes", pruned.deleted.len());
+    print_result(args.store.json, &value, &text)
+}

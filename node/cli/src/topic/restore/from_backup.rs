@@ -1,0 +1,104 @@
+//! `tidelog topic restore --backup`: lists the topics of a backup, or restores one.
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use serde_json::json;
+use tidelog_core::backup::{Backup, TopicReader};
+use tidelog_core::controller::command::TopicKind;
+use tidelog_core::id::RaftGroupId;
+
+use super::RestoreArgs;
+use super::target::{self, Reader, Source, Tally};
+use crate::backup::Choice;
+use crate::backup::host::{CommandHost, Stores, block_on};
+use crate::client::{print_json, print_result};
+use crate::error::{CommandError, Failures};
+use crate::output::{self, Rows};
+
+struct Partition<'a> {
+    stores: &'a Stores,
+    opened: &'a Arc<(Backup, TopicReader)>,
+    topic: &'a str,
+    index: i32,
+    group: RaftGroupId,
+    json: bool,
+}
+
+pub(super) fn restore(args: &RestoreArgs, choice: Choice) -> Result<(), CommandError> {
+    let stores = Stores::open(&args.store, false)?;
+    let host = &mut CommandHost::new(stores.clone());
+    let backup = block_on(Backup::open(host, choice.0))?;
+    let Some(from) = &args.from else { return list(&backup, None, args.client.json) };
+    let topic = backup.image.topic_named(from).filter(|topic| topic.kind == TopicKind::Records).cloned();
+    let topic =
+        topic.ok_or_else(|| format!("backup {} has no topic {from}: leave out --from to list them", backup.id))?;
+    let Some(name) = &args.new_topic else { return list(&backup, Some(from), args.client.json) };
+    let count = topic.partition_count();
+    if let Some(index) = args.partitions.iter().find(|index| **index >= count) {
+        return Err(format!("invalid --partition {index}: the topic has {count} partition(s)").into());
+    }
+    let reader = block_on(TopicReader::open(host, &backup))?;
+    let opened = &Arc::new((backup, reader));
+    let json = args.client.json;
+    let partitions: Vec<Partition<'_>> = (0..)
+        .zip(&topic.partitions)
+        .filter(|(index, _)| args.partitions.is_empty() || args.partitions.contains(index))
+        .map(|(index, it)| Partition { stores: &stores, opened, topic: from, index, group: it.group, json })
+        .collect();
+    let sources: Vec<&dyn Source> = partitions.iter().map(|partition| partition as _).collect();
+    let mut failures = Failures::default();
+    target::restore(args, name, count, &sources, &mut failures)?;
+    if !topic.configs.is_empty() {
+        let configs: Vec<String> = topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let hint = "`tidelog topic alter` sets them on the new topic, whose retention then applies to the old records";
+        tidelog_service::info!("{from} had the configs {}: {hint}", configs.join(" "));
+    }
+    failures.finish()
+}
+
+fn list(backup: &Backup, only: Option<&str>, json: bool) -> Result<(), CommandError> {
+    let mut out = output::stdout();
+    let mut rows = Rows::new(["TOPIC", "PARTITIONS"]);
+    let topics = backup.image.topics_by_name().filter(|topic| topic.kind == TopicKind::Records);
+    for topic in topics.filter(|topic| only.is_none_or(|name| name == topic.name)) {
+        let (name, partitions) = (&topic.name, topic.partitions.len());
+        if json {
+            let value = json!({"backup": backup.id.to_string(), "topic": name, "id": topic.id.to_string(),
+                "partitions": partitions, "configs": topic.configs});
+            print_json(&mut out, &value)?;
+        } else {
+            rows.push(format!("{name}  partitions {partitions}"), [name, &partitions]);
+        }
+    }
+    rows.print(&mut out)?;
+    Ok(out.flush()?)
+}
+
+impl Source for Partition<'_> {
+    fn partition(&self) -> i32 {
+        self.index
+    }
+
+    fn reader(&self) -> Reader {
+        let (stores, opened, group) = (self.stores.clone(), Arc::clone(self.opened), self.group);
+        Box::new(move |emit| block_on(opened.1.read(&mut CommandHost::new(stores), &opened.0, group, emit)))
+    }
+
+    fn print(&self, tally: &Tally, failures: &mut Failures) -> Result<(), CommandError> {
+        let Self { topic, index, .. } = self;
+        let (records, earlier) = tally.restored.unwrap_or_default();
+        let lost = tally.losses.iter();
+        let lost =
+            lost.map(|it| json!({"start": it.offsets.start.0, "end": it.offsets.end.0, "cause": it.cause.to_string()}));
+        let value = json!({"backup": self.opened.0.id.to_string(), "from": topic, "partition": index,
+            "records": records, "restored_earlier": earlier, "lost": lost.collect::<Vec<_>>()});
+        let remark = if earlier > 0 { format!(", {earlier} of them earlier") } else { String::new() };
+        print_result(self.json, &value, &format!("{topic}-{index}  restored {records} records{remark}"))?;
+        for loss in &tally.losses {
+            let (first, last) = (loss.offsets.start, loss.offsets.end.0 - 1);
+            failures.report(Err(format!("cannot read offsets {first} to {last}: {}", loss.cause).into()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,1 @@
+"""Tests of backups with real clients. Those with object stores are in node/connectors/tests/tiered_storage."""
