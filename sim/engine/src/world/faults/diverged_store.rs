@@ -87,7 +87,9 @@ impl Divergence {
                 *self = Self::RolledBack { hidden, until };
             }
             Self::RolledBack { hidden, until } if rt.now >= *until => {
-                store.objects.append(hidden);
+                // Only the missing objects are copied. A hidden one may be a damaged upload that has been repeated.
+                hidden.append(&mut store.objects);
+                store.objects = std::mem::take(hidden);
                 rt.disturbances.end(Disturbance::OutdatedStore, rt.now);
                 rt.add_to_timeline(None, "the operator copies the missing objects to the store".to_owned());
                 notify(rt, oracles, StoreChange::CopiedBack);
