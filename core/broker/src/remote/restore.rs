@@ -219,7 +219,8 @@ impl Histories {
         let lasts = links.links.keys().filter(|object| !named.contains(object)).chain(&forks);
         let mut candidates: Vec<_> = lasts.filter_map(|last| links.history(*last)).collect();
         candidates.sort_by_cached_key(|it| {
-            (Reverse((it.last.folder.recoveries, it.offsets.end)), it.gaps().count(), Reverse(it.offsets.start))
+            let extent = Reverse((it.last.folder.recoveries, it.offsets.end));
+            (extent, it.gaps().count(), Reverse(it.offsets.start), it.bytes())
         });
         for candidate in candidates {
             if !found.histories.iter().any(|history| history.includes(&candidate, get)) {
@@ -261,11 +262,16 @@ impl History {
 }
 
 impl Piece {
-    /// Returns whether both pieces have the same records at the offsets that they share.
+    /// Returns whether both pieces are of the same log at the offsets that they share.
     fn agrees_with(&self, other: &Self, get: Get<'_>) -> bool {
-        let (Ok((_, own)), Ok((_, theirs))) = (&self.segment, &other.segment) else { return false };
+        let (Ok((own_object, own)), Ok((their_object, theirs))) = (&self.segment, &other.segment) else { return false };
         let shared = self.offsets.start.max(other.offsets.start)..self.offsets.end.min(other.offsets.end);
-        own.content == theirs.content || self.read(shared.clone(), get).eq(other.read(shared, get))
+        if own.content == theirs.content || self.read(shared.clone(), get).eq(other.read(shared.clone(), get)) {
+            return true;
+        }
+        // A leader that does not know of the tiering yet can compact a segment whose upload was never listed.
+        own_object.folder.recoveries == their_object.folder.recoveries
+            && is_compacted(*own_object, *their_object, shared, get)
     }
 
     fn read<'a>(
@@ -278,6 +284,18 @@ impl Piece {
         let reader = opened.ok().map(|(object, summary)| SegmentReader::new(object, summary, offsets, get));
         loss.into_iter().chain(reader.into_iter().flatten())
     }
+}
+
+/// Returns whether a segment has a subset of the records of `original`. Markers and aborted records count, because
+/// another history can have its own records at their offsets.
+fn is_compacted(segment: Object, original: Object, offsets: Range<Offset>, get: Get<'_>) -> bool {
+    let records = |object: Object| {
+        let reader = SegmentReader::new(object, summary(object, get).ok()?, offsets.clone(), get);
+        let batches = SegmentReader { is_uncommitted: true, ..reader };
+        Some(batches.flat_map(|batch| batch.map_or(vec![None], |it| it.records.into_iter().map(Some).collect())))
+    };
+    let (Some(mut kept), Some(mut all)) = (records(segment), records(original)) else { return false };
+    kept.all(|record| record.is_some() && all.any(|other| other == record))
 }
 
 /// The committed records of one batch. There is at least one.
@@ -305,6 +323,8 @@ struct SegmentReader<'a> {
     /// The reason why batches were skipped, until the next batch shows which offsets they had.
     failure: Option<Cause>,
     ahead: Option<StoredView>,
+    /// Whether markers and aborted records are yielded too.
+    is_uncommitted: bool,
 }
 
 impl<'a> SegmentReader<'a> {
@@ -321,6 +341,7 @@ impl<'a> SegmentReader<'a> {
             position: 0,
             failure: None,
             ahead: None,
+            is_uncommitted: false,
         }
     }
 
@@ -405,7 +426,7 @@ impl Iterator for SegmentReader<'_> {
             }
             let batch = batch?;
             let offsets = self.take_offsets(Offset(batch.last_offset().0.saturating_add(1)));
-            if offsets.is_empty() || !self.is_committed(&batch) {
+            if offsets.is_empty() || !(self.is_uncommitted || self.is_committed(&batch)) {
                 continue;
             }
             let mut records = match batch.records() {
