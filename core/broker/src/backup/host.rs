@@ -12,6 +12,8 @@ use crate::time::{Duration, Instant, Now};
 
 /// The most reads, and the most writes, that a command has in flight. Each is at most a chunk.
 const IN_FLIGHT_MAX: usize = 10;
+/// A broker responds to a read within ten seconds, so one that takes longer has stopped or cannot be reached.
+const BROKER_READ_MAX: Duration = Duration::from_secs(12);
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 
 /// An operation of the host. The host retries it as far as it sees fit.
@@ -193,7 +195,8 @@ impl<'a> Io<'a> {
 /// Runs reads ahead of their use, and returns their results in order.
 pub(super) struct Reads<'a> {
     ops: Box<dyn Iterator<Item = Op> + 'a>,
-    in_flight: VecDeque<u64>,
+    /// Each read, and whether it goes to a broker.
+    in_flight: VecDeque<(u64, bool)>,
 }
 
 impl<'a> Reads<'a> {
@@ -203,8 +206,11 @@ impl<'a> Reads<'a> {
 
     pub(super) async fn next(&mut self, io: &mut Io<'_>) -> Done {
         let wanted = IN_FLIGHT_MAX - self.in_flight.len();
-        self.in_flight.extend(self.ops.by_ref().take(wanted).map(|op| io.start(op)));
-        let ticket = self.in_flight.pop_front().expect("each result belongs to a read");
-        io.wait_until(ticket, None).await
+        for op in self.ops.by_ref().take(wanted) {
+            let is_for_broker = matches!(op, Op::Broker(..));
+            self.in_flight.push_back((io.start(op), is_for_broker));
+        }
+        let (ticket, is_for_broker) = self.in_flight.pop_front().expect("each result belongs to a read");
+        io.wait_until(ticket, is_for_broker.then(|| io.now() + BROKER_READ_MAX)).await
     }
 }
