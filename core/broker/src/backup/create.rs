@@ -48,7 +48,8 @@ pub async fn create(host: &mut dyn Host, options: CreateOptions) -> Result<Summa
     let io = &mut Io::new(host);
     let mut attempt = Attempt { run: options.id, number: 0, brokers: Vec::new() };
     let mut packer = None;
-    let (mut time_left, mut renewals_left) = (options.timeout, TIMEOUT_RENEWALS);
+    let mut time_left = options.timeout;
+    let mut renewals_left = TIMEOUT_RENEWALS;
     let result = loop {
         attempt.number += 1;
         let started = io.now();
@@ -171,7 +172,8 @@ impl Copier<'_, '_> {
             let file = File::new(*group, Kind::State, Offset(0)..Offset(0));
             states.push(Wanted { file, id: manifest.state, len: manifest.state_len, crc: manifest.state_crc });
         }
-        let (mut local, mut remote) = (Vec::new(), Vec::new());
+        let mut local = Vec::new();
+        let mut remote = Vec::new();
         let pins = &self.cut.pins;
         let mut visit = |group: RaftGroupId, blob: Bytes| {
             let log = cut::decode_pinned(blob, &cut::log_manifest(&pins[&group].1)?)?;
@@ -225,8 +227,8 @@ impl Copier<'_, '_> {
     /// Begins a file. A chunk holds one topic, so that a prune frees the records of a deleted one.
     async fn begin(&mut self, file: File) -> Result<(), Error> {
         let topic = |it: &File| {
-            let partition = self.cut.image.partition_of(RaftGroupId(it.group)).filter(|_| it.kind() != Kind::State);
-            partition.map(|(topic, ..)| topic.id)
+            let (topic, ..) = self.cut.image.partition_of(RaftGroupId(it.group))?;
+            (it.kind() != Kind::State).then_some(topic.id)
         };
         if self.files.last().is_none_or(|last| topic(last) != topic(&file)) {
             self.packer.end_chunk(self.io).await?;
@@ -241,13 +243,16 @@ impl Copier<'_, '_> {
         files: &[Wanted],
         visit: &mut dyn FnMut(RaftGroupId, Bytes) -> Result<(), Error>,
     ) -> Result<Vec<Wanted>, Error> {
-        let (attempt, cut, piece) = (self.attempt, self.cut, self.pace.piece_bytes());
+        let attempt = self.attempt;
+        let cut = self.cut;
+        let piece = self.pace.piece_bytes();
         let pin = |it: &Wanted| &cut.pins[&RaftGroupId(it.file.group)];
         let mut reads =
             Reads::new(files.iter().flat_map(|it| attempt.reads(pin(it), it.id, it.file.len()..it.len, piece)));
         let mut again = Vec::new();
         for wanted in files {
-            let (group, (node, _)) = (RaftGroupId(wanted.file.group), pin(wanted));
+            let group = RaftGroupId(wanted.file.group);
+            let (node, _) = pin(wanted);
             let mut blob = BytesMut::new();
             self.begin(wanted.file.clone()).await?;
             for _ in 0..(wanted.len - wanted.file.len()).div_ceil(piece.into()) {
@@ -314,8 +319,11 @@ impl Copier<'_, '_> {
             let mut file = remote_file(*group, Kind::RemoteSegment, segment);
             let is_same = |it: &&File| (it.len(), it.crc()) == (summary.layout.len, summary.crc());
             file.extents = self.packer.candidates(&file).find(is_same).map_or(Vec::new(), |it| it.extents.clone());
-            let chunks = summary.chunks(segment.folder()).filter(|_| file.extents.is_empty());
-            missing.push((remote, chunks.map(|(object, _)| object).collect::<Vec<_>>(), file, bytes));
+            let mut chunks = Vec::new();
+            if file.extents.is_empty() {
+                chunks.extend(summary.chunks(segment.folder()).map(|(object, _)| object));
+            }
+            missing.push((remote, chunks, file, bytes));
         }
         let names = missing.iter().flat_map(|(remote, chunks, ..)| chunks.iter().map(|it| name(remote, *it)));
         let mut reads = Reads::new(names.map(get));

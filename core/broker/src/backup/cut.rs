@@ -81,7 +81,9 @@ impl Attempt {
         positions: std::ops::Range<u64>,
         piece: u32,
     ) -> impl Iterator<Item = Op> + use<'_> {
-        let (node, group, index) = (*node, pin.group, pin.index);
+        let node = *node;
+        let group = pin.group;
+        let index = pin.index;
         positions.clone().step_by(piece as usize).map(move |at| {
             let len = (positions.end - at).min(piece.into()) as u32;
             self.request(Some(node), Step::Read, Some(PinnedRange { group, index, file: file.raw(), at, len }))

@@ -152,7 +152,8 @@ fn seal(message: &[u8], out: &mut Vec<u8>) {
 }
 
 fn unseal(mut bytes: Bytes, version: u32) -> Option<Bytes> {
-    let (len, crc) = (bytes.try_get_u32().ok()? as usize, bytes.try_get_u32().ok()?);
+    let len = bytes.try_get_u32().ok()? as usize;
+    let crc = bytes.try_get_u32().ok()?;
     (crc32c::crc32c_append(version, bytes.get(..len)?) == crc).then(|| bytes.slice(..len))
 }
 

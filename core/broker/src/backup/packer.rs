@@ -111,7 +111,9 @@ impl Packer {
     pub(super) async fn append(&mut self, io: &mut Io<'_>, mut bytes: &[u8]) -> Result<(), Error> {
         while !bytes.is_empty() {
             let (part, rest) = bytes.split_at(bytes.len().min(self.chunk_bytes - self.buffer.len()));
-            let (at, len, crc) = (self.buffer.len() as u32, part.len() as u32, crc32c::crc32c(part));
+            let at = self.buffer.len() as u32;
+            let len = part.len() as u32;
+            let crc = crc32c::crc32c(part);
             let extent = Extent { run: self.run.0, number: self.number, at, len, crc };
             match self.current.extents.last_mut() {
                 Some(last) if last.chunk() == extent.chunk() && last.end() == u64::from(at) => {

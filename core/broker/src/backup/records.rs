@@ -39,7 +39,7 @@ struct Outcomes<'a> {
 
 impl Outcomes<'_> {
     fn is_committed(&self, batch: &StoredView) -> bool {
-        let Some(producer) = batch.producer_id().filter(|_| batch.header().is_transactional()) else {
+        let (Some(producer), true) = (batch.producer_id(), batch.header().is_transactional()) else {
             return !batch.header().is_control();
         };
         let latest = self.aborted.range((producer, Offset(i64::MIN))..=(producer, batch.last_offset())).next_back();

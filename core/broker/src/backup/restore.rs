@@ -62,7 +62,10 @@ impl<'a> Restore<'a> {
             (*node, DirectoryId((u128::from(high) << 64 | u128::from(mix(!high))).to_be_bytes()))
         };
         let nodes: BTreeMap<NodeId, DirectoryId> = token.nodes().iter().map(directory).collect();
-        let directory = *nodes.get(&node).filter(|_| token.backup == backup.id)?;
+        if token.backup != backup.id {
+            return None;
+        }
+        let directory = *nodes.get(&node)?;
         let mut image = backup.image.clone();
         let cluster = restore::cluster_id(image.cluster(), token.random);
         let bootstrap = restore::rewrite(&mut image, cluster, &nodes, backup.has_remote_segments());
@@ -92,12 +95,15 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// If the backup is damaged, or the store or the disk fails.
     pub async fn write_directory(&self, host: &mut dyn Host, is_repeated: bool) -> Result<u64, Error> {
-        let (io, backup) = (&mut Io::new(host), self.backup);
+        let io = &mut Io::new(host);
+        let backup = self.backup;
         let mut ids = FileIds::new(directory::BOOT);
         let version = self.image.level().formats().checkpoint;
         let own = || backup.groups().filter_map(|group| Some((group, self.conf(group)?)));
         let mut reads = backup.state_reads(own().map(|(group, _)| group));
-        let (mut checkpoints, mut pieces, mut written) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut checkpoints = Vec::new();
+        let mut pieces = Vec::new();
+        let mut written = BTreeSet::new();
         for (group, conf) in own() {
             let mut log = backup.next_log(io, &mut reads, group).await?;
             let pin = &backup.pins[&group];
@@ -153,7 +159,9 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// If the backup is damaged, or a store fails.
     pub async fn write_remote(&self, host: &mut dyn Host) -> Result<(), Error> {
-        let (io, backup, cluster) = (&mut Io::new(host), self.backup, self.image.cluster());
+        let io = &mut Io::new(host);
+        let backup = self.backup;
+        let cluster = self.image.cluster();
         let prefix = format!("{cluster}/");
         let existing: BTreeSet<String> = io.list(Op::Remote, &prefix).await?.into_iter().map(|it| it.0).collect();
         let exists = |name: &str| name.strip_prefix(&prefix).is_some_and(|name| existing.contains(name));

@@ -94,7 +94,7 @@ fn replace_members(image: &mut Image, nodes: &BTreeMap<NodeId, DirectoryId>) {
     image.members = MembersState {
         profiles: profiles.filter(|(_, profile)| *profile != Profile::default()).collect(),
         joined,
-        chosen_voters: former.chosen_voters.filter(|_| is_same),
+        chosen_voters: if is_same { former.chosen_voters } else { None },
         // This covers no replica id, but still shows that the controller may have forgotten a tiered topic.
         uncertain_below: former.uncertain_below.min(ReplicaId(1)),
         ..MembersState::default()

@@ -56,7 +56,8 @@ impl PortableLog {
     /// Returns the files in the order of their offsets.
     pub(crate) fn files(&self) -> impl Iterator<Item = LocalFile> {
         self.0.segments.iter().flat_map(|segment| {
-            let (offsets, has_aborts) = (segment.base..segment.next, segment.aborts.count > 0);
+            let offsets = segment.base..segment.next;
+            let has_aborts = segment.aborts.count > 0;
             let batches = segment.file.map(|file| (file, segment.len, segment.crc));
             let files = batches.into_iter().chain(segment.companions().map(|it| (it.file, it.len, it.crc)));
             files.map(move |(id, len, crc)| LocalFile { id, offsets: offsets.clone(), len, crc, has_aborts })

@@ -52,8 +52,10 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
         PinAction::ListCommitted => {
             let is_planted = cx.config.mutants.planted(Mutant::BackupUnconfirmed);
             let position = |(group, replica): (RaftGroupId, &Replica)| {
-                let pinned = replica.backup_pins.last().filter(|_| is_planted).map(|pin| pin.index);
-                let index = pinned.unwrap_or(replica.raft.commit()).0;
+                let index = match replica.backup_pins.last() {
+                    Some(pin) if is_planted => pin.index.0,
+                    _ => replica.raft.commit().0,
+                };
                 Pin { group: group.0, index, term: replica.raft.term().0, manifest: Bytes::new() }
             };
             return Some(Outcome::Pinned { pins: led(replicas).map(position).collect(), rest: Vec::new() });
@@ -76,7 +78,8 @@ fn led(replicas: &Replicas) -> impl Iterator<Item = (RaftGroupId, &Replica)> {
 
 fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut budget: Budget) -> Outcome {
     let level = replicas.level();
-    let (mut pins, mut rest) = (Vec::new(), Vec::new());
+    let mut pins = Vec::new();
+    let mut rest = Vec::new();
     for group in groups {
         let is_partition = group != RaftGroupId::CONTROLLER;
         let Some(replica) = replicas.running.get_mut(&group).filter(|it| !is_partition || it.raft.serving()) else {
@@ -88,7 +91,8 @@ fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut bu
             rest.push(group);
             continue;
         }
-        let (index, term) = (replica.machine.applied, replica.raft.term());
+        let index = replica.machine.applied;
+        let term = replica.raft.term();
         if !replica.backup_pins.iter().any(|pin| (pin.run, pin.index) == (run, index)) {
             let indexed = (replica.machine.log.active_bytes() / INDEXED_BYTES_PER_UNIT) as usize;
             budget.spend(PIN_UNITS + replica.machine.state_size() + indexed);

@@ -146,7 +146,8 @@ impl Backups {
         request: Request,
         step: Step,
     ) -> Result<(Stage, Duration), Box<Response>> {
-        let (run, now) = (request.run, cx.now.mono);
+        let run = request.run;
+        let now = cx.now.mono;
         if step != Step::Describe {
             self.renew(cx, request, step).map_err(refusal)?;
         }
@@ -272,7 +273,9 @@ impl Handler for Backups {
         let Some(pending) = self.requests.get_mut(key) else { return };
         let response = match (&mut pending.stage, outcome) {
             (Stage::Pinning { groups, until }, Outcome::Pinned { pins, rest }) => {
-                pending.pins.extend(pins.into_iter().filter(|_| until.is_some()));
+                if until.is_some() {
+                    pending.pins.extend(pins);
+                }
                 *groups = rest;
                 if !groups.is_empty() && until.is_none_or(|until| cx.now.mono < until) {
                     let pause = if until.is_some() { HOLD_POLL } else { SLICE_INTERVAL };

@@ -202,7 +202,8 @@ impl Host for CommandHost {
             self.calls.insert(driver.call(Operation::Nodes(NodeOperation::Backup(*node, message.clone()))), ticket);
             return ticket;
         }
-        let (stores, sender) = (self.stores.clone(), self.sender.clone());
+        let stores = self.stores.clone();
+        let sender = self.sender.clone();
         match self.threads() {
             Ok(threads) => drop(threads.spawn_blocking(move || sender.send((ticket, stores.execute(op))))),
             Err(failure) => _ = sender.send((ticket, Err(failure))),

@@ -177,7 +177,8 @@ fn list(args: &StoreArgs) -> Result<(), CommandError> {
             print_json(&mut out, &describe(*id, summary, host.now().wall))?;
             continue;
         }
-        let (time, cluster) = (time_text(summary.time_ms), summary.cluster());
+        let time = time_text(summary.time_ms);
+        let cluster = summary.cluster();
         let Summary { topics, bytes, new_bytes, .. } = summary;
         let line = format!("{id}  {time}  cluster {cluster}  topics {topics}  bytes {bytes}  new bytes {new_bytes}");
         rows.push(line, [id, &time, &cluster, topics, bytes, new_bytes]);
@@ -208,7 +209,8 @@ fn verify(args: &StoreArgs, choice: Choice) -> Result<(), CommandError> {
     let problems = block_on(backup.verify(host))?;
     let mut value = describe(backup.id, &backup.summary, host.now().wall);
     value["problems"] = problems.iter().map(Error::to_string).collect();
-    let (id, Summary { topics, bytes, .. }) = (backup.id, &backup.summary);
+    let id = backup.id;
+    let Summary { topics, bytes, .. } = &backup.summary;
     let text = match problems.len() {
         0 => format!("backup {id} is intact: {topics} topics, {bytes} bytes"),
         _ => format!(
@@ -244,7 +246,8 @@ fn prune(args: &PruneArgs) -> Result<(), CommandError> {
     let pruned = block_on(backup::prune(host, keep, &args.delete))?;
     pruned.unfinished.iter().for_each(|id| warn_of_unfinished(*id));
     let names = |ids: &[BackupId]| ids.iter().map(BackupId::to_string).collect::<Vec<_>>();
-    let (kept, freed) = (pruned.kept, pruned.freed_bytes);
+    let kept = pruned.kept;
+    let freed = pruned.freed_bytes;
     let value = json!({"deleted": names(&pruned.deleted), "kept": kept, "unfinished": names(&pruned.unfinished),
         "freed_bytes": freed});
     let text = format!("deleted {} backup(s), kept {kept}, and freed {freed} bytes", pruned.deleted.len());

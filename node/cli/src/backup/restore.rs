@@ -97,7 +97,8 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
     let token = known.cloned().or_else(|| Token::new(backup.id, u64::from_le_bytes(random()), nodes));
     let token =
         token.ok_or_else(|| format!("invalid --nodes: expected at most {MEMBERS_MAX} ids up to {}", i32::MAX))?;
-    let (node, nodes) = (NodeId(args.node_id), join(token.nodes()));
+    let node = NodeId(args.node_id);
+    let nodes = join(token.nodes());
     let restore = Restore::new(&backup, &token, node).ok_or_else(|| {
         format!("node {node} is not among the nodes {nodes}: choose another --node-id, or set --nodes")
     })?;
@@ -111,7 +112,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CommandError> {
 
     let is_alone = token.nodes().len() == 1;
     let remote = args.remote_store.clone().or_else(|| is_alone.then(|| args.data_dir.join("remote")));
-    let remote = remote.filter(|_| backup.has_remote_segments());
+    let remote = if backup.has_remote_segments() { remote } else { None };
     if backup.has_remote_segments() && remote.is_none() && args.token.is_none() {
         return Err("the backup has tiered topics: pass the new brokers' object store as --remote-store"
             .to_owned()
@@ -139,7 +140,8 @@ fn report(
     token: &Token,
     bytes: u64,
 ) -> Result<(), CommandError> {
-    let (node, cluster) = (args.node_id, restore.image.cluster());
+    let node = args.node_id;
+    let cluster = restore.image.cluster();
     let founders: Vec<NodeId> = restore.bootstrap.voters().collect();
     let time = time_text(backup.summary.time_ms);
     let mut lines =

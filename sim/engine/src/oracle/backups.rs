@@ -46,7 +46,8 @@ type Violation = (&'static str, String, Vec<Fact>);
 
 /// Verifies the listed backups that no lost chunk excuses, and returns the command's own if it is among them.
 async fn verify_all(host: &mut dyn backup::Host, ended: &Ended) -> Result<Option<Backup>, Error> {
-    let (mut catalog, mut own) = (backup::list(host).await?, None);
+    let mut catalog = backup::list(host).await?;
+    let mut own = None;
     catalog.unreadable.pop().map_or(Ok(()), |(_, error)| Err(error))?;
     for (id, _) in catalog.backups.into_iter().filter(|(id, _)| ended.intact.contains(id)) {
         let backup = Backup::open(host, Some(id)).await?;

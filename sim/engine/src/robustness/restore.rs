@@ -34,7 +34,8 @@ fn write(restore: &Restore<'_>, store: &mut ObjectStore, rng: &mut Rng) -> Resul
                 Op::Store(command) => return request(store, &command),
                 Op::Remote(command) => return request(&mut remote, &command),
                 Op::Write(file, at, bytes) => {
-                    let (content, at) = (files.entry(file).or_default(), at as usize);
+                    let content = files.entry(file).or_default();
+                    let at = at as usize;
                     content.resize(content.len().max(at + bytes.len()), 0);
                     let len = if is_repeated { bytes.len() } else { bytes.len().min(rng.below(4_096) as usize) };
                     content[at..][..len].copy_from_slice(&bytes[..len]);
@@ -69,11 +70,13 @@ pub(crate) fn check(
     let restore = Restore::new(backup, &token, NODE).expect("the token has the node");
     let rng = &mut Rng::stream(scenario.seed, &[streams::BACKUPS, 2]);
     let mut disk = write(&restore, store, rng).map_err(|error| Error::Damaged(format!("has no files: {error}")))?;
-    let (directory, newest_level) = (restore.directory, FeatureLevel::NEWEST);
+    let directory = restore.directory;
+    let newest_level = FeatureLevel::NEWEST;
     let config = Config { node: NODE, directory, voters: [NODE].into(), newest_level, ..like.config.clone() };
     let boot = Boot { counter: Restore::BOOTS + 1, seed: scenario.seed };
     let mut broker = Broker::with_options(config, scenario.secure(options(scenario), &like.config.host), boot);
-    let (mut offline, mut found) = (Offline::default(), BTreeMap::new());
+    let mut offline = Offline::default();
+    let mut found = BTreeMap::new();
     for millis in 0..STEPS_MAX {
         let now = Now { mono: Instant(millis * 1_000), wall: Timestamp(backup.summary.time_ms + millis as i64) };
         for effect in offline.step(&mut broker, now, &mut disk) {

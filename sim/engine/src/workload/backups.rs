@@ -72,7 +72,8 @@ pub(super) fn programs(scenario: &Scenario) -> impl Iterator<Item = Box<dyn Prog
 
 impl Operator {
     fn begin(&mut self, cx: &mut WorkloadContext<'_>) -> Command {
-        let (mut host, shared) = (self.host.clone(), &mut cx.shared.backups);
+        let mut host = self.host.clone();
+        let shared = &mut cx.shared.backups;
         if !self.is_draining && self.rng.per_mille(300) {
             let keep = Some(Duration(self.rng.below(8 * SECOND)));
             let deletes_latest = self.rng.per_mille(400);
@@ -102,7 +103,8 @@ impl Operator {
 
     /// Completes the requests to the stores that are due. A failed one may take effect.
     fn complete_requests(&mut self, cx: &mut WorkloadContext<'_>) {
-        let (shared, done) = (&mut cx.shared.backups, &mut self.host.0.borrow_mut().done);
+        let shared = &mut cx.shared.backups;
+        let done = &mut self.host.0.borrow_mut().done;
         let later = self.requests.split_off(&(cx.now + 1, 0));
         for ((_, ticket), command) in std::mem::replace(&mut self.requests, later) {
             let fails = cx.now < cx.faults_end && self.rng.per_mille(self.spec.errors.into());

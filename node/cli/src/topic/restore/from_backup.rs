@@ -62,7 +62,8 @@ fn list(backup: &Backup, only: Option<&str>, json: bool) -> Result<(), CommandEr
     let mut rows = Rows::new(["TOPIC", "PARTITIONS"]);
     let topics = backup.image.topics_by_name().filter(|topic| topic.kind == TopicKind::Records);
     for topic in topics.filter(|topic| only.is_none_or(|name| name == topic.name)) {
-        let (name, partitions) = (&topic.name, topic.partitions.len());
+        let name = &topic.name;
+        let partitions = topic.partitions.len();
         if json {
             let value = json!({"backup": backup.id.to_string(), "topic": name, "id": topic.id.to_string(),
                 "partitions": partitions, "configs": topic.configs});
@@ -81,7 +82,9 @@ impl Source for Partition<'_> {
     }
 
     fn reader(&self) -> Reader {
-        let (stores, opened, group) = (self.stores.clone(), Arc::clone(self.opened), self.group);
+        let stores = self.stores.clone();
+        let opened = Arc::clone(self.opened);
+        let group = self.group;
         Box::new(move |emit| block_on(opened.1.read(&mut CommandHost::new(stores), &opened.0, group, emit)))
     }
 
@@ -96,7 +99,8 @@ impl Source for Partition<'_> {
         let remark = if earlier > 0 { format!(", {earlier} of them earlier") } else { String::new() };
         print_result(self.json, &value, &format!("{topic}-{index}  restored {records} records{remark}"))?;
         for loss in &tally.losses {
-            let (first, last) = (loss.offsets.start, loss.offsets.end.0 - 1);
+            let first = loss.offsets.start;
+            let last = loss.offsets.end.0 - 1;
             failures.report(Err(format!("cannot read offsets {first} to {last}: {}", loss.cause).into()))?;
         }
         Ok(())
