@@ -23,6 +23,7 @@ COMMANDS = {
     "connectors": ("connectors.main", "Measure the mirror, the Postgres source or the SQL sink"),
     "schemas": ("schemas.main", "Measure the schema registry, the Avro converter and the REST proxy"),
     "sql": ("sql.main", "Compare streaming SQL with Kafka Streams"),
+    "sql_state": ("sql.state", "Measure each stateful SQL operator with a small and a large state"),
     "lab": ("lab.failover", "Compare a leader's failure in the lab and on real nodes"),
     "lab_deployment": ("lab.deployment", "Compare a rolling deployment in the lab and on real nodes"),
 }
