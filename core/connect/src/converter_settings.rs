@@ -8,26 +8,27 @@ use tidelog_schemas::client::Part;
 use tidelog_spi::json::Style;
 
 use super::convert::{Format, HeaderFormat};
-use super::schema_converters::{self, Inherited, SchemaFormat};
+use super::schema_converters::{Inherited, SchemaFormat, keys};
 
 /// The settings of `JsonConverter` that change records, each with the value at which it changes nothing.
 const JSON_OPTIONS: [(&str, &str); 3] =
     [("schemas.enable", "false"), ("decimal.format", "BASE64"), ("replace.null.with.default", "true")];
 /// The other settings of Kafka's converters, which [`check`] accepts if they change nothing.
-const OTHER_OPTIONS: [&str; 3] = ["converter.encoding", "schema.content", "schemas.cache.size"];
+const OTHER_OPTIONS: [&str; 2] = ["converter.encoding", "schema.content"];
 const PARTS: [&str; 3] = ["key", "value", "header"];
 
-/// Returns whether `key` is a converter's setting that the tables of workers and connectors do not list.
+/// Returns whether `key` is a setting of some converter. [`without_effect`] warns if it is not of the chosen one.
 pub(super) fn is_checked(key: &str) -> bool {
     key.split_once(".converter.").is_some_and(|(part, option)| {
-        PARTS.contains(&part) && (OTHER_OPTIONS.contains(&option) || schema_converters::keys::is_known(option))
+        let is_json = JSON_OPTIONS.iter().any(|(known, _)| *known == option);
+        PARTS.contains(&part) && (is_json || OTHER_OPTIONS.contains(&option) || keys::is_known(option))
     })
 }
 
 /// Rejects the converter settings that are not supported.
 pub(super) fn check(settings: &Reader<'_>) {
     for part in PARTS {
-        let [encoding, schema, _] = OTHER_OPTIONS.map(|option| format!("{part}.converter.{option}"));
+        let [encoding, schema] = OTHER_OPTIONS.map(|option| format!("{part}.converter.{option}"));
         if settings.get(&encoding).is_some_and(|name| !name.replace('-', "").eq_ignore_ascii_case("UTF8")) {
             settings.reject(&encoding, "is not supported: the only supported value is UTF-8");
         }
@@ -67,26 +68,62 @@ pub(super) fn header_format(settings: &Reader<'_>) -> Option<HeaderFormat> {
     settings.parse("header.converter", HeaderFormat::named)
 }
 
-/// Returns a warning for each setting of `JsonConverter` that the key or value converter does not have.
+/// Returns a warning for each setting without effect that a worker or a connector sets itself.
 pub(super) fn without_effect(
     settings: &Reader<'_>,
     formats: [Format; 2],
     with_registry: &[Option<SchemaFormat>; 2],
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    for ((part, format), with_registry) in PARTS.into_iter().zip(formats).zip(with_registry) {
-        for (option, neutral) in JSON_OPTIONS {
-            let key = format!("{part}.converter.{option}");
-            let Some(value) = settings.get(&key).filter(|value| !value.eq_ignore_ascii_case(neutral)) else { continue };
-            let hint = match (with_registry, option) {
-                _ if matches!(format, Format::Json { .. }) => continue,
-                (None, _) => "=JsonConverter",
-                (Some(_), "replace.null.with.default") => ".ignore.default.for.nullables=true",
-                // Such a converter always has schemas, and many configurations say so.
-                (Some(_), _) => continue,
-            };
-            warnings.push(format!("{key}={value} has no effect: remove it, or set {part}.converter{hint}"));
+    for (nth, part) in PARTS.into_iter().enumerate() {
+        let format = formats.get(nth).copied();
+        let with_registry = with_registry.get(nth).and_then(Option::as_ref);
+        for (name, _) in settings.under(&format!("{part}.converter.")) {
+            warnings.extend(warning(settings, part, name, format, with_registry));
         }
     }
     warnings
+}
+
+/// `format` is `None` for headers. The warning omits the value, which may be a secret.
+fn warning(
+    settings: &Reader<'_>,
+    part: &str,
+    name: &str,
+    format: Option<Format>,
+    with_registry: Option<&SchemaFormat>,
+) -> Option<String> {
+    let own = settings.nested(&format!("{part}.converter."));
+    let key = own.full_key(name);
+    let value = settings.get(&key)?;
+    let is_worker = !settings.is_set("connector.class");
+    if let Some((_, harmless)) = keys::IGNORED.iter().find(|(ignored, _)| *ignored == name) {
+        let differs = harmless.iter().all(|it| !it.eq_ignore_ascii_case(value));
+        return differs.then(|| format!("{key} has no effect, because it only tunes Java's client: remove it"));
+    }
+    let neutral = JSON_OPTIONS.iter().find(|(option, _)| *option == name).map(|(_, neutral)| *neutral);
+    if !is_checked(&key) {
+        // A connector's unknown settings are reported when it is validated.
+        return is_worker.then(|| format!("{key} is unknown and will be ignored"));
+    }
+    // A connector that names its own class still inherits these from the worker.
+    let is_inherited = ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| name.starts_with(it));
+    let advice = match with_registry {
+        _ if OTHER_OPTIONS.contains(&name) || neutral.is_some_and(|it| it.eq_ignore_ascii_case(value)) => return None,
+        _ if format.is_none() => return Some(format!("{key} has no effect: remove it")),
+        None if neutral.is_some() && matches!(format, Some(Format::Json { .. })) => return None,
+        None if neutral.is_some() => format!("set {part}.converter=JsonConverter"),
+        // The start of a task reports a connector's URL.
+        None if name == keys::URL || (is_worker && is_inherited) => SchemaFormat::unused_login(&own, name)?.to_owned(),
+        // Such a converter always has schemas, and many configurations say so.
+        Some(_) if name == "schemas.enable" => return None,
+        Some(_) if name == "replace.null.with.default" => {
+            format!("set {part}.converter.ignore.default.for.nullables=true")
+        }
+        Some(it) if keys::applies(name, it.schema_type) => {
+            it.overridden(name, value, is_worker).or(SchemaFormat::unused_login(&own, name))?.to_owned()
+        }
+        _ => format!("set {part}.converter={}", keys::CLASSES.iter().find(|(_, it)| keys::applies(name, *it))?.0),
+    };
+    Some(format!("{key} has no effect: remove it, or {advice}"))
 }

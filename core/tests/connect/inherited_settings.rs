@@ -63,6 +63,44 @@ fn settings_without_effect_cause_a_warning() {
     }
 }
 
+const AVRO: &str = "value.converter=AvroConverter\nvalue.converter.schema.registry.url=http://registry\n";
+
+#[test]
+fn unused_converter_setting_causes_one_warning_where_it_is_set() {
+    let cases = [
+        ("", "value.converter.no.such.setting", "hush", "is unknown"),
+        ("", "value.converter.schema.registry.ssl.trust.all", "true", "is unknown"),
+        ("", "value.converter.int.for.enums", "true", "ProtobufConverter"),
+        ("", "value.converter.max.retries", "9", "only tunes Java's client"),
+        ("", "value.converter.bearer.auth.client.secret", "hush", "OAuth is not supported"),
+        ("", "value.converter.bearer.auth.logical.cluster", "lsrc-1", "set bearer.auth.token"),
+        ("", "value.converter.key.subject.name.strategy", "RecordNameStrategy", "use value.subject.name.strategy"),
+        ("", "key.converter.auto.register.schemas", "false", "AvroConverter"),
+        ("", "header.converter.schema.registry.url", "http://registry", "remove it"),
+        ("basic.auth.user.info=u:hush", "value.converter.bearer.auth.token", "hush", "remove basic.auth.user.info"),
+        ("schema.registry.bearer.auth.token=hush", "value.converter.bearer.auth.token", "hush", "with the prefix"),
+    ];
+    for (other, key, value, hint) in cases {
+        let other = other.split_once('=').map(|(name, value)| (format!("value.converter.{name}"), value));
+        let settings = Vec::from_iter(other.into_iter().chain([(key.to_owned(), value)]));
+        let worker: String = settings.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        let connector: Json = settings.into_iter().collect();
+        for (_, log) in [start(&format!("{AVRO}{worker}"), &json!({})), start(AVRO, &connector)] {
+            assert!(matches!(&log[..], [line] if line.contains(key) && line.contains(hint)), "{key}: {log:?}");
+            assert!(!log[0].contains("hush"), "{log:?}");
+        }
+    }
+}
+
+#[test]
+fn registry_of_a_json_converter_is_useful_only_on_the_worker() {
+    let key = "value.converter.schema.registry.url";
+    let worker = format!("{key}=http://registry\nvalue.converter.bearer.auth.token=t\nvalue.converter.max.retries=3");
+    assert_eq!(start(&worker, &json!({ "value.converter": "AvroConverter" })).1, [""; 0]);
+    let (_, log) = start("", &json!({ key: "http://registry" }));
+    assert!(matches!(&log[..], [line] if line.contains(key)), "{log:?}");
+}
+
 #[test]
 fn client_settings_that_only_tune_are_ignored_with_one_warning() {
     let settings = [
@@ -101,7 +139,7 @@ fn harmless_values_are_accepted_without_a_warning() {
         value.converter=StringConverter\nvalue.converter.schemas.enable=false\n\
         value.converter.converter.encoding=utf-8";
     assert!(WorkerConfig::read(&Settings::read(worker).expect("properties")).expect("valid").1.is_empty());
-    let connector = json!({ "exactly.once.support": "requested", "key.converter.schemas.cache.size": 5 });
+    let connector = json!({ "exactly.once.support": "requested", "key.converter.schemas.cache.size": 1000 });
     assert_eq!(start(worker, &connector).1, [""; 0]);
 }
 

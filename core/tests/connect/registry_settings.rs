@@ -73,6 +73,16 @@ fn connector_gets_the_workers_credentials_only_with_the_workers_url() {
 }
 
 #[test]
+fn cluster_and_pool_accompany_the_token() {
+    let login = [
+        ("bearer.auth.token", "token"),
+        ("bearer.auth.logical.cluster", "lsrc-1"),
+        ("schema.registry.bearer.auth.identity.pool.id", "pool-1"),
+    ];
+    assert_eq!(first_request(&login).1, ["pool-1", "lsrc-1", "token", "/trust"]);
+}
+
+#[test]
 fn invalid_settings_are_rejected_without_showing_a_secret() {
     for (name, value, hint) in [
         ("", "io.apicurio.registry.utils.converter.AvroConverter", "Confluent's AvroConverter"),
@@ -80,6 +90,7 @@ fn invalid_settings_are_rejected_without_showing_a_secret() {
         ("basic.auth.user.info", "hush", "must be USER:PASSWORD"),
         ("basic.auth.credentials.source", "SASL_INHERIT", "set it to USER_INFO"),
         ("bearer.auth.credentials.source", "OAUTHBEARER", "set it to STATIC_TOKEN"),
+        ("bearer.auth.identity.pool.id", "a\nhush", "must be printable ASCII"),
         ("schema.registry.ssl.keystore.location", "/other", "a connector cannot name key files"),
         ("value.subject.name.strategy", "my.Strategy", "use TopicNameStrategy"),
         ("use.latest.version", "maybe", "true or false"),

@@ -40,7 +40,8 @@ const CONSUMER_KEYS: [&str; 7] = [
     "session.timeout.ms",
 ];
 const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
-const REGISTRY_LOGIN_KEYS: [&str; 3] = ["basic.auth.user.info", "bearer.auth.token", CREDENTIALS_SOURCE];
+const REGISTRY_LOGIN_KEYS: [&str; 2] = ["basic.auth.user.info", "bearer.auth.token"];
+const LOGIN_OPTIONS: [&str; 3] = [CREDENTIALS_SOURCE, "bearer.auth.logical.cluster", "bearer.auth.identity.pool.id"];
 const UNSUPPORTED_KEYS: [&str; 3] =
     ["kafka.rest.resource.extension.class", "api.endpoints.allowlist", "api.endpoints.blocklist"];
 const API_SWITCHES: [&str; 2] = ["api.v2.enable", "api.v3.enable"];
@@ -70,16 +71,17 @@ impl RegistryConfig {
     }
 
     pub(crate) fn has_login(&self) -> bool {
-        REGISTRY_LOGIN_KEYS.iter().any(|key| *key != CREDENTIALS_SOURCE && self.properties.get(key).is_some())
+        REGISTRY_LOGIN_KEYS.iter().any(|key| self.properties.get(key).is_some())
     }
 }
 
 /// Returns the plain name of a setting of the registry's client.
 fn registry_key(key: &str) -> Option<&str> {
     let key = CLIENT_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix)).unwrap_or(key);
+    let is_login = |name: &str| REGISTRY_LOGIN_KEYS.contains(&name) || LOGIN_OPTIONS.contains(&name);
     match key.strip_prefix(registry_client::PREFIX) {
-        Some(name) => (tls::is_setting(name) || REGISTRY_LOGIN_KEYS.contains(&name)).then_some(name),
-        None => REGISTRY_LOGIN_KEYS.contains(&key).then_some(key),
+        Some(name) => (tls::is_setting(name) || is_login(name)).then_some(name),
+        None => is_login(key).then_some(key),
     }
 }
 

@@ -23,6 +23,11 @@ use crate::web::UreqClient;
 
 /// The prefix of the settings that apply to the registry and not to the brokers, as in Confluent's clients.
 pub const PREFIX: &str = "schema.registry.";
+/// The settings that accompany a bearer token, each with its header.
+const BEARER_HEADERS: [(&str, &str); 2] = [
+    ("bearer.auth.logical.cluster", "target-sr-cluster"),
+    ("bearer.auth.identity.pool.id", "Confluent-Identity-Pool-Id"),
+];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a registry waits for its brokers.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,13 +46,15 @@ pub enum SettingsError {
     Url,
     #[error("{0}")]
     Tls(String),
+    #[error("{0} is invalid: must be printable ASCII, because it is sent as an HTTP header")]
+    HeaderValue(&'static str),
 }
 
 #[derive(Debug)]
 struct Server {
     /// Without credentials and without a final slash.
     url: String,
-    authorization: Option<Secret>,
+    login: Vec<Header>,
 }
 
 /// How a client reaches the registry in its process.
@@ -83,13 +90,33 @@ pub fn basic_authorization(user_info: &[u8]) -> Secret {
     Secret(format!("Basic {}", base64(user_info)))
 }
 
+fn basic_login(user_info: &[u8]) -> Vec<Header> {
+    vec![("Authorization".to_owned(), basic_authorization(user_info))]
+}
+
+/// Returns the headers of the configured login. As in Confluent's client, only a token has [`BEARER_HEADERS`].
+fn login(properties: &ClientProperties) -> Result<Vec<Header>, SettingsError> {
+    let mut bearer = Vec::new();
+    for (key, name) in BEARER_HEADERS {
+        let Some(value) = properties.get(key) else { continue };
+        if !value.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
+            return Err(SettingsError::HeaderValue(key));
+        }
+        bearer.push(header(name, value.to_owned()));
+    }
+    Ok(match (properties.get("basic.auth.user.info"), properties.get("bearer.auth.token")) {
+        (Some(user_info), _) => basic_login(user_info.as_bytes()),
+        (None, Some(token)) => [vec![header("Authorization", format!("Bearer {token}"))], bearer].concat(),
+        (None, None) => Vec::new(),
+    })
+}
+
 impl RegistryHttp {
     /// `urls` are separated by commas, and each may have `USER:PASSWORD@` before its host. `properties` may have
-    /// `basic.auth.user.info`, `bearer.auth.token` and `ssl.*`, each with or without [`PREFIX`].
+    /// `basic.auth.user.info`, `bearer.auth.*` and `ssl.*`, each with or without [`PREFIX`].
     pub fn new(urls: &str, properties: &ClientProperties, response_timeout: Duration) -> Result<Self, SettingsError> {
         let properties = properties.scoped(PREFIX);
-        let basic = properties.get("basic.auth.user.info").map(|it| basic_authorization(it.as_bytes()));
-        let login = basic.or_else(|| Some(Secret(format!("Bearer {}", properties.get("bearer.auth.token")?))));
+        let login = login(&properties)?;
         let mut servers = Vec::new();
         for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
             let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
@@ -99,8 +126,8 @@ impl RegistryHttp {
             if !matches!(scheme.as_str(), "http" | "https") || host.is_empty() || host.contains(char::is_whitespace) {
                 return Err(SettingsError::Url);
             }
-            let own = user_info.map(|it| basic_authorization(&percent_decode_str(it).collect::<Vec<u8>>()));
-            servers.push(Server { url: format!("{scheme}://{host}"), authorization: own.or_else(|| login.clone()) });
+            let own = user_info.map(|it| basic_login(&percent_decode_str(it).collect::<Vec<u8>>()));
+            servers.push(Server { url: format!("{scheme}://{host}"), login: own.unwrap_or_else(|| login.clone()) });
         }
         if servers.is_empty() {
             return Err(SettingsError::Url);
@@ -226,10 +253,8 @@ impl RegistryHttp {
             request.url = format!("{}{path}", server.url);
             request.headers = vec![("Content-Type".to_owned(), Secret(CONTENT_TYPE.to_owned()))];
             request.headers.extend_from_slice(headers);
-            if let Some(login) = &server.authorization
-                && !has_login
-            {
-                request.headers.push(("Authorization".to_owned(), login.clone()));
+            if !has_login {
+                request.headers.extend_from_slice(&server.login);
             }
             let received = self.http.call_within(&request, self.bypasses_proxy, RESPONSE_BYTES_MAX as u64);
             let requested = received.as_ref().ok().and_then(|response| response.pause);
@@ -305,5 +330,34 @@ impl RegistryClient {
                 Err(Miss::Invalid(error)) => return Err(error.into()),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClientProperties, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
+
+    fn login(url: &str, settings: &[(&str, &str)]) -> Result<Vec<String>, SettingsError> {
+        let properties = ClientProperties::default().overlay(settings.iter().copied());
+        let http = RegistryHttp::new(url, &properties, RESPONSE_TIMEOUT)?;
+        Ok(http.servers[0].login.iter().map(|(name, value)| format!("{name}: {}", value.0)).collect())
+    }
+
+    #[test]
+    fn cluster_and_pool_are_sent_only_with_the_token() {
+        let token = ("bearer.auth.token", "t");
+        let cluster = ("bearer.auth.logical.cluster", "lsrc-1");
+        let pool = ("schema.registry.bearer.auth.identity.pool.id", "pool-1");
+        let sent = |url: &str, settings: &[(&str, &str)]| login(url, settings).expect("valid settings");
+        let all = ["Authorization: Bearer t", "target-sr-cluster: lsrc-1", "Confluent-Identity-Pool-Id: pool-1"];
+        assert_eq!(sent("http://127.0.0.1", &[token, cluster, pool]), all);
+        assert_eq!(sent("http://u:p@127.0.0.1", &[token, cluster, pool]), ["Authorization: Basic dTpw"]);
+        assert!(sent("http://127.0.0.1", &[cluster, pool]).is_empty());
+    }
+
+    #[test]
+    fn invalid_header_value_is_refused() {
+        let key = "bearer.auth.logical.cluster";
+        assert_eq!(login("http://127.0.0.1", &[(key, "a\nb")]), Err(SettingsError::HeaderValue(key)));
     }
 }

@@ -38,6 +38,7 @@ const WORKER_KEYS: [(&str, &str); 4] = [
 ];
 pub(crate) const USER_INFO: &str = "basic.auth.user.info";
 pub(crate) const BEARER_TOKEN: &str = "bearer.auth.token";
+const BEARER_OPTIONS: [&str; 2] = ["bearer.auth.logical.cluster", "bearer.auth.identity.pool.id"];
 pub(crate) const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
 const UNSUPPORTED_KEYS: [&str; 3] =
     ["ksql.security.extension.class", "ksql.authentication.plugin.class", "ksql.resource.extension.class"];
@@ -196,6 +197,7 @@ fn is_used(key: &str) -> bool {
     let plain = key.strip_prefix(STREAMS_PREFIX).unwrap_or(key);
     let remote = [REGISTRY_PREFIX, CONNECT_PREFIX].iter().find_map(|prefix| key.strip_prefix(prefix));
     remote.is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
+        || key.strip_prefix(REGISTRY_PREFIX).is_some_and(|name| BEARER_OPTIONS.contains(&name))
         || ClientProperties::is_known(plain)
         || flink::Settings::is_known(key)
         || key.strip_prefix(LOG_PREFIX).is_some_and(|name| LOG_KEYS.contains(&name))

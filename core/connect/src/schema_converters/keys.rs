@@ -11,11 +11,13 @@ pub(crate) const CLASSES: [(&str, SchemaType); 3] = [
     ("io.confluent.connect.json.JsonSchemaConverter", SchemaType::Json),
 ];
 
-pub(super) const URL: &str = "schema.registry.url";
+pub(crate) const URL: &str = "schema.registry.url";
 pub(super) const USER_INFO: &str = "basic.auth.user.info";
 pub(super) const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 pub(super) const TOKEN: &str = "bearer.auth.token";
 pub(super) const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
+pub(super) const CLUSTER: &str = "bearer.auth.logical.cluster";
+pub(super) const POOL: &str = "bearer.auth.identity.pool.id";
 
 const fn flag(name: &'static str, default: &'static str, about: &'static str) -> Key {
     Key::new(name, Type::Boolean, Low, about).or(default)
@@ -24,12 +26,14 @@ const fn flag(name: &'static str, default: &'static str, about: &'static str) ->
 const STRATEGY: &str = "TopicNameStrategy, RecordNameStrategy, TopicRecordNameStrategy or AssociatedNameStrategy.";
 const FALLBACK: &str = "The strategy that AssociatedNameStrategy stands for: TOPIC, RECORD or TOPIC_RECORD.";
 
-const COMMON: [Key; 17] = [
+const COMMON: [Key; 19] = [
     Key::new(URL, Type::List, High, "The URLs of the schema registry.").required(),
     Key::new(BASIC_SOURCE, Type::String, Medium, "Where the user name and the password are: URL or USER_INFO."),
     Key::new(USER_INFO, Type::Password, Medium, "The login at the registry, as USER:PASSWORD."),
     Key::new(BEARER_SOURCE, Type::String, Low, "Only STATIC_TOKEN is supported."),
     Key::new(TOKEN, Type::Password, Low, "A bearer token for the registry."),
+    Key::new(CLUSTER, Type::String, Low, "The id of the registry, which is sent with the token."),
+    Key::new(POOL, Type::String, Low, "The id of the identity pool, which is sent with the token."),
     flag("auto.register.schemas", "true", "Whether to register new schemas. It overrides the next two settings."),
     Key::new("use.schema.id", Type::Int, Low, "Writes all records with the schema that has this id.").or("-1"),
     flag("use.latest.version", "false", "Whether to write and read with the latest version of the subject."),
@@ -81,30 +85,38 @@ const JSON: [Key; 6] = [
     SINGLETONS,
 ];
 
-/// Settings that only tune Confluent's clients, or that concern Java's classes.
-const IGNORED: [&str; 21] = [
-    "avro.reflection.allow.null",
-    "avro.remove.java.properties",
-    "avro.use.logical.type.converters",
-    "http.connect.timeout.ms",
-    "http.read.timeout.ms",
-    "ignore.modern.dialects",
-    "json.default.property.inclusion",
-    "json.fail.unknown.properties",
-    "json.oneof.for.nullables",
-    "json.schema.spec.version",
-    "json.write.dates.iso8601",
-    "latest.cache.size",
-    "max.retries",
-    "max.schemas.per.subject",
-    "retries.max.wait.ms",
-    "retries.wait.ms",
-    "schema.reflection",
-    "schema.registry.url.randomize",
-    "schemas.cache.config",
-    "skip.known.types",
-    "specific.avro.reader",
+/// Settings that only tune Java's clients and classes, each with its default and the values that describe tidelog.
+pub(crate) const IGNORED: [(&str, &[&str]); 23] = [
+    ("avro.reflection.allow.null", &["false"]),
+    ("avro.remove.java.properties", &["false"]),
+    ("avro.use.logical.type.converters", &["false"]),
+    ("http.connect.timeout.ms", &["60000", "5000"]),
+    ("http.read.timeout.ms", &["60000", "30000"]),
+    ("ignore.modern.dialects", &["false"]),
+    ("json.default.property.inclusion", &[]),
+    ("json.fail.unknown.properties", &["true", "false"]),
+    ("json.oneof.for.nullables", &["true"]),
+    ("json.schema.spec.version", &["draft_7"]),
+    ("json.write.dates.iso8601", &["false"]),
+    ("latest.cache.size", &["1000"]),
+    ("max.retries", &["3"]),
+    ("max.schemas.per.subject", &["1000"]),
+    ("retries.max.wait.ms", &["20000"]),
+    ("retries.wait.ms", &["1000"]),
+    ("schema.reflection", &["false"]),
+    ("schema.registry.ssl.protocol", &["TLSv1.3"]),
+    ("schema.registry.url.randomize", &["false"]),
+    ("schemas.cache.config", &["1000"]),
+    ("schemas.cache.size", &["1000"]),
+    ("skip.known.types", &["true"]),
+    ("specific.avro.reader", &["false"]),
 ];
+
+/// The names after `schema.registry.ssl.` that the host's TLS client honours or refuses.
+const TLS: &str = "ca.location ca.pem certificate.location certificate.pem cipher.suites crl.location curves.list \
+    enabled.protocols endpoint.identification.algorithm engine.factory.class engine.location key.location key.password \
+    key.pem keystore.certificate.chain keystore.key keystore.location keystore.password keystore.type provider \
+    providers sigalgs.list truststore.certificates truststore.location truststore.password truststore.type";
 
 /// Settings that would change records or where requests go, each with the end of the only value that is supported.
 pub(super) const FIXED: [(&str, &str); 12] = [
@@ -143,13 +155,18 @@ pub(super) fn all() -> Vec<Key> {
     [&COMMON[..], &AVRO, &PROTOBUF, &JSON].concat()
 }
 
+/// Returns whether a known setting applies to a class. Those without a definition apply to all.
+pub(crate) fn applies(name: &str, schema_type: SchemaType) -> bool {
+    of(schema_type).iter().any(|key| key.name == name) || all().iter().all(|key| key.name != name)
+}
+
 /// Returns whether `name`, which follows `key.converter.` or `value.converter.`, belongs to one of these converters.
 pub(crate) fn is_known(name: &str) -> bool {
     let bare = name.strip_prefix("schema.registry.").unwrap_or(name);
-    let name = if [USER_INFO, BASIC_SOURCE, TOKEN, BEARER_SOURCE].contains(&bare) { bare } else { name };
-    let is_defined = |keys: &[Key]| keys.iter().any(|key| key.name == name);
-    name.starts_with("schema.registry.ssl.")
-        || IGNORED.contains(&name)
+    [USER_INFO, BASIC_SOURCE].contains(&bare)
+        || bare.starts_with("bearer.auth.")
+        || name.strip_prefix("schema.registry.ssl.").is_some_and(|name| TLS.split(' ').any(|known| known == name))
+        || IGNORED.iter().any(|(known, _)| *known == name)
         || FIXED.iter().any(|(known, _)| *known == name)
-        || [&COMMON[..], &AVRO, &PROTOBUF, &JSON].into_iter().any(is_defined)
+        || all().iter().any(|key| key.name == name)
 }

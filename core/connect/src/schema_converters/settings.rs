@@ -16,9 +16,11 @@ use tidelog_spi::avro;
 use tidelog_spi::mapping::MappingError;
 use url::Url;
 
-use super::keys::{self, BASIC_SOURCE, BEARER_SOURCE, TOKEN, URL, USER_INFO};
+use super::keys::{self, BASIC_SOURCE, BEARER_SOURCE, CLUSTER, POOL, TOKEN, URL, USER_INFO};
 
 const PREFIX: &str = "schema.registry.";
+const FALLBACKS: [(&str, Strategy); 3] =
+    [("TOPIC", Strategy::Topic), ("RECORD", Strategy::Record), ("TOPIC_RECORD", Strategy::TopicRecord)];
 
 /// The address of a schema registry, with the login and the TLS settings for it. `Debug` shows none of them.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,7 +35,7 @@ impl RegistryEndpoint {
         &self.urls
     }
 
-    /// Iterates over the settings `basic.auth.user.info`, `bearer.auth.token` and `ssl.*`.
+    /// Iterates over the settings `basic.auth.user.info`, `bearer.auth.*` and `ssl.*`.
     pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
         self.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
@@ -107,7 +109,7 @@ pub(super) struct JsonOptions {
 /// A key or value converter that uses a schema registry, with its options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SchemaFormat {
-    pub(super) schema_type: SchemaType,
+    pub(crate) schema_type: SchemaType,
     pub(super) part: Part,
     pub(super) endpoint: Arc<RegistryEndpoint>,
     pub(super) selection: Selection,
@@ -211,9 +213,7 @@ impl SchemaFormat {
             _ if reads_with_latest => (Selection::Latest, Some("latest.compatibility.strict")),
             _ => (Selection::LookUp, None),
         };
-        let fallbacks =
-            [("TOPIC", Strategy::Topic), ("RECORD", Strategy::Record), ("TOPIC_RECORD", Strategy::TopicRecord)];
-        let fallback = settings.choice("subject.name.strategy.fallback.type", &fallbacks);
+        let fallback = settings.choice("subject.name.strategy.fallback.type", &FALLBACKS);
         let strategy = settings.parse(&format!("{}.subject.name.strategy", part.name()), |class| {
             match class.rsplit('.').next().unwrap_or(class) {
                 // The registry has no associations.
@@ -241,6 +241,40 @@ impl SchemaFormat {
             protobuf: protobuf_options(settings, avro),
             json: json_options(settings, avro),
         }
+    }
+
+    /// Returns the advice for a setting that another one overrides, or that is for the other part.
+    pub(crate) fn overridden(&self, name: &str, value: &str, is_worker: bool) -> Option<&'static str> {
+        let is_unused =
+            |(it, strategy): &(&str, Strategy)| it.eq_ignore_ascii_case(value) && *strategy != self.strategy;
+        Some(match name {
+            // For a connector, this depends on whether it is a source, which is checked when its task starts.
+            "use.schema.id" if is_worker && value != "-1" && self.selection == Selection::Register => {
+                "set auto.register.schemas=false"
+            }
+            "subject.name.strategy.fallback.type" if FALLBACKS.iter().any(is_unused) => "use AssociatedNameStrategy",
+            "key.subject.name.strategy" if self.part != Part::Key => "use value.subject.name.strategy",
+            "value.subject.name.strategy" if self.part == Part::Key => "use key.subject.name.strategy",
+            _ => return None,
+        })
+    }
+
+    /// Returns the advice for a login setting that is not used. Logins are inherited whole, so only `own` ones count.
+    pub(crate) fn unused_login(own: &Reader<'_>, name: &str) -> Option<&'static str> {
+        let is_set = |name: &str| own.get(name).is_some_and(|value| !value.is_empty());
+        let has_prefixed = |name: &str| is_set(&format!("{PREFIX}{name}"));
+        let is_in_urls = is_set(URL) && own.list(URL).iter().all(|url| url.contains('@'));
+        Some(match name.strip_prefix(PREFIX).unwrap_or(name) {
+            USER_INFO | TOKEN | CLUSTER | POOL if is_in_urls => "remove the login from schema.registry.url",
+            TOKEN | CLUSTER | POOL if is_set(USER_INFO) || has_prefixed(USER_INFO) => "remove basic.auth.user.info",
+            CLUSTER | POOL | BEARER_SOURCE if !is_set(TOKEN) && !has_prefixed(TOKEN) => "set bearer.auth.token",
+            USER_INFO | TOKEN | CLUSTER | POOL if has_prefixed(name) => {
+                "remove the one with the prefix schema.registry"
+            }
+            TOKEN | CLUSTER | POOL | BEARER_SOURCE => return None,
+            other if other.starts_with("bearer.auth.") => "use bearer.auth.token, because OAuth is not supported",
+            _ => return None,
+        })
     }
 
     /// Returns the subject for a topic and the name of a record's type.
@@ -295,7 +329,11 @@ fn endpoint(settings: &Reader<'_>) -> RegistryEndpoint {
     if either(BEARER_SOURCE).is_some_and(|source| source != "STATIC_TOKEN") {
         fail(BEARER_SOURCE, "is not supported: set it to STATIC_TOKEN, and bearer.auth.token to a token");
     }
-    let logins = [USER_INFO, TOKEN].into_iter().filter_map(|name| Some((name, either(name)?)));
+    let is_header_value = |value: &str| value.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
+    for name in [CLUSTER, POOL].into_iter().filter(|name| !either(name).is_none_or(is_header_value)) {
+        fail(name, "is invalid: must be printable ASCII, because it is sent as an HTTP header");
+    }
+    let logins = [USER_INFO, TOKEN, CLUSTER, POOL].into_iter().filter_map(|name| Some((name, either(name)?)));
     let tls = settings.under(PREFIX).filter(|(name, _)| name.starts_with("ssl."));
     let properties = logins.chain(tls).map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map();
     RegistryEndpoint { urls: urls.join(","), properties }

@@ -203,6 +203,7 @@ fn is_for_registry(key: &str) -> bool {
     let name = key.strip_prefix("schema.registry.").unwrap_or(key);
     key == "schema.registry.url"
         || matches!(name, "basic.auth.user.info" | "bearer.auth.token")
+        || matches!(name, "bearer.auth.logical.cluster" | "bearer.auth.identity.pool.id")
         || tls::is_setting(name)
 }
 
