@@ -25,6 +25,8 @@ pub mod protobuf;
 pub mod references;
 mod rules;
 mod schema;
+#[doc(hidden)]
+pub mod typed;
 mod value;
 pub mod wire;
 

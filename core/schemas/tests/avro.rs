@@ -166,7 +166,7 @@ fn decimals_are_numbers_in_plain_json() {
         ("1e1", &[0x03, 0xe8], "10.00"),
         (r#""12.34""#, &[0x04, 0xd2], "12.34"),
         (r#""1""#, &[100], "1.00"),
-        (r#"{"bytes":"1"}"#, b"1", "0.49"),
+        (r#"{"bytes":"\u00001"}"#, b"\x001", "0.49"),
         (r#"{"bytes":"\u0004\u00d2"}"#, &[0x04, 0xd2], "12.34"),
     ] {
         let data = framed(&[&[2, 2 * bytes.len() as u8], bytes].concat());

@@ -21,12 +21,15 @@ pub(crate) const KEYS: [Key; 3] = [
     Key::new(BINDING, Type::String, Importance::High, "The encoded ids and start offsets of its topics.").required(),
 ];
 
-/// The names have a version, so that the leader assigns a query only to workers that can run it. The second is for
-/// plans of version 2, and for queries with a results topic.
-static NATIVE: [Descriptor; 2] =
-    [Descriptor::source("tidelog.sql.QueryV1", &KEYS), Descriptor::source("tidelog.sql.QueryV2", &KEYS)];
+/// The names have the version of the plan, so that the leader assigns a query only to workers that can run it. A query
+/// with a results topic needs at least the second.
+static NATIVE: [Descriptor; 3] = [
+    Descriptor::source("tidelog.sql.QueryV1", &KEYS),
+    Descriptor::source("tidelog.sql.QueryV2", &KEYS),
+    Descriptor::source("tidelog.sql.QueryV3", &KEYS),
+];
 pub(crate) static FLINK: Descriptor = Descriptor::source("tidelog.sql.FlinkQueryV1", &KEYS);
-const _: () = assert!(plan::VERSION == 2, "add a class for the new version, and keep the old one");
+const _: () = assert!(plan::VERSION == 3, "add a class for the new version, and keep the old one");
 
 /// Adds the classes of persistent queries to a registry.
 ///
@@ -38,7 +41,8 @@ pub fn register(registry: &mut Registry) -> Result<(), NameTaken> {
 }
 
 fn descriptor(query: &Query, binding: &Binding) -> &'static Descriptor {
-    if is_native(query) { &NATIVE[usize::from(binding.results.is_some() || query.plan.version() > 1)] } else { &FLINK }
+    let index = (query.plan.version() as usize - 1).max(binding.results.is_some().into());
+    if is_native(query) { &NATIVE[index] } else { &FLINK }
 }
 
 /// Returns whether the query runs on this engine, and not on Flink.
@@ -109,8 +113,8 @@ impl ConnectorClass for NativeClass {
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
         let spec = QuerySpec::read(settings).map_err(|error| format!("cannot read the stored query: {error}"))?;
         let is_stateful = spec.query.plan.is_stateful();
-        let is_first_version = self.0.class == NATIVE[0].class;
-        Ok(Builtin::new(QueryConnector { settings: settings.clone(), is_stateful, is_first_version }))
+        let class = NATIVE.iter().position(|it| it.class == self.0.class).unwrap_or(0);
+        Ok(Builtin::new(QueryConnector { settings: settings.clone(), is_stateful, class }))
     }
 }
 
@@ -119,7 +123,8 @@ impl ConnectorClass for NativeClass {
 pub struct QueryConnector {
     pub(crate) settings: Settings,
     is_stateful: bool,
-    is_first_version: bool,
+    /// The position in `NATIVE`.
+    class: usize,
 }
 
 impl QueryConnector {
@@ -131,7 +136,7 @@ impl QueryConnector {
 
 impl Connector for QueryConnector {
     fn descriptor(&self) -> &'static Descriptor {
-        &NATIVE[usize::from(!self.is_first_version)]
+        &NATIVE[self.class]
     }
 
     fn tasks(&self, _max: u32) -> u32 {

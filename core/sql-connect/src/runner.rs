@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_protocol::time::{Duration, Instant, Now};
-use tidelog_sql::engine::{self, Engine, Fetch, QueryError, Record, Status, Step, Store};
+use tidelog_sql::engine::{self, Engine, Fetch, QueryError, Record, Status, Step, Store, Times};
 
 use crate::feed::{Feed, FeedError, Target, engine_time};
 use crate::schemas::Schemas;
@@ -90,6 +90,10 @@ impl Target for Intake<'_> {
 
     fn reach_round(&mut self, input: usize, partition: u32, round: u64) {
         self.engine.reach_round(input, partition, round);
+    }
+
+    fn publish(&mut self, input: usize, partition: u32, offset: i64, times: Times) {
+        self.engine.publish(input, partition, offset, times);
     }
 
     fn report(&mut self, input: usize, partition: u32, offset: i64, fetch: Fetch, now: engine::Now) {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_connect::SourceOffsets;
 use tidelog_connect::shared::SharedTask;
 use tidelog_sql::catalog::Query;
+use tidelog_sql::limits::UNMERGED_RESULTS;
 use tidelog_sql::plan::JoinMethod;
 
 use crate::committed::{Committed, Counters};
@@ -52,6 +53,9 @@ pub struct QueryStatus {
     pub progress_text: Option<String>,
     /// The source offsets.
     pub offsets: SourceOffsets,
+    /// Whether it has left out updates of its table, or may have done so in release 0.4.0.
+    #[doc(hidden)]
+    pub has_merged: bool,
 }
 
 /// The progress report of a running task.
@@ -113,6 +117,9 @@ impl QueryStatus {
                 .map(|it| *it.1)
                 .next_back(),
             state_bytes: progress.state_bytes,
+            has_merged: progress
+                .has_merged
+                .unwrap_or(query.plan.may_merge_updates() && counters.written > UNMERGED_RESULTS as u64),
             counters,
             positions: positions.collect(),
             progress_text: task.progress.clone(),

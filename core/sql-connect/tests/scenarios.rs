@@ -524,3 +524,51 @@ fn join_waits_for_the_queries_that_write_its_table() {
     world.wait_for(|status| status.counters.read > 0 && status.lag == Some(0));
     assert_eq!(world.output(), [1_100]);
 }
+
+#[test]
+fn a_delayed_partition_is_not_late_after_it_is_mixed_with_another() {
+    let mut world = World::new();
+    world.run(Operation::CreatePartitions { name: "in".to_owned(), partitions: 2 });
+    world.create("mixed", 1);
+    world.sql("CREATE STREAM y WITH (KAFKA_TOPIC='mixed') AS SELECT v % 1 AS g, v FROM s PARTITION BY v % 1;");
+    world.sql(
+        "CREATE TABLE n WITH (KAFKA_TOPIC='out') AS SELECT g, COUNT(*) AS v FROM y \
+         WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY g EMIT FINAL;",
+    );
+    for partition in 0..2 {
+        let produce = |second: i64| {
+            let timestamp = Some(Timestamp(1_000_000 + second * 1_000));
+            let record = Record { value: Some(r#"{"v":1}"#.into()), timestamp, ..Record::default() };
+            Operation::Produce { topic: "in".to_owned(), partition: Some(partition), record }
+        };
+        world.run_all((0..4).map(produce).collect());
+        world.pass(300);
+    }
+    assert_eq!(world.output(), [2, 2, 2]);
+}
+
+#[test]
+fn a_stream_is_not_idle_while_its_query_is_paused() {
+    let mut world = World::new();
+    world.create("copy", 1);
+    world.sql("CREATE STREAM y WITH (KAFKA_TOPIC='copy') AS SELECT * FROM s;");
+    world.sql(
+        "CREATE TABLE n WITH (KAFKA_TOPIC='out', IDLE_TIMEOUT='1 SECOND', ADVANCE_ON_IDLE='1 SECOND') AS \
+         SELECT k, COUNT(*) AS v FROM y WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL;",
+    );
+    world.pass(300);
+    let produce = || {
+        let timestamp = Some(Timestamp(1_000_999));
+        let record = Record { key: Some("a".into()), value: Some("{}".into()), timestamp, ..Record::default() };
+        Operation::Produce { topic: "in".to_owned(), partition: Some(0), record }
+    };
+    world.run(produce());
+    world.pass(20);
+    world.sql("PAUSE CSAS_Y_0;");
+    world.pass(20);
+    world.run(produce());
+    world.pass(500);
+    world.sql("RESUME CSAS_Y_0;");
+    world.pass(700);
+    assert_eq!(world.output(), [2]);
+}

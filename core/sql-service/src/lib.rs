@@ -29,6 +29,7 @@ mod copies;
 mod effect;
 mod endpoints;
 mod flink;
+mod history;
 mod inserts;
 mod job;
 mod lag;

@@ -138,9 +138,26 @@ pub(crate) fn parse_field(text: &str, to: &SqlType) -> Result<Value, DataError> 
         SqlType::Decimal(precision, scale) => {
             decimal::fit(&decimal::parse(text).ok_or_else(|| not_a(text, to))?, *precision, *scale).map(Value::decimal)
         }
+        // As a number of days, it would be after the year 29000.
+        SqlType::Date if text.len() == "20240503".len() && time::parse_date(text).is_some() => parse(text, to),
         _ if to.is_temporal() => text.parse().map_or_else(|_| parse(text, to), |number| from_integer(number, to)),
         _ => parse(text, to),
     }
+}
+
+/// Like [`parse_field`], for a string. Digits that are a date or time in the basic form of ISO 8601 are that.
+pub(crate) fn parse_quoted(text: &str, to: &SqlType) -> Result<Value, DataError> {
+    let digits = text.trim();
+    let iso = match (to, digits.len()) {
+        _ if !to.is_temporal() || !digits.bytes().all(|byte| byte.is_ascii_digit()) => None,
+        // As a number of days, it would be after the year 2243.
+        (SqlType::Date, 6..) => return parse(digits, to),
+        (SqlType::Time, 6) => parse(&format!("{}:{}:{}", &digits[..2], &digits[2..4], &digits[4..]), to).ok(),
+        (SqlType::Timestamp, 8) => parse(digits, to).ok(),
+        (SqlType::Timestamp, 14) => parse(&format!("{}T{}", &digits[..8], &digits[8..]), to).ok(),
+        _ => None,
+    };
+    iso.map_or_else(|| parse_field(text, to), Ok)
 }
 
 /// Appends a double as Java's `Double.toString` formats it.

@@ -112,11 +112,15 @@ impl<'a> Reader<'a> {
         let mut exact = 0_u128;
         self.members(|reader, key| {
             let start = reader.json.at;
-            for (index, field) in fields.iter().enumerate().filter(|(_, field)| field.name.len() == key.len()) {
+            // Beyond ASCII, the upper case of a name may have another length.
+            let upper = (!key.is_ascii()).then(|| key.to_uppercase());
+            let similar = upper.as_deref().unwrap_or(key);
+            let may_match = |field: &Field| field.name.len() == key.len() || field.name.len() == similar.len();
+            for (index, field) in fields.iter().enumerate().filter(|(_, field)| may_match(field)) {
                 let bit = 1_u128.checked_shl(index as u32).unwrap_or(0);
                 if field.name == key {
                     exact |= bit;
-                } else if exact & bit != 0 || !reader.matches(&field.name, key) {
+                } else if exact & bit != 0 || !reader.matches(&field.name, similar) {
                     continue;
                 }
                 reader.json.at = start;
@@ -128,13 +132,13 @@ impl<'a> Reader<'a> {
     }
 
     fn matches(&self, name: &str, key: &str) -> bool {
-        name.bytes().zip(key.bytes()).all(|(name, key)| name == key.to_ascii_uppercase())
-            || self.is_lenient && name.eq_ignore_ascii_case(key)
+        name.len() == key.len() && name.bytes().zip(key.bytes()).all(|(name, key)| name == key.to_ascii_uppercase())
+            || self.is_lenient && name.to_uppercase() == key.to_uppercase()
     }
 
     pub(crate) fn value(&mut self, ty: &SqlType) -> Result<Value, DataError> {
         match (self.json.peek().unwrap_or(0), ty) {
-            (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => cast::parse_field(&self.string()?, ty),
+            (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => cast::parse_quoted(&self.string()?, ty),
             (b'n', _) | (b't' | b'f', SqlType::Boolean) => Ok(self.json.literal()?.map_or(Value::Null, Value::Boolean)),
             (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => {
                 let start = self.json.at;

@@ -18,7 +18,7 @@ use crate::types::Field;
 use crate::value::Value;
 
 /// The latest version of plans. See [`Plan::version`].
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// A query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ pub struct Join {
     pub kind: JoinKind,
     /// The kinds of input on both sides, which determine the algorithm.
     pub method: JoinMethod,
-    /// The key of the left row, followed by the bounds of its window if the inputs are windowed.
+    /// The columns of the left row's key, followed by the bounds of its window if the inputs are windowed.
     pub left_keys: Vec<Expr>,
     /// The same for the right row. Its columns are counted from the start of that row.
     pub right_keys: Vec<Expr>,
@@ -208,6 +208,12 @@ pub struct Options {
     /// The names of the problems for which the query fails although it tolerates errors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fatal_problems: Vec<String>,
+    /// Whether the first row of a key in a table with a TIMESTAMP column also applies to older events.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) meets_first_rows: bool,
+    /// Whether `tidelog.watermark.header` is false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) omits_watermarks: bool,
 }
 
 /// The reason that a stored plan or catalog entry cannot be read.
@@ -248,9 +254,12 @@ impl Plan {
         encode(self.version(), self)
     }
 
-    /// Returns the earliest version that has all its features. Version 2 adds foreign-key joins and the last four
-    /// options.
+    /// Returns the earliest version that has all its features. Version 2 adds foreign-key joins, `writes_every_update`,
+    /// `idle_timeout`, `table_history` and `fatal_problems`. Version 3 adds joins on several columns.
     pub fn version(&self) -> u32 {
+        if self.has_composite_join() {
+            return 3;
+        }
         let Options { writes_every_update, idle_timeout, table_history, .. } = self.options;
         let has_options = writes_every_update || idle_timeout.is_some() || table_history.is_some();
         if has_options || !self.options.fatal_problems.is_empty() || self.joins.iter().any(Join::is_on_foreign_key) {
@@ -283,6 +292,30 @@ impl Plan {
     /// Returns whether the query needs a store, and if it is persistent, a changelog topic.
     pub fn is_stateful(&self) -> bool {
         !self.joins.is_empty() || self.kind() == SourceKind::Table
+    }
+
+    pub(crate) fn has_composite_join(&self) -> bool {
+        let bounds = if self.inputs[0].source.window.is_some() { 2 } else { 0 };
+        self.joins.iter().any(|join| join.left_keys.len() > 1 + bounds)
+    }
+
+    /// Returns whether the query leaves out updates of its table under load, unless a join waits for it.
+    #[doc(hidden)]
+    pub fn may_merge_updates(&self) -> bool {
+        let is_final = self.aggregation.as_ref().is_some_and(|it| it.is_final);
+        self.sink().is_some_and(Source::is_table)
+            && !is_final
+            && !self.options.writes_every_update
+            && self.flink.is_none()
+    }
+
+    /// Returns whether the query writes a stream whose times are those of its inputs, and so has [`Times`] to publish.
+    ///
+    /// [`Times`]: crate::engine::Times
+    #[doc(hidden)]
+    pub fn publishes_times(&self) -> bool {
+        let keeps_times = self.sink().is_some_and(|sink| !sink.is_table() && sink.timestamp.is_none());
+        keeps_times && self.flink.is_none() && !self.options.omits_watermarks
     }
 
     pub(crate) fn is_pull(&self) -> bool {
@@ -378,7 +411,8 @@ impl fmt::Display for Input {
 
 impl fmt::Display for Join {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} join on {} = {}", self.kind, self.left_keys[0], self.right_keys[0])?;
+        let pairs = self.left_keys.iter().zip(&self.right_keys).map(|(left, right)| format!("{left} = {right}"));
+        write!(f, "{:?} join on {}", self.kind, pairs.collect::<Vec<_>>().join(" AND "))?;
         let JoinMethod::StreamStream(JoinWindow { before, after, grace, is_eager }) = self.method else {
             return Ok(());
         };

@@ -19,12 +19,13 @@ pub(crate) const SINK_REPLICAS: &str = "ksql.sink.replicas";
 pub(crate) const TOLERANCE: &str = "errors.tolerance";
 pub(crate) const ENGINE: &str = "tidelog.engine";
 pub(crate) const PARALLELISM: &str = "tidelog.flink.parallelism";
+pub(crate) const WATERMARK_HEADER: &str = "tidelog.watermark.header";
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 /// The settings with which Kafka Streams writes every update if one of them is 0.
 const RECORD_CACHE: [&str; 3] = ["cache.max.bytes.buffering", "statestore.cache.max.bytes", "commit.interval.ms"];
 
 /// The settings that have an effect, and their values if there are only a few.
-const SETTINGS: [(&str, &[&str]); 23] = [
+const SETTINGS: [(&str, &[&str]); 24] = [
     (OFFSET_RESET, &["earliest", "latest"]),
     (TOLERANCE, &["all", "none"]),
     (FAILING[0].0, &["true", "false"]),
@@ -46,6 +47,7 @@ const SETTINGS: [(&str, &[&str]); 23] = [
     ("tidelog.table.history", &[]),
     ("tidelog.load.table.first", &["true", "false"]),
     ("tidelog.state.limit", &[]),
+    (WATERMARK_HEADER, &["true", "false"]),
     (ENGINE, &["native", "flink"]),
     (PARALLELISM, &[]),
 ];

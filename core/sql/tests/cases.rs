@@ -115,3 +115,22 @@ fn surprising_statements_get_a_warning() {
         assert!(matches!(&warnings[..], [only] if only.starts_with(start)), "{warnings:?}");
     }
 }
+
+#[test]
+fn a_declaration_warns_of_what_its_columns_lose() {
+    let cases = [
+        (r#"{"type":"long","logicalType":"timestamp-micros"}"#, "TIMESTAMP", Some("is cut to milliseconds")),
+        (r#"{"type":"long","logicalType":"timestamp-micros"}"#, "BIGINT", None),
+        (r#""long""#, "INT", Some("cannot hold every BIGINT")),
+        (r#""int""#, "BIGINT", None),
+        (r#"["int","string"]"#, "STRUCT<`INT` INT>", Some("has no field for the type string")),
+    ];
+    for (field, column, warning) in cases {
+        let schema = format!(r#"{{"type":"record","name":"R","fields":[{{"name":"x","type":{field}}}]}}"#);
+        let script = format!("CREATE STREAM s (x {column}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');");
+        let input = format!(r#"{{"subject":"s-value","schema":{schema}}}"#);
+        let warnings = testing::run(&script, &input, Options::default()).unwrap().warnings;
+        assert_eq!(warnings.len(), usize::from(warning.is_some()), "{column}: {warnings:?}");
+        assert!(warning.is_none_or(|it| warnings[0].starts_with(&format!("The column X {it}"))), "{warnings:?}");
+    }
+}

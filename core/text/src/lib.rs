@@ -12,6 +12,8 @@
 //! ```
 
 pub mod avro;
+#[doc(hidden)]
+pub mod calendar;
 mod encoding;
 mod escape;
 pub mod json;

@@ -192,3 +192,30 @@ def test_processing_log_shows_a_bad_record(is_configured: bool, tmp_path: Path) 
         select = f"""SELECT logger, ENCODE(message->deserializationError->recordB64, 'base64', 'utf8')
                      FROM {"problems" if is_configured else "ksql_processing_log"};"""
         sql.await_rows(select, [["processing.CSAS_COPIED_0.undecodable", None if is_configured else "{oops"]])
+
+
+def test_join_warns_of_a_table_that_has_merged_its_history(node: Node) -> None:
+    node.sql.run("""
+        CREATE STREAM rates (pair STRING, rate INT) WITH (KAFKA_TOPIC='rates', VALUE_FORMAT='JSON', PARTITIONS=1);
+        CREATE STREAM trades (pair STRING) WITH (KAFKA_TOPIC='trades', VALUE_FORMAT='JSON', PARTITIONS=1);
+    """)
+    node.produce("rates", [json.dumps({"pair": "eurusd", "rate": rate}).encode() for rate in range(5_000)])
+
+    def warnings_of_join(table: str, setting: str) -> list[object]:
+        earliest = "SET 'auto.offset.reset'='earliest';"
+        node.sql.run(f"{earliest} {setting} CREATE TABLE {table} AS SELECT pair, MAX(rate) FROM rates GROUP BY pair;")
+        node.sql.await_rows(f"SELECT * FROM {table};", [["eurusd", 4_999]])
+        join = f"CREATE STREAM on_{table} AS SELECT * FROM trades t JOIN {table} r ON t.pair = r.pair;"
+        return node.sql.run(earliest + join)["warnings"]
+
+    assert "has merged updates" in str(warnings_of_join("merged", ""))
+    assert warnings_of_join("complete", "SET 'cache.max.bytes.buffering'='0';") == []
+
+
+def test_pull_query_ends_on_a_stream_that_mixes_partitions(node: Node) -> None:
+    node.sql.run("""
+        CREATE STREAM parts (k INT KEY, n INT) WITH (KAFKA_TOPIC='parts', VALUE_FORMAT='JSON', PARTITIONS=2);
+        CREATE STREAM mixed AS SELECT * FROM parts PARTITION BY n;
+        INSERT INTO parts VALUES (1, 7);
+    """)
+    node.sql.await_rows("SELECT n FROM mixed;", [[7]])

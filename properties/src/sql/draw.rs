@@ -69,6 +69,7 @@ impl Drawer {
                 is_derived: false,
                 grows,
                 format: Format::Json,
+                source: None,
             });
         }
         if self.is_extended {
@@ -85,11 +86,13 @@ impl Drawer {
             return None;
         }
         let partitions = self.pick(&[1, 2]);
+        let input = self.shared[1 + usize::from(is_table)].clone();
+        let source = (!is_table).then(|| Box::new(input.clone()));
         self.relays[usize::from(is_table)] =
-            Some(Topic { name: output, partitions, is_table, is_derived: true, grows: false, format: Format::Json });
+            Some(Topic { name: output, partitions, is_derived: true, grows: false, source, ..input.clone() });
         let key = Expr::Call("COALESCE", vec![Expr::Column(0, "g"), Expr::Column(0, "k")]);
         let body = Body::Project { partition_by: (!is_table).then_some(key), columns: self.columns() };
-        let inputs = vec![self.shared[1 + usize::from(is_table)].clone()];
+        let inputs = vec![input];
         Some(Query { inputs, filter: None, body, is_unbuffered: is_table, is_relay: true, extra: Extra::None })
     }
 
@@ -231,6 +234,7 @@ impl Drawer {
                 is_derived: false,
                 grows: false,
                 format: Format::Json,
+                source: None,
             };
             inputs.push(self.shared.get(2 * usize::from(*is_table) + (first + index) % 2).cloned().unwrap_or(own));
         }

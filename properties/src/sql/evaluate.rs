@@ -15,7 +15,7 @@ use super::{aggregates, joins};
 pub(super) fn evaluate(query: &Query, records: &[Record], witness: &Witness) -> Expected {
     let mut skipped = BTreeMap::new();
     let inputs: Vec<Vec<Row>> =
-        query.inputs.iter().map(|topic| read(query, topic, records, witness, &mut skipped)).collect();
+        query.inputs.iter().map(|topic| read(query.has_windows(), topic, records, witness, &mut skipped)).collect();
     let streams = inputs.iter().zip(&query.inputs).filter(|(_, topic)| !topic.is_table);
     let streams: Vec<&Row> = streams.flat_map(|(rows, _)| rows).collect();
     let watermark = streams.iter().map(|row| row.time).max().unwrap_or(i64::MIN);
@@ -86,7 +86,7 @@ fn project_stream(evaluation: &mut Evaluation<'_>, partition_by: Option<&Expr>, 
 
 /// Returns the rows of a topic merged by their stream times. Each record that gives no row is added to `skipped`.
 fn read(
-    query: &Query,
+    has_windows: bool,
     topic: &Topic,
     records: &[Record],
     witness: &Witness,
@@ -110,7 +110,7 @@ fn read(
             };
             let has_time_column = topic.format != Format::Json && !value.is_null();
             let time = if has_time_column { value["t"].as_i64() } else { Some(record.timestamp) };
-            let Some(time) = time.filter(|time| *time >= 0 && (*time < FUTURE || !query.has_windows())) else {
+            let Some(time) = time.filter(|time| *time >= 0 && (*time < FUTURE || !has_windows)) else {
                 skipped.insert(origin, "invalid_time");
                 continue;
             };
@@ -123,9 +123,19 @@ fn read(
             let follows = number.unwrap_or(0);
             let transaction = if topic.is_derived && !topic.is_table { None } else { number };
             let key = record.key.as_deref().map(String::from_utf8_lossy).into();
-            rows.push(Row { origin, time, stream_time, arrival, transaction, follows, key, value });
+            let is_added = topic.is_added(partition);
+            rows.push(Row { origin, time, stream_time, arrival, is_added, transaction, follows, key, value });
         }
     }
     rows.sort_by_key(|row| row.stream_time);
+    let sources = topic.source.iter().flat_map(|source| read(false, source, records, witness, &mut BTreeMap::new()));
+    let sources: BTreeMap<i64, Row> = sources.map(|row| (row.id(), row)).collect();
+    for row in &mut rows {
+        if let Some(source) = row.value["id"].as_i64().and_then(|id| sources.get(&id)) {
+            row.stream_time = source.stream_time;
+            row.arrival = source.arrival.max(Arrival::Promptly);
+            row.is_added = source.is_added;
+        }
+    }
     rows
 }

@@ -100,9 +100,7 @@ impl Evaluation<'_> {
     /// Returns the largest watermark at which a row may be processed. Its partition holds it back unless it was idle or
     /// did not exist. Other queries than those that emit on close wait for an idle one for longer than any input lasts.
     pub(super) fn latest_watermark(&self, row: &Row) -> i64 {
-        let (topic, partition, _) = &row.origin;
-        let is_added = self.query.inputs.iter().any(|input| input.name == *topic && input.is_added(*partition));
-        if row.arrival != Arrival::AfterPause || !self.query.emits_on_close() && !is_added {
+        if row.arrival != Arrival::AfterPause || !self.query.emits_on_close() && !row.is_added {
             return row.stream_time;
         }
         let earlier = self.streams.iter().filter(|other| !row.is_visible_to(other));

@@ -28,9 +28,18 @@ pub struct Topic {
     pub grows: bool,
     #[serde(skip)]
     pub(super) format: Format,
+    /// The input of the query that writes it, if it is a derived stream.
+    #[serde(skip)]
+    pub(super) source: Option<Box<Topic>>,
 }
 
 impl Topic {
+    /// Returns this topic, and the one that its records come from.
+    #[doc(hidden)]
+    pub fn with_source(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.source.as_deref())
+    }
+
     /// Returns whether a partition may be added while the query runs.
     pub fn is_added(&self, partition: u32) -> bool {
         self.grows && partition + 1 == self.partitions
@@ -72,10 +81,13 @@ pub(super) type Origin = (String, u32, i64);
 pub(super) struct Row {
     pub(super) origin: Origin,
     pub(super) time: i64,
-    /// The largest time in its partition, up to and including this row. Times in the future do not count.
+    /// The largest time in its partition, up to and including this row. Times in the future do not count. A derived row
+    /// has that of the row that it comes from, as in one query.
     pub(super) stream_time: i64,
     /// The latest arrival in its partition, up to and including this row.
     pub(super) arrival: Arrival,
+    /// Whether that partition may be added while the query runs.
+    pub(super) is_added: bool,
     /// The number of its transaction, if it is known.
     pub(super) transaction: Option<u64>,
     /// The transactions with a lower number had ended before the query could read it.

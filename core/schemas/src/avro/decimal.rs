@@ -1,5 +1,6 @@
 //! Converts between JSON numbers and the bytes of Avro's `decimal` type, for up to 38 digits.
 
+use super::logical::scale_of;
 use super::model::{Kind, Type};
 use crate::error::{ValueError, excerpt};
 use crate::value::Value;
@@ -90,15 +91,12 @@ fn is_number(text: &str) -> bool {
     text.bytes().any(|it| it.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }
 
-/// Returns whether the bytes of a decimal spell an amount. One or two characters do not count, because Avro's own
-/// JSON has such strings for too many numbers.
+/// Returns whether the bytes of a decimal spell an amount.
 pub(super) fn is_ambiguous(annotated: &Type, bytes: &[u8]) -> bool {
     let is_amount = |byte: &u8| byte.is_ascii_digit() || b"+-.,$eE ".contains(byte);
-    let logical = || annotated.attribute("logicalType").and_then(Value::as_str);
     bytes.iter().all(is_amount)
         && bytes.iter().any(u8::is_ascii_digit)
-        && matches!(logical(), Some("decimal" | "big-decimal"))
-        && bytes.len() > 2
+        && (scale_of(annotated).is_some() || annotated.logical_name() == Some("big-decimal"))
 }
 
 /// Prints `unscaled` divided by ten to the power of `scale`.

@@ -3,6 +3,7 @@
 use tidelog_text::avro::{read_array, read_block_count, read_bytes, read_fixed, read_long};
 
 use super::decimal::{self, Decimal};
+use super::logical::scale_of;
 use super::model::{AvroSchema, Kind, Type, TypeId};
 use crate::error::ValueError;
 use crate::json::JsonStyle;
@@ -45,7 +46,7 @@ fn bytes_to_json(own: &Type, bytes: &[u8], style: JsonStyle) -> Value {
         return number;
     }
     // A leading zero keeps the number, and lets the encoder tell the string from an amount in quotes.
-    let is_padded = matches!(own.kind, Kind::Bytes) && decimal::is_ambiguous(own, bytes) && Decimal::of(own).is_some();
+    let is_padded = matches!(own.kind, Kind::Bytes) && decimal::is_ambiguous(own, bytes) && scale_of(own).is_some();
     Value::String(is_padded.then_some(&0).into_iter().chain(bytes).copied().map(char::from).collect())
 }
 

@@ -129,6 +129,11 @@ impl Type {
     pub fn attribute(&self, name: &str) -> Option<&Value> {
         self.attributes.iter().find(|(known, _)| **known == *name).map(|(_, value)| value)
     }
+
+    /// Returns the name of the logical type, which is Avro's own or else Connect's.
+    pub(crate) fn logical_name(&self) -> Option<&str> {
+        self.attribute("logicalType").or_else(|| self.attribute("connect.name"))?.as_str()
+    }
 }
 
 impl Kind {

@@ -3,7 +3,7 @@
 use tidelog_client::{Config, ErrorCode, Failure, Truncation};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::time::{Duration, Now};
-use tidelog_sql::engine::{self, Engine, Fetch, Record};
+use tidelog_sql::engine::{self, Engine, Fetch, Record, Times};
 
 /// Where a feed starts in a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +51,10 @@ pub trait Target {
 
     /// Learns the latest round up to whose end it has got a partition.
     fn reach_round(&mut self, _input: usize, _partition: u32, _round: u64) {}
+
+    /// Learns the times that the writers of a partition had reached at an offset.
+    #[doc(hidden)]
+    fn publish(&mut self, _input: usize, _partition: u32, _offset: i64, _times: Times) {}
 
     /// Learns where the next fetch of a partition starts, and whether that is its end.
     fn report(&mut self, _input: usize, _partition: u32, _offset: i64, _fetch: Fetch, _now: engine::Now) {}

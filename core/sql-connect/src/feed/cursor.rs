@@ -7,7 +7,7 @@ use super::api::Gap;
 use super::lookups::{Key, Lookups};
 
 /// The age at which a lookup no longer shows that a partition is at its end.
-const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(6);
+pub(super) const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(6);
 
 #[derive(Debug)]
 pub(super) struct Cursor {
@@ -22,11 +22,22 @@ pub(super) struct Cursor {
     /// The last stable offset according to the latest fetches.
     pub(super) last_stable: Option<i64>,
     pub(super) high_watermark: Option<i64>,
+    /// The last offset that was reported, and since when.
+    pub(super) reported: Option<(i64, Instant)>,
 }
 
 impl Cursor {
     pub(super) fn new(input: usize, key: Key, next: i64) -> Self {
-        Self { input, key, next, bound: None, is_assigned: false, last_stable: None, high_watermark: None }
+        Self {
+            input,
+            key,
+            next,
+            bound: None,
+            is_assigned: false,
+            last_stable: None,
+            high_watermark: None,
+            reported: None,
+        }
     }
 
     pub(super) fn partition(&self) -> u32 {

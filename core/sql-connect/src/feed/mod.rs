@@ -10,6 +10,7 @@
 mod api;
 mod cursor;
 mod lookups;
+mod upstream;
 mod watch;
 mod writers;
 
@@ -31,9 +32,10 @@ pub use api::{FeedError, FeedInput, Gap, Start, Target, Ticket, feed_config};
 pub(crate) use api::{engine_time, is_permanent};
 use cursor::Cursor;
 use lookups::{Key, Lookups};
+use upstream::Upstream;
 use watch::Watch;
 use writers::Pass;
-pub(crate) use writers::{Writer, awaited};
+pub(crate) use writers::{Writer, awaited, stream_writers};
 
 use crate::round::CallResult;
 
@@ -93,6 +95,7 @@ pub struct Feed {
     truncations: Option<Vec<Truncation>>,
     /// The queries to wait for, or `None` while they are unknown.
     writers: Option<Vec<Writer>>,
+    upstream: Upstream,
     /// The round of the last poll that was held back, and the ends that were known before it. The records below those
     /// belong to that round too.
     held: (u64, BTreeMap<Key, i64>),
@@ -122,6 +125,7 @@ impl Feed {
             gaps: Vec::new(),
             truncations: None,
             writers: Some(Vec::new()),
+            upstream: Upstream::new(Vec::new()),
             held: Default::default(),
         }
     }
@@ -210,8 +214,10 @@ impl Feed {
         }
     }
 
-    pub(crate) fn confirms_ends(&self) -> bool {
-        self.confirms_ends
+    /// Makes idleness depend on recent lookups, and on the progress of the queries that write the streams.
+    pub(crate) fn follow(&mut self, writers: Option<&[Writer]>) {
+        self.confirms_ends = writers.is_some();
+        self.upstream.set_writers(writers.unwrap_or_default());
     }
 
     pub(crate) fn fail_at_gaps(&mut self) {
@@ -312,10 +318,11 @@ impl Feed {
                 let share = INPUT_BYTES / 2 / self.cursors.len().max(1);
                 self.link.client.set_partition_fetch_bytes(share.clamp(PARTITION_BYTES.0, PARTITION_BYTES.1) as i32);
             }
+            self.upstream.drive(mono, &self.cursors, (&mut self.watch, &mut self.link), target);
             self.report(now, target);
             self.request(target, target.is_blocked());
             if !self.is_bounded && self.confirm_at.is_none_or(|at| at <= mono) {
-                self.confirm_at = Some(mono + if self.confirms_ends() { CONFIRM_INTERVAL } else { LAG_INTERVAL });
+                self.confirm_at = Some(mono + if self.confirms_ends { CONFIRM_INTERVAL } else { LAG_INTERVAL });
                 self.ends.request();
             }
         }
@@ -327,6 +334,7 @@ impl Feed {
 
     fn on_completed(&mut self, now: Instant, call: CallId, result: CallResult) -> Result<(), FeedError> {
         self.assign.take_if(|assign| *assign == call);
+        self.upstream.on_completed(now, call, &result, &mut self.watch);
         if self.watch.owns(call) {
             self.watch.on_completed(now, result)?;
         } else if self.starts.owns(call) {
@@ -503,7 +511,8 @@ impl Feed {
             let reached = if cursor.is_finished() { u64::MAX } else { self.ends.reached(&cursor.key, cursor.next) };
             target.reach_round(cursor.input, cursor.partition(), reached);
             let fetch = cursor.fetch(now.mono, &self.ends, self.confirms_ends);
-            target.report(cursor.input, cursor.partition(), cursor.next, fetch, engine_time(now));
+            let (fetch, mono) = self.upstream.confirm(now.mono, cursor, fetch);
+            target.report(cursor.input, cursor.partition(), cursor.next, fetch, engine_time(Now { mono, ..now }));
         }
     }
 
@@ -543,7 +552,8 @@ impl Feed {
             Phase::Holding(.., until) | Phase::Backoff(until) => Some(*until),
             Phase::Positioning | Phase::Idle | Phase::Polling(_) | Phase::OutOfRange(..) => None,
         };
-        let lookups = [self.watch.deadline(), self.starts.deadline(), self.ends.deadline()];
+        let upstream = if self.is_positioned() { self.upstream.deadline() } else { None };
+        let lookups = [self.watch.deadline(), self.starts.deadline(), self.ends.deadline(), upstream];
         [phase, self.confirm_at, self.link.deadline()].into_iter().chain(lookups).flatten().min()
     }
 }

@@ -1,7 +1,8 @@
-//! Makes a join wait for the queries that write its inputs, so that it does not miss results that are on their way.
+//! Waits for the queries that write the inputs of another, so that it does not miss results that are on their way.
 //!
 //! A *pass* visits those queries, the most distant first. It looks up the ends of each one's inputs, and waits until
 //! the query's consumer group has reached them. The results of all earlier records are then committed.
+//! The metadata of those offsets has the times up to which the query's output is complete.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use tidelog_client::link::Link;
 use tidelog_client::{CallId, ErrorCode, IsolationLevel, OffsetSpec, Operation, Outcome, Topic};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_sql::catalog::{Catalog, Query};
+use tidelog_sql::engine::Times;
 use tidelog_sql::plan::Input;
 use tidelog_sql::source::SourceKind;
 
@@ -35,24 +37,36 @@ pub(crate) fn awaited<'a>(query: &Query, catalog: &'a Catalog) -> Vec<&'a Query>
     writers
 }
 
+/// Returns the queries whose results reach the streams of a query, in the same order.
+pub(crate) fn stream_writers<'a>(query: &Query, catalog: &'a Catalog) -> Vec<&'a Query> {
+    let streams = query.plan.inputs.iter().filter(|input| input.source.kind == SourceKind::Stream);
+    let mut writers = catalog.upstream(streams.map(|input| input.source.topic.as_str()));
+    writers.retain(|writer| writer.plan.flink.is_none() && query.plan.flink.is_none());
+    writers
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Writer {
     id: String,
     group: String,
     topics: Vec<String>,
+    pub(super) output: String,
 }
 
 impl Writer {
     pub(crate) fn new(service: &Service, query: &Query) -> Self {
         let topics = query.plan.inputs.iter().map(|input| input.source.topic.clone()).collect();
-        Self { id: query.id.clone(), group: service.consumer_group(query), topics }
+        let output = query.plan.sink().map(|sink| sink.topic.clone()).unwrap_or_default();
+        Self { id: query.id.clone(), group: service.consumer_group(query), topics, output }
     }
 }
 
 /// One pass.
 #[derive(Debug)]
 pub(super) struct Pass {
-    began_at: Instant,
+    pub(super) began_at: Instant,
+    /// For each output, the times of its writers, unless one has published none.
+    pub(super) times: BTreeMap<String, Option<Times>>,
     /// The writer that it waits for.
     index: usize,
     /// The ends of its inputs. They are looked up again each time, because a log may be truncated.
@@ -63,7 +77,18 @@ pub(super) struct Pass {
 
 impl Pass {
     pub(super) fn new(now: Instant) -> Self {
-        Self { began_at: now, index: 0, ends: BTreeMap::new(), calls: BTreeMap::new(), retry_at: now }
+        Self {
+            began_at: now,
+            times: BTreeMap::new(),
+            index: 0,
+            ends: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            retry_at: now,
+        }
+    }
+
+    pub(super) fn owns(&self, call: CallId) -> bool {
+        self.calls.contains_key(&call)
     }
 
     pub(super) fn on_completed(&mut self, call: CallId, result: CallResult) {
@@ -81,6 +106,9 @@ impl Pass {
                 [] => vec![Operation::Describe { topics: Some(writer.topics.clone()) }],
                 [Ok(Outcome::Cluster { topics, .. })] => lookups(writer, topics).unwrap_or_default(),
                 _ if self.has_reached(&results) => {
+                    let times = published_times(&results);
+                    let known = self.times.entry(writer.output.clone()).or_insert(times);
+                    *known = known.zip(times).map(|(known, times)| known.merge(times));
                     self.index += 1;
                     self.ends.clear();
                     continue;
@@ -102,8 +130,8 @@ impl Pass {
         let mut ends = BTreeMap::new();
         for result in results {
             match result {
-                Ok(Outcome::Positions { positions }) => {
-                    committed.extend(positions.iter().map(|(topic, index, at)| ((topic.clone(), *index), at.0)));
+                Ok(Outcome::GroupOffsets { offsets }) => {
+                    committed.extend(offsets.iter().map(|it| ((it.topic.clone(), it.partition), it.next.0)));
                 }
                 Ok(Outcome::PartitionOffsets { offsets }) => {
                     for found in offsets {
@@ -132,6 +160,11 @@ impl Pass {
     }
 }
 
+fn published_times(results: &[CallResult]) -> Option<Times> {
+    let Some(Ok(Outcome::GroupOffsets { offsets })) = results.last() else { return None };
+    offsets.iter().find_map(|offset| serde_json::from_str(offset.metadata.as_deref()?).ok())
+}
+
 /// Returns `None` while a partition has no leader. A topic that does not exist has no records to wait for.
 fn lookups(writer: &Writer, topics: &[Topic]) -> Option<Vec<Operation>> {
     let mut by_leader: BTreeMap<i32, Vec<Key>> = BTreeMap::new();
@@ -146,5 +179,5 @@ fn lookups(writer: &Writer, topics: &[Topic]) -> Option<Vec<Operation>> {
     let level = IsolationLevel::ReadCommitted;
     let ends =
         |(broker, partitions)| Operation::ListPartitionOffsets { broker, partitions, at: OffsetSpec::Latest, level };
-    Some(by_leader.into_iter().map(ends).chain([Operation::GroupPositions { group: writer.group.clone() }]).collect())
+    Some(by_leader.into_iter().map(ends).chain([Operation::ListGroupOffsets { group: writer.group.clone() }]).collect())
 }

@@ -1,22 +1,25 @@
 //! The calls of a task besides its reads: the cluster id, the configs of its topics, and the copy of its positions in a
-//! group. That copy is for lag tools, and for the joins that wait for this query.
+//! group. That copy is for lag tools, and for the joins and windows that wait for this query.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_client::link::Link;
-use tidelog_client::{CallId, ErrorCode, Failure as CallFailure, Offset, Operation, Outcome};
+use tidelog_client::{CallId, ErrorCode, Failure as CallFailure, GroupOffset, Offset, Operation, Outcome};
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_spi::{Class, FromConnector};
-use tidelog_sql::engine::PartitionProgress;
+use tidelog_sql::engine::Progress;
 
+use super::chain::Readers;
 use super::failure::Failure;
 use crate::class::QuerySpec;
 use crate::feed::is_permanent;
 use crate::limits::Limits;
 
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often positions that a join needs are copied again, because a group's offsets can expire or be deleted.
+/// The same for a query whose readers have windows.
+const FOLLOWED_INTERVAL: Duration = Duration::from_millis(200);
+/// How often positions that another query needs are copied again, because a group's offsets can expire or be deleted.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Admin {
@@ -36,8 +39,7 @@ pub(super) struct Admin {
     is_copying: bool,
     /// When the last call was made, and whether it has failed.
     last: Option<(Instant, bool)>,
-    /// Whether a join waits for the positions.
-    pub(super) is_awaited: bool,
+    pub(super) readers: Readers,
     /// Whether the server may not write to the group.
     pub(super) is_denied: bool,
     has_warned: bool,
@@ -68,7 +70,7 @@ impl Admin {
             is_new: false,
             is_copying: false,
             last: None,
-            is_awaited: false,
+            readers: Readers::default(),
             is_denied: false,
             has_warned: false,
         }
@@ -81,17 +83,22 @@ impl Admin {
         (self.describing.is_empty() && self.identifying.is_none()).then_some([output, changelog])
     }
 
-    pub(super) fn copy_positions(&mut self, spec: &QuerySpec, inputs: &[Vec<PartitionProgress>]) {
+    pub(super) fn copy_positions(&mut self, spec: &QuerySpec, progress: &Progress) {
         let mut offsets: BTreeMap<(&str, i32), i64> = BTreeMap::new();
-        for (input, partitions) in spec.query.plan.inputs.iter().zip(inputs) {
+        for (input, partitions) in spec.query.plan.inputs.iter().zip(progress.finished()) {
             for (partition, at) in (0..).zip(partitions) {
                 let offset = offsets.entry((&input.source.topic, partition)).or_insert(at.offset);
                 *offset = at.offset.min(*offset);
             }
         }
-        let positions = offsets.into_iter().map(|((topic, partition), at)| (topic.to_owned(), partition, Offset(at)));
+        let metadata = progress.output.map(|times| serde_json::json!(times).to_string());
+        let offsets = offsets.into_iter().map(|((topic, partition), at)| {
+            let mut offset = GroupOffset::new(topic.to_owned(), partition, Offset(at));
+            offset.metadata.clone_from(&metadata);
+            offset
+        });
         let group = spec.service.consumer_group(&spec.query);
-        self.copy = Some(Operation::SetGroupPositions { group, positions: positions.collect() });
+        self.copy = Some(Operation::AlterGroupOffsets { group, offsets: offsets.collect() });
         self.is_new = true;
     }
 
@@ -140,11 +147,12 @@ impl Admin {
             return None;
         }
         let Some((at, has_failed)) = self.last else { return Some(Instant(0)) };
-        match (has_failed, self.is_new, self.is_awaited) {
-            (true, ..) | (false, true, false) => Some(at + COPY_INTERVAL),
-            (false, true, true) => Some(at),
-            (false, false, true) => Some(at + RENEWAL_INTERVAL),
-            (false, false, false) => None,
+        let Readers { has_join, has_windows } = self.readers;
+        match (has_failed, self.is_new) {
+            (false, true) if has_join => Some(at),
+            (false, true) if has_windows => Some(at + FOLLOWED_INTERVAL),
+            (true, _) | (false, true) => Some(at + COPY_INTERVAL),
+            (false, false) => (has_join || has_windows).then_some(at + RENEWAL_INTERVAL),
         }
     }
 }

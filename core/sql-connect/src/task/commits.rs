@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_spi::TopicPartition;
-use tidelog_sql::engine::{Engine, PartitionProgress, Store, StoreError};
+use tidelog_sql::engine::{Engine, Progress, Store, StoreError};
 
 use super::local::{Checkpoint, Checkpointed};
 
@@ -13,13 +13,12 @@ const FLUSH_BYTES: usize = 16 * 1024 * 1024;
 
 /// A step that has been passed to the runtime.
 struct Sent {
-    step: u64,
     /// The number of its last record, which is the source offset. That of its last changelog record is one less.
     last: u64,
     /// The offset after that changelog record.
     changelog_end: Option<i64>,
     ended_at: i64,
-    positions: Vec<Vec<PartitionProgress>>,
+    progress: Progress,
 }
 
 pub(super) struct Commits {
@@ -28,19 +27,19 @@ pub(super) struct Commits {
     step: u64,
     /// A checkpoint that is true once that step is in the store.
     checkpoint: Checkpoint,
-    /// Its positions, until they are taken.
-    pub(super) positions: Option<Vec<Vec<PartitionProgress>>>,
+    /// Its progress, until that is taken.
+    pub(super) progress: Option<Progress>,
     /// Set while a committed step is not in the store.
     flush_at: Option<Instant>,
 }
 
 impl Commits {
     pub(super) fn new(step: u64, checkpoint: Checkpoint) -> Self {
-        Self { sent: VecDeque::new(), step, checkpoint, positions: None, flush_at: None }
+        Self { sent: VecDeque::new(), step, checkpoint, progress: None, flush_at: None }
     }
 
-    pub(super) fn on_sent(&mut self, step: u64, last: u64, ended_at: i64, positions: Vec<Vec<PartitionProgress>>) {
-        self.sent.push_back(Sent { step, last, changelog_end: None, ended_at, positions });
+    pub(super) fn on_sent(&mut self, last: u64, ended_at: i64, progress: Progress) {
+        self.sent.push_back(Sent { last, changelog_end: None, ended_at, progress });
     }
 
     pub(super) fn on_produced(&mut self, first: u64, positions: &[Option<(TopicPartition, i64)>]) {
@@ -56,8 +55,8 @@ impl Commits {
     pub(super) fn on_committed(&mut self, now: Instant, through: u64) {
         let count = self.sent.partition_point(|sent| sent.last < through);
         for sent in self.sent.drain(..count) {
-            self.step = sent.step;
-            self.positions = Some(sent.positions);
+            self.step = sent.progress.step;
+            self.progress = Some(sent.progress);
             self.flush_at.get_or_insert(now + FLUSH_INTERVAL);
             // A broker may not report the offset of a duplicate. An older checkpoint only makes a restore longer.
             if let Some(offset) = sent.changelog_end {

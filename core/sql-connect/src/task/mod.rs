@@ -4,6 +4,7 @@
 //! whose last record has the source offset, so the runtime commits whole steps. Only committed steps reach the store.
 
 mod admin;
+mod chain;
 mod commits;
 mod failure;
 mod local;
@@ -20,11 +21,12 @@ use tidelog_protocol::rng::mix;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_schemas::client::{Request, Response};
 use tidelog_spi::{Class, FromConnector, Outbox, ToConnector};
-use tidelog_sql::catalog::{Catalog, Query};
+use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::{QueryError, Settings};
 use tidelog_sql::plan::StoredError;
 
 use self::admin::Admin;
+use self::chain::Chain;
 use self::failure::Failure;
 pub(crate) use self::failure::GAP_HINT;
 use self::local::Checkpoint;
@@ -34,7 +36,7 @@ use self::restore::{Restore, Restored};
 use self::running::{Opening, Running};
 use crate::class::{QueryConnector, QuerySpec};
 use crate::committed::Committed;
-use crate::feed::{Writer, awaited, feed_config};
+use crate::feed::feed_config;
 use crate::log_writer::LogSettings;
 use crate::schemas::Schemas;
 use crate::status::Report;
@@ -89,8 +91,7 @@ pub struct QueryTask {
     outbox: Outbox,
     admin: Admin,
     log: Option<Log>,
-    /// The queries to wait for. It is `None` while the host's catalog lacks this query, and so may lack those too.
-    writers: Option<Vec<Writer>>,
+    chain: Chain,
     phase: Phase,
     check_at: Instant,
     /// Why the store must not grow.
@@ -111,6 +112,7 @@ impl QueryTask {
         let client = client::Config { seed: settings.seed, ..feed_config(worker) };
         let admin = Admin::new(Link::new(0, client.clone()), &spec);
         Ok(Self {
+            chain: Chain::alone(&spec.query),
             spec,
             client,
             links: 0,
@@ -119,7 +121,6 @@ impl QueryTask {
             outbox: Outbox::default(),
             admin,
             log: None,
-            writers: Some(Vec::new()),
             phase: Phase::Unopened,
             check_at: Instant(0),
             shortage: None,
@@ -133,15 +134,10 @@ impl QueryTask {
     }
 
     /// Passes on the current catalog, which shows the queries that write the task's inputs or read its output. Without
-    /// one, a join does not wait for other queries.
+    /// one, a join or a window does not wait for other queries.
     pub fn set_catalog(&mut self, catalog: Arc<Catalog>) {
-        let QuerySpec { service, query, .. } = &self.spec;
-        let is_this = |other: &Query| other.number == query.number;
-        let queries = catalog.queries().values();
-        self.admin.is_awaited = queries.clone().any(|join| awaited(join, &catalog).into_iter().any(is_this));
-        let writers = awaited(query, &catalog).into_iter().map(|writer| Writer::new(service, writer));
-        let is_known = query.plan.joins.is_empty() || queries.clone().any(is_this);
-        self.writers = is_known.then(|| writers.collect());
+        self.chain = Chain::new(&self.spec, &catalog);
+        self.admin.readers = self.chain.readers;
         if let Some(log) = &mut self.log {
             log.catalog = catalog;
         }
@@ -294,13 +290,13 @@ impl QueryTask {
             }
             Phase::Running(running) => {
                 running.commits.on_committed(now.mono, self.outbox.committed());
-                if let Some(positions) = running.commits.positions.take() {
-                    self.admin.copy_positions(&self.spec, &positions);
+                if let Some(progress) = running.commits.progress.take() {
+                    self.admin.copy_positions(&self.spec, &progress);
                 }
                 // The writers have the same rights, so their groups would never advance.
-                let writers = if self.admin.is_denied { &Some(Vec::new()) } else { &self.writers };
-                running.runner.feed.set_writers(now.mono, writers);
-                running.runner.engine.set_joined(self.admin.is_awaited);
+                let alone = self.admin.is_denied.then(|| Chain::alone(&self.spec.query));
+                running.set_chain(now.mono, alone.as_ref().unwrap_or(&self.chain));
+                running.runner.engine.set_joined(self.chain.readers.has_join);
                 let runtime = (&mut self.outbox, &mut out.messages);
                 running
                     .drive(now, &self.spec, runtime, store, self.log.as_mut(), self.shortage.is_some())

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::json;
 use tidelog_client::{Truncation, partition_of};
 use tidelog_spi::{Datum, SourcePartition, SourceRecord, Value};
-use tidelog_sql::engine::{OutputRecord, Step};
+use tidelog_sql::engine::{Engine, OutputRecord, Step};
 
 use crate::class::QuerySpec;
 use crate::committed::Committed;
@@ -29,6 +29,7 @@ pub(super) struct Records {
     changelog: Arc<str>,
     results: Option<Results>,
     partitions: u32,
+    is_insert: bool,
     limits: Limits,
     /// The source offset of the last step.
     pub(super) state: Committed,
@@ -51,6 +52,7 @@ impl Records {
                 is_windowed: spec.query.plan.sink().is_some_and(|sink| sink.window.is_some()),
             }),
             partitions: spec.binding.output_partitions,
+            is_insert: spec.query.is_insert,
             limits,
             state,
             gaps: Vec::new(),
@@ -58,19 +60,24 @@ impl Records {
         }
     }
 
-    pub(super) fn of_step(&mut self, step: Step, now: i64) -> Vec<SourceRecord> {
+    pub(super) fn of_step(&mut self, step: Step, now: i64, engine: &mut Engine) -> Vec<SourceRecord> {
         let copies = if self.results.is_some() { step.records.len() } else { 0 };
         let mut results = Vec::with_capacity(copies);
         let mut records =
             Vec::with_capacity(step.records.len() + copies + step.errors.len() + step.changelog.len() + 1);
         // Records without a key share a partition for one step.
         let sticky = (step.progress.step % u64::from(self.partitions)) as i32;
-        for record in step.records {
+        for mut record in step.records {
             let partition = record.partitioning_key().map_or(sticky, |key| partition_of(key, self.partitions as i32));
             results.extend(self.result(&record, partition));
-            let OutputRecord { timestamp, key, value, headers, .. } = record;
+            let acceptable = self.limits.acceptable(record.timestamp, now);
+            // The header has distances from the record's own time.
+            if acceptable == record.timestamp {
+                engine.stamp(&mut record, partition.cast_unsigned(), self.partitions, self.is_insert);
+            }
+            let OutputRecord { key, value, headers, .. } = record;
             let record = self.record(&self.output, partition, key, value);
-            records.push(SourceRecord { headers, timestamp: Some(self.limits.acceptable(timestamp, now)), ..record });
+            records.push(SourceRecord { headers, timestamp: Some(acceptable), ..record });
             self.state.counters.written += 1;
         }
         records.append(&mut results);

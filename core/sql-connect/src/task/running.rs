@@ -7,6 +7,7 @@ use tidelog_protocol::time::{Instant, Now};
 use tidelog_spi::{FromConnector, Outbox};
 use tidelog_sql::engine::{Engine, QueryError, Settings, Status, Store};
 
+use super::chain::Chain;
 use super::commits::Commits;
 use super::failure::Failure;
 use super::local::Checkpoint;
@@ -86,7 +87,7 @@ impl Running {
         let mut commits = Commits::new(committed.progress.step, checkpoint);
         // The former task may have ended before it had copied its last positions to the group.
         if committed.progress.inputs.iter().any(|partitions| !partitions.is_empty()) {
-            commits.positions = Some(committed.progress.inputs.clone());
+            commits.progress = Some(committed.progress.clone());
         }
         Ok(Self {
             runner: Runner::new(engine, feed, schemas),
@@ -96,6 +97,13 @@ impl Running {
             is_unblocked: false,
             mutants,
         })
+    }
+
+    pub(super) fn set_chain(&mut self, now: Instant, chain: &Chain) {
+        let Runner { engine, feed, .. } = &mut self.runner;
+        feed.set_writers(now, &chain.awaited);
+        feed.follow(chain.followed.as_deref());
+        chain.writers.iter().enumerate().for_each(|(input, writers)| engine.set_writers(input, *writers));
     }
 
     /// Runs the query for a moment, unless `is_paused` or the runtime has no room for a step.
@@ -125,9 +133,8 @@ impl Running {
             log.into_iter().for_each(|log| log.add(now, &spec.query, &step.errors));
             self.records.state.leader_epochs = self.runner.feed.leader_epochs(&step.progress.inputs);
             self.records.state.counters.read = self.read_before + self.runner.records_read();
-            messages.push(outbox.send(self.records.of_step(step, now.wall.0)));
-            let progress = &self.records.state.progress;
-            self.commits.on_sent(progress.step, outbox.sent() - 1, now.wall.0, progress.inputs.clone());
+            messages.push(outbox.send(self.records.of_step(step, now.wall.0, &mut self.runner.engine)));
+            self.commits.on_sent(outbox.sent() - 1, now.wall.0, self.records.state.progress.clone());
             if self.mutants.planted(Mutant::SqlFlushBeforeCommit) {
                 self.commits.flush_uncommitted(&mut self.runner.engine, store)?;
             }
@@ -168,8 +175,8 @@ impl Running {
             let outage = schemas.outage().map(|why| format!("waiting for the schema registry: {why}"));
             outage.or_else(|| feed.obstacle(now))
         };
-        let slowest = if feed.confirms_ends() { engine.slowest_partition() } else { None };
-        Report { lag: feed.lag_of(&engine.positions()), slowest, is_paused, problem }
+        let slowest = if engine.plan().has_windows() { engine.slowest_partition() } else { None };
+        Report { lag: feed.lag_of(&engine.finished_positions()), slowest, is_paused, problem }
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {

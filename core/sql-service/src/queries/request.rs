@@ -21,6 +21,7 @@ use super::writer::{Header, Writer};
 use crate::access::{self, Right};
 use crate::call::{Format, Submission};
 use crate::context::{Context, QueryKind, Transient};
+use crate::history;
 use crate::job::Job;
 use crate::response::{Error, Result, code};
 use crate::script::{self, Script};
@@ -109,7 +110,11 @@ impl QueryRequest {
         let plan = if let Action::Query(plan) = &analysis.action { Some(&**plan) } else { None };
         let prefix = if kind == QueryKind::Push { "transient" } else { "query" };
         let id = format!("{prefix}_{}", cx.shared.rng.next_u64() >> 1);
-        let header = Header { query_id: &id, plan, reads_from_start, warnings: &analysis.warnings };
+        let mut warnings = analysis.warnings.clone();
+        if reads_from_start {
+            warnings.extend(plan.and_then(|plan| history::merged(cx.cluster(), plan)));
+        }
+        let header = Header { query_id: &id, plan, reads_from_start, warnings: &warnings };
         let writer = Writer::new(self.format, &header);
         let transient = Transient {
             job: cx.job.number,

@@ -23,6 +23,7 @@ use crate::clients::Batch;
 use crate::context::Context;
 use crate::effect::{HttpRequest, HttpTarget};
 use crate::flink::{self, Sweeper};
+use crate::history;
 use crate::maintenance::Cleaner;
 use crate::processing_log;
 use crate::response::{Error, Result, excerpt};
@@ -197,14 +198,22 @@ impl Changing {
                 return Poll::Ready(Err(Error::bad_statement(why).hint(hint)));
             }
         }
-        let Some(spec) = spec else { return Poll::Ready(Ok(())) };
-        // The existing records of a stream that is only replaced have been checked to fit its columns.
         let catalog = self.before.catalog();
         let is_new = |query: &&Query| !catalog.queries().contains_key(&query.id);
+        let reads_history = |query: &&Query| query.settings.get("auto.offset.reset").is_some_and(|it| it == "earliest");
+        let history = query.filter(is_new).filter(reads_history).map(|it| history::merging(cx, &self.before, &it.plan));
+        self.warnings = Vec::from_iter(ready!(history.unwrap_or(Poll::Ready(None))));
+        let Some(spec) = spec else { return Poll::Ready(Ok(())) };
+        // The existing records of a stream that is only replaced have been checked to fit its columns.
         let sink = query.filter(is_new).and_then(|query| query.plan.sink());
         let sink = sink.filter(|sink| sink.kind == SourceKind::Table || !catalog.sources().contains_key(&sink.name));
         if let Some(partitions) = partitions {
-            self.warnings = ready!(topics::create(cx, spec, partitions, input.and_then(|name| topics.get(name))))?;
+            self.warnings.extend(ready!(topics::create(
+                cx,
+                spec,
+                partitions,
+                input.and_then(|name| topics.get(name))
+            ))?);
         } else if let Some(topic) = topics.get(&spec.name)
             && let Some(sink) = sink
         {

@@ -43,6 +43,11 @@ pub(super) fn declare(create: &Create, statement: &str, env: &mut Environment<'_
     if let Some(old) = env.catalog.sources().get(&source.name) {
         require_no_query(old, env.catalog)?;
         check_definition(&old.source, &source)?;
+        // A repeated statement changes no definition, and so restarts no query.
+        if old.source.columns == source.columns {
+            source.key_format.reader_id = old.source.key_format.reader_id;
+            source.value_format.reader_id = old.source.value_format.reader_id;
+        }
     }
     let topic = Some(properties.topic(&source, Partitions::Existing, None)?);
     let message = if source.is_table() { "Table created" } else { "Stream created" };
@@ -153,14 +158,16 @@ fn complete_part(
         (Some(_), _) => fields_by_id(format, part, env)?,
         (None, _) => match env.registry.get(&Query::latest(&subject)) {
             Lookup::Pending => return Err(SqlError::needs_schema()),
-            Lookup::Found(latest) if is_inferred => {
-                format::infer(&latest.schema, format, part).map_err(|it| cannot_infer(&subject, it))?
+            Lookup::Found(latest) => {
+                format.reader_id = if let SchemaId::Id(id) = latest.id { Some(id) } else { None };
+                let fields = is_inferred.then(|| format::infer(&latest.schema, format, part)).transpose();
+                fields.map_err(|it| cannot_infer(&subject, it))?.unwrap_or_default()
             }
             Lookup::Refused(reason) if is_inferred && part == Part::Value => {
                 return Err(cannot_infer(&subject, reason));
             }
             Lookup::Refused(_) if !is_inferred => return new_schema(source, part),
-            _ => Vec::new(),
+            Lookup::Refused(_) => Vec::new(),
         },
     };
     format.is_unwrapped &= fields.len() + declared.len() == 1;

@@ -1,15 +1,15 @@
 //! Plans the FROM clause, and finds the key of its rows.
 
-use super::binder::Binder;
+use super::binder::{Binder, field};
 use super::environment::{find_source, require_distinct};
 use super::scope::{Class, Scope};
 use crate::catalog::Catalog;
-use crate::error::{Result, SqlError, excerpt};
-use crate::expr::{Comparison, Expr};
+use crate::error::{Result, SqlError, excerpt, list};
+use crate::expr::{Comparison, Expr, Op};
 use crate::format::KeyWindow;
 use crate::plan::{Input, Join, JoinKind, JoinMethod, JoinWindow};
 use crate::source::Source;
-use crate::syntax::ast::{JoinClause, NodeKind, Query};
+use crate::syntax::ast::{JoinClause, Node, NodeKind, Query};
 use crate::time::DAY_MS;
 use crate::types::SqlType;
 
@@ -20,8 +20,8 @@ pub(super) struct Rows {
     pub(super) keys: Vec<Expr>,
     /// The start and end of the window, if the keys have one.
     pub(super) bounds: Vec<Expr>,
-    /// After a join, the expressions that equal its key. The columns among them may stand for the key in SELECT.
-    pub(super) equivalents: Vec<Expr>,
+    /// After a join, the expressions that equal each column of its key. A column among them may stand for it in SELECT.
+    pub(super) equivalents: Vec<Vec<Expr>>,
 }
 
 impl Rows {
@@ -57,19 +57,23 @@ pub(super) fn plan_from(query: &Query, catalog: &Catalog, binder: &mut Binder<'_
     for clause in &query.joins {
         let right = &find_source(catalog, &clause.relation.source)?.source;
         binder.scope.add_input(&clause.relation.alias.text, right, true);
-        let keys = condition(clause, binder).map_err(|error| error.at(clause.condition.position))?;
+        let mut pairs = Vec::new();
+        condition(&clause.condition, binder, &mut pairs).map_err(|error| error.at(clause.condition.position))?;
+        let keys = match_key(pairs, right, &binder.scope.of_class(rows.inputs.len(), Class::Key))?;
         add_join(&mut rows, clause, right, keys, &mut binder.scope)
             .map_err(|it| it.at(clause.relation.source.position))?;
     }
     Ok(rows)
 }
 
-/// Returns the left and the right side of the condition.
-fn condition(clause: &JoinClause, binder: &mut Binder<'_>) -> Result<[Expr; 2]> {
-    let (NodeKind::Compare(Comparison::Equal), [first, second]) = (&clause.condition.kind, &clause.condition.args[..])
-    else {
-        let error = SqlError::new("The condition of a join must be one equality");
-        return Err(error.hint("Move other conditions to WHERE, or compare two STRUCTs."));
+/// Appends the left and the right side of each equality in a condition.
+fn condition(node: &Node, binder: &mut Binder<'_>, pairs: &mut Vec<[Expr; 2]>) -> Result<()> {
+    if matches!(node.kind, NodeKind::And) {
+        return node.args.iter().try_for_each(|part| condition(part, binder, pairs));
+    }
+    let (NodeKind::Compare(Comparison::Equal), [first, second]) = (&node.kind, &node.args[..]) else {
+        let error = SqlError::new("The condition of a join must be one equality, or several with AND");
+        return Err(error.hint("Move other conditions to WHERE."));
     };
     let mut sides = [binder.bind(first, "ON")?, binder.bind(second, "ON")?];
     let scope = &binder.scope;
@@ -91,7 +95,27 @@ fn condition(clause: &JoinClause, binder: &mut Binder<'_>) -> Result<[Expr; 2]> 
         return Err(SqlError::new(format!("Cannot join {left} with {right}")).hint("Convert the left side with CAST."));
     }
     require_key_type(&sides[0].ty)?;
-    Ok(sides)
+    if !pairs.contains(&sides) {
+        pairs.push(sides);
+    }
+    Ok(())
+}
+
+/// Returns the left and the right sides in the order of the right input's `key`. For a table, an equality of structs
+/// stands for those of their fields.
+fn match_key(mut pairs: Vec<[Expr; 2]>, right: &Source, key: &[Expr]) -> Result<[Vec<Expr>; 2]> {
+    if let [[left, built]] = &pairs[..]
+        && built.op == Op::Struct
+        && right.is_table()
+    {
+        let part = |index: usize, name| {
+            if left.op == Op::Struct { Ok(left.args[index].clone()) } else { field(left.clone(), name) }
+        };
+        let fields = built.ty.fields().iter().zip(&built.args).enumerate();
+        pairs = fields.map(|(index, (own, arg))| Ok([part(index, &own.name)?, arg.clone()])).collect::<Result<_>>()?;
+    }
+    pairs.sort_by_key(|[_, right]| key.iter().position(|column| column == right));
+    Ok([0, 1].map(|side| pairs.iter().map(|pair| pair[side].clone()).collect()))
 }
 
 pub(super) fn require_key_type(ty: &SqlType) -> Result<()> {
@@ -106,53 +130,53 @@ fn add_join(
     rows: &mut Rows,
     clause: &JoinClause,
     source: &Source,
-    [left, right]: [Expr; 2],
+    [left, right]: [Vec<Expr>; 2],
     scope: &mut Scope,
 ) -> Result<()> {
     let input = rows.inputs.len();
-    let is_current_key = rows.equivalents.contains(&left) || rows.keys == [left.clone()];
+    let is_equivalent =
+        rows.equivalents.len() == left.len() && rows.equivalents.iter().zip(&left).all(|(all, it)| all.contains(it));
+    let is_current_key = is_equivalent || rows.keys == left;
     let shares_key = |earlier: &usize| earlier.checked_sub(1).is_none_or(|join| !rows.joins[join].is_on_foreign_key());
-    let is_left_key = is_current_key
-        || (0..input).filter(shares_key).any(|earlier| scope.of_class(earlier, Class::Key) == [left.clone()]);
-    let is_right_key = scope.of_class(input, Class::Key) == [right.clone()];
-    check_windows(rows.first(), source, is_left_key && is_right_key)?;
+    let is_left_key =
+        is_current_key || (0..input).filter(shares_key).any(|earlier| scope.of_class(earlier, Class::Key) == left);
+    let right_key = scope.of_class(input, Class::Key);
+    check_windows(rows.first(), source, is_left_key && right_key == right)?;
     let mut method = method(clause, rows.first(), source)?;
-    if source.is_table() && !is_right_key {
+    if source.is_table() && right_key != right {
         let error = SqlError::new(format!("A join with the table {} must be on its whole primary key", source.name));
-        return Err(error.hint("Create a table that has this column as its key, with GROUP BY."));
+        return Err(error.hint(format!(
+            "Compare exactly {}, with AND between several. For other columns, create a table with GROUP BY.",
+            excerpt(list(right_key))
+        )));
     }
     rows.inputs.push(Input { source: source.clone(), columns: Vec::new() });
+    let keys = right.iter().map(|column| scope.append(format!("the key of join {input}"), column.ty.clone())).collect();
     if rows.first().is_table() && !is_left_key {
         if !matches!(clause.kind, JoinKind::Inner | JoinKind::Left) {
-            let error = SqlError::new(format!("A join on the foreign key {} cannot be RIGHT or FULL", excerpt(&left)));
-            return Err(error.hint("Use JOIN or LEFT JOIN."));
+            let message = format!("A join on the foreign key {} cannot be RIGHT or FULL", excerpt(list(left)));
+            return Err(SqlError::new(message).hint("Use JOIN or LEFT JOIN."));
         }
-        scope.append(format!("the key of join {input}"), right.ty.clone());
         let primary_key = rows.keys.clone();
-        rows.joins.push(Join {
-            kind: clause.kind,
-            method,
-            left_keys: vec![left],
-            right_keys: vec![right],
-            primary_key,
-        });
+        rows.joins.push(Join { kind: clause.kind, method, left_keys: left, right_keys: right, primary_key });
         return Ok(());
     }
-    let mut left_key = if is_current_key { rows.keys[0].clone() } else { left.clone() };
+    let former_keys = std::mem::replace(&mut rows.keys, keys);
     if let JoinMethod::TableTable { required } = &mut method {
-        *required = (!is_current_key).then(|| left.clone());
-        left_key = rows.keys[0].clone();
+        *required = (!is_current_key).then(|| left[0].clone());
     }
-    let left_keys = [&[left_key], &rows.bounds[..]].concat();
-    let right_keys = [vec![right.clone()], scope.of_class(input, Class::WindowBound)].concat();
-    rows.keys = vec![scope.append(format!("the key of join {input}"), right.ty.clone())];
+    let left_key = if is_current_key || rows.first().is_table() { &former_keys } else { &left };
+    let left_keys = [&left_key[..], &rows.bounds[..]].concat();
+    let right_keys = [right.clone(), scope.of_class(input, Class::WindowBound)].concat();
     rows.bounds = rows.bounds.iter().map(|bound| scope.append(bound.to_string(), SqlType::BigInt)).collect();
-    if !rows.equivalents.contains(&left) {
-        rows.equivalents = vec![left];
+    if !is_equivalent {
+        rows.equivalents = left.into_iter().map(|column| vec![column]).collect();
     }
-    rows.equivalents.push(right);
-    if clause.kind == JoinKind::Full {
-        rows.equivalents.clear();
+    for (equivalents, column) in rows.equivalents.iter_mut().zip(right) {
+        equivalents.push(column);
+        if clause.kind == JoinKind::Full {
+            equivalents.clear();
+        }
     }
     rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys, primary_key: Vec::new() });
     Ok(())

@@ -179,6 +179,8 @@ pub(super) fn create(
     let running = env.catalog.writers(name).find(|query| !query.is_insert);
     if let Some(running) = running {
         flink::keep_script(&running.plan, &mut plan);
+        plan.options.meets_first_rows &=
+            running.plan.options.meets_first_rows || running.plan.options.table_history.is_none();
     }
     match running {
         Some(running) if running.plan == plan => {

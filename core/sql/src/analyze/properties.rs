@@ -7,7 +7,9 @@ use crate::error::{Position, Result, SqlError, excerpt, list};
 use crate::format::{Format, FormatKind, KeyWindow, Nullable, Part};
 use crate::limits::{HISTORY_MS, STATE_BYTES};
 use crate::plan::Options;
-use crate::session::{KEY_FORMAT, SINK_PARTITIONS, SINK_REPLICAS, Session, TOLERANCE, VALUE_FORMAT, WRAP};
+use crate::session::{
+    KEY_FORMAT, SINK_PARTITIONS, SINK_REPLICAS, Session, TOLERANCE, VALUE_FORMAT, WATERMARK_HEADER, WRAP,
+};
 use crate::source::{Column, Source, TimestampColumn};
 use crate::syntax::ast::Property;
 use crate::time::{TimePattern, unit_millis};
@@ -105,6 +107,8 @@ impl<'a> Properties<'a> {
             state_limit: state_limit.unwrap_or(STATE_BYTES),
             fatal_problems: self.session.fatal_problems(),
             tolerates_errors: self.session.get(TOLERANCE) != Some("none"),
+            meets_first_rows: false,
+            omits_watermarks: self.session.get(WATERMARK_HEADER) == Some("false"),
         })
     }
 

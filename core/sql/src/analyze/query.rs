@@ -16,7 +16,7 @@ use crate::flink;
 use crate::format::KeyWindow;
 use crate::functions::FunctionKind;
 use crate::limits::{COLUMNS_MAX, ROWS_PER_RECORD_MAX};
-use crate::plan::{Aggregation, Client, JoinKind, JoinMethod, Options, Output, Plan, Target, WindowKind};
+use crate::plan::{Aggregation, Client, Input, JoinKind, JoinMethod, Options, Output, Plan, Target, WindowKind};
 use crate::source::SourceKind;
 use crate::syntax::ast::{EmitClause, Node, NodeKind, Query};
 use crate::types::{Field, SqlType};
@@ -152,10 +152,12 @@ impl Draft {
         binder.sums = sums;
         let rows = plan_from(query, env.catalog, &mut binder)?;
         check_clauses(query, mode, &rows)?;
-        if rows.has_join_key() && rows.equivalents.iter().all(|it| it.as_column().is_none()) {
-            let name = Names::new(&binder.scope).next("ROWKEY");
-            let expr = Expr::column(rows.keys[0].as_column().unwrap_or(0), &name, rows.keys[0].ty.clone());
-            binder.scope.columns.push(Visible { input: None, name, class: Class::Key, expr });
+        for (key, equivalents) in rows.keys.iter().zip(&rows.equivalents) {
+            if equivalents.iter().all(|it| it.as_column().is_none()) {
+                let name = Names::new(&binder.scope).next("ROWKEY");
+                let expr = Expr::column(key.as_column().unwrap_or(0), &name, key.ty.clone());
+                binder.scope.columns.push(Visible { input: None, name, class: Class::Key, expr });
+            }
         }
         binder.has_window = query.window.is_some();
         let filter = binder.condition(query.filter.as_ref(), "WHERE")?;
@@ -266,16 +268,18 @@ impl Draft {
         Ok(())
     }
 
-    /// Makes the first selected column that equals the key of the join stand for that key.
+    /// For each column of the join's key, makes the first selected column that equals it stand for it.
     fn select_join_key(&mut self) {
-        let generated = self.scope.columns.iter().filter(|column| column.input.is_none()).map(|column| &column.expr);
-        let candidates: Vec<&Expr> =
-            self.rows.equivalents.iter().filter(|it| it.as_column().is_some()).chain(generated).collect();
-        let is_selected = |column: &&&Expr| self.selected.iter().any(|item| item.expr == ***column);
-        let chosen = *candidates.iter().find(is_selected).unwrap_or(&candidates[0]);
-        self.keys[0] = Expr::column(self.keys[0].as_column().unwrap_or(0), chosen.to_string(), chosen.ty.clone());
-        for item in self.selected.iter_mut().filter(|item| item.expr == *chosen) {
-            item.expr = self.keys[0].clone();
+        for (key, equivalents) in self.keys.iter_mut().zip(&self.rows.equivalents) {
+            let generated = self.scope.columns.iter().map(|it| &it.expr).filter(|it| it.as_column() == key.as_column());
+            let candidates: Vec<&Expr> =
+                equivalents.iter().filter(|it| it.as_column().is_some()).chain(generated).collect();
+            let is_selected = |column: &&&Expr| self.selected.iter().any(|item| item.expr == ***column);
+            let chosen = *candidates.iter().find(is_selected).unwrap_or(&candidates[0]);
+            *key = Expr::column(key.as_column().unwrap_or(0), chosen.to_string(), chosen.ty.clone());
+            for item in self.selected.iter_mut().filter(|item| item.expr == *chosen) {
+                item.expr = key.clone();
+            }
         }
     }
 
@@ -291,6 +295,8 @@ impl Draft {
         if !plan.joins.iter().any(|join| join.method == JoinMethod::StreamTable) {
             plan.options.table_history = None;
         }
+        let has_own_times = |input: &Input| input.source.is_table() && input.source.timestamp.is_some();
+        plan.options.meets_first_rows = plan.options.table_history.is_some() && plan.inputs.iter().any(has_own_times);
         plan
     }
 }

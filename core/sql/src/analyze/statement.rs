@@ -10,6 +10,7 @@ use super::query::{self, plan_transient};
 use super::{persistent, replace, sums};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Position, Result, SqlError, excerpt, list};
+use crate::format;
 use crate::plan::Plan;
 use crate::source::{Source, SourceKind};
 use crate::syntax::ast::{Body, Control, Create, Name, TypeName};
@@ -34,6 +35,18 @@ pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analy
         warnings.extend(replace::warnings(new, env.catalog));
         if edits.len() == 1 {
             warnings.extend(merged_updates(&new.source, env.catalog));
+            for part in PARTS {
+                warnings.extend(
+                    format::losses(
+                        new.source.format(part),
+                        &new.source.fields(part),
+                        &new.source.topic,
+                        part,
+                        env.registry,
+                    )
+                    .map_err(|it| SqlError::from(it).at(statement.position))?,
+                );
+            }
         }
     }
     Ok(Analysis { action, warnings })
@@ -41,11 +54,7 @@ pub fn analyze(statement: &Statement, env: &mut Environment<'_>) -> Result<Analy
 
 /// Returns a warning for a stream on the topic of a table whose query may leave out updates.
 fn merged_updates(stream: &Source, catalog: &Catalog) -> Option<String> {
-    let merges = |plan: &Plan| {
-        let is_final = plan.aggregation.as_ref().is_some_and(|it| it.is_final);
-        let is_writer = plan.sink().is_some_and(|sink| sink.is_table() && sink.topic == stream.topic);
-        is_writer && !is_final && !plan.options.writes_every_update && plan.flink.is_none()
-    };
+    let merges = |plan: &Plan| plan.may_merge_updates() && plan.sink().is_some_and(|sink| sink.topic == stream.topic);
     let query = catalog.queries().values().find(|query| !stream.is_table() && merges(&query.plan))?;
     Some(format!(
         "Under load, the query {} merges the updates of a key, so this stream can miss some. To write every update, \

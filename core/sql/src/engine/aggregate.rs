@@ -75,6 +75,8 @@ pub(super) struct Aggregator {
     contribution: Vec<Value>,
     result: Vec<Value>,
     key: Vec<u8>,
+    /// The range in which a row looks for its sessions.
+    session_keys: [Vec<u8>; 2],
 }
 
 impl Aggregator {
@@ -107,6 +109,7 @@ impl Aggregator {
             contribution: Vec::new(),
             result: Vec::new(),
             key: Vec::new(),
+            session_keys: Default::default(),
             inputs,
             functions,
             limits,
@@ -236,23 +239,31 @@ impl Aggregator {
         if !self.is_final && group[FLAGS].as_i64() & PENDING == 0 {
             group[FLAGS] = Value::BigInt(group[FLAGS].as_i64() | PENDING);
             self.pending.push((slot, work.headers.clone()));
+        } else if !self.is_final && work.merges_updates() {
+            *work.has_merged = true;
         }
     }
 
     fn add_to_session(&mut self, time: i64, gap: i64, closed: i64, sink: &mut Sink, work: &mut Work<'_>) -> Outcome {
-        let mut prefix = vec![OPERATOR, b's'];
-        binary::write_all(&self.contribution[..self.key_count], &mut prefix);
-        let key_of = |start: i64| [&prefix[..], &time_bytes(!start)].concat();
+        let mut keys = std::mem::take(&mut self.session_keys);
+        for (key, start) in keys.iter_mut().zip([time + gap, -1]) {
+            key.clear();
+            key.extend([OPERATOR, b's']);
+            binary::write_all(&self.contribution[..self.key_count], key);
+            key.extend(time_bytes(!start));
+        }
         // Sessions are more than the gap apart, so a row joins at most two. The later one is first.
-        let mut joined = work.state.scan(&key_of(time + gap), &key_of(-1), 2)?;
+        let mut joined = work.state.scan(&keys[0], &keys[1], 2)?;
         joined.retain(|(_, session)| session[END].as_i64() >= time - gap);
         let start = joined.last().map_or(time, |(_, session)| time.min(session[START].as_i64()));
         let end = joined.first().map_or(time, |(_, session)| time.max(session[END].as_i64()));
         if end <= closed {
             return late(time, work);
         }
-        let key = key_of(start);
-        let has_timer = joined.last().is_some_and(|(earliest, _)| **earliest == *key);
+        let key = &mut keys[0];
+        key.truncate(key.len() - size_of::<i64>());
+        key.extend(time_bytes(!start));
+        let has_timer = joined.last().is_some_and(|(earliest, _)| **earliest == **key);
         let mut merged: Option<Row> = None;
         for (old_key, session) in joined.into_iter().rev() {
             let is_same = [START, END].map(|bound| session[bound].as_i64()) == [start, end];
@@ -262,7 +273,7 @@ impl Aggregator {
             work.state.replace(&old_key, None)?;
             let flags = if is_same {
                 EMITTED | PENDING
-            } else if *old_key == *key {
+            } else if *old_key == **key {
                 PENDING
             } else {
                 0
@@ -271,10 +282,14 @@ impl Aggregator {
         }
         let mut merged = merged.unwrap_or_else(|| Arc::new(self.new_group([start, end])));
         Arc::make_mut(&mut merged)[START..=END].clone_from_slice(&[start, end].map(Value::BigInt));
-        let slot = work.state.change(&key)?;
+        let slot = work.state.change(key)?;
         *work.state.row(slot) = Some(merged);
         self.apply(slot, time, true, work);
-        if has_timer { Ok(()) } else { self.set_timer(end, &key, work) }
+        if !has_timer {
+            self.set_timer(end, key, work)?;
+        }
+        self.session_keys = keys;
+        Ok(())
     }
 
     /// Adds a session to an earlier one. Without an earlier one, it keeps the session and its `flags`.

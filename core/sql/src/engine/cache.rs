@@ -3,7 +3,8 @@
 //! Steps run ahead of commits, and the store may hold only committed state. So an entry stays here until the last step
 //! that changed it has been flushed, and each step keeps its own changes until then.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -90,16 +91,20 @@ impl Cache {
         Ok(cache)
     }
 
+    /// Returns the entry of a key. If it has none, it gets one with the `stored` value.
     fn insert(&mut self, key: &[u8], stored: Option<&[u8]>) -> Result<usize, StoreError> {
+        let row = stored.map(decode).transpose()?;
+        let logged_bytes = stored.map_or(0, |value| key.len() + value.len());
+        let vacant = match self.index.entry(Key::from(key)) {
+            btree_map::Entry::Occupied(known) => return Ok(*known.get()),
+            btree_map::Entry::Vacant(vacant) => vacant,
+        };
         let slot = self.free.pop().unwrap_or(self.entries.len());
         if slot == self.entries.len() {
             self.entries.push(Entry::default());
         }
-        let logged_bytes = stored.map_or(0, |value| key.len() + value.len());
-        let key = Key::from(key);
-        self.entries[slot] =
-            Entry { key: Some(key.clone()), row: stored.map(decode).transpose()?, logged_bytes, ..Entry::default() };
-        self.index.insert(key, slot);
+        self.entries[slot] = Entry { key: Some(vacant.key().clone()), row, logged_bytes, ..Entry::default() };
+        vacant.insert(slot);
         self.measure(slot);
         Ok(slot)
     }
@@ -221,30 +226,35 @@ pub(super) struct State<'a> {
 }
 
 impl State<'_> {
-    /// Returns the entry of a key, unless the key is known to have no row.
-    fn find(&mut self, key: &[u8]) -> Result<Option<usize>, StoreError> {
-        let Cache { index, hints, entries, .. } = self.cache;
-        hints.resize(HINTS, 0);
-        let hint = &mut hints[XxHash64::oneshot(0, key) as usize % HINTS];
-        let is_hit = entries.get(*hint as usize).is_some_and(|entry| entry.key.as_deref() == Some(key));
-        match if is_hit { Some(*hint as usize) } else { index.get(key).copied() } {
-            Some(slot) => {
-                *hint = slot as u32;
-                entries[slot].is_used = true;
-                Ok(Some(slot))
-            }
-            None if self.cache.is_complete => Ok(None),
-            None => self.cache.insert(key, self.store.get(key)?.as_deref()).map(Some),
-        }
+    /// Returns the entry of a key. Unless it `is_needed`, a key that is known to have no row gets none.
+    fn find(&mut self, key: &[u8], is_needed: bool) -> Result<Option<usize>, StoreError> {
+        let cache = &mut *self.cache;
+        cache.hints.resize(HINTS, 0);
+        let hash = XxHash64::oneshot(0, key) as usize % HINTS;
+        let hint = cache.hints[hash] as usize;
+        let slot = if cache.entries.get(hint).is_some_and(|entry| entry.key.as_deref() == Some(key)) {
+            hint
+        } else if cache.is_complete && is_needed {
+            cache.insert(key, None)?
+        } else if let Some(slot) = cache.index.get(key) {
+            *slot
+        } else if cache.is_complete {
+            return Ok(None);
+        } else {
+            return cache.insert(key, self.store.get(key)?.as_deref()).map(Some);
+        };
+        cache.hints[hash] = slot as u32;
+        cache.entries[slot].is_used = true;
+        Ok(Some(slot))
     }
 
     pub(super) fn get(&mut self, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        Ok(self.find(key)?.and_then(|slot| self.cache.entries[slot].row.clone()))
+        Ok(self.find(key, false)?.and_then(|slot| self.cache.entries[slot].row.clone()))
     }
 
     /// Marks a key as changed. The result names its entry until the step ends.
     pub(super) fn change(&mut self, key: &[u8]) -> Result<usize, StoreError> {
-        let slot = self.find(key)?.map_or_else(|| self.cache.insert(key, None), Ok)?;
+        let slot = self.find(key, true)?.expect("a needed entry is inserted");
         Ok(self.mark(slot))
     }
 
@@ -285,29 +295,35 @@ impl State<'_> {
 
     /// Returns the first `limit` rows whose keys are at least `from` and less than `to`.
     pub(super) fn scan(&mut self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Key, Row)>, StoreError> {
-        let cached = self.cache.index.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
-        let live = cached
-            .take_while(|(key, _)| key[..] < *to)
-            .filter_map(|(key, slot)| Some((key.clone(), self.cache.entries[*slot].row.clone()?)));
-        let mut found: Vec<(Key, Row)> = live.take(limit).collect();
-        if self.cache.is_complete {
-            return Ok(found);
-        }
-        let mut stored = 0;
-        let mut from = from.to_vec();
+        let Cache { index, entries, is_complete, .. } = &*self.cache;
+        let mut found: Vec<(Key, Row)> = Vec::new();
+        let mut from = Cow::Borrowed(from);
         let mut size = limit.min(256);
-        while stored < limit {
-            let batch = self.store.scan(&from, to, size)?;
-            for (key, value) in batch.iter().filter(|(key, _)| !self.cache.index.contains_key(&key[..])) {
+        // Both sides advance together, so that neither is read far beyond the last row that is returned.
+        loop {
+            let batch = if *is_complete { Vec::new() } else { self.store.scan(&from, to, size)? };
+            let next = batch.get(size - 1).map(|(last, _)| successor(last));
+            let until = next.as_deref().unwrap_or(to);
+            let cached = index.range::<[u8], _>((Bound::Included(&*from), Bound::Unbounded));
+            let live = cached
+                .take_while(|(key, _)| key[..] < *until)
+                .filter_map(|(key, slot)| Some((key.clone(), entries[*slot].row.clone()?)));
+            let start = found.len();
+            found.extend(live.take(limit - start));
+            let mut is_mixed = false;
+            for (key, value) in batch.iter().filter(|(key, _)| !index.contains_key(&key[..])) {
                 found.push((Key::from(&key[..]), decode(value)?));
-                stored += 1;
+                is_mixed = true;
             }
-            let Some((last, _)) = batch.get(size - 1) else { break };
-            from = successor(last);
+            if is_mixed {
+                found[start..].sort_by(|a, b| a.0.cmp(&b.0));
+                found.truncate(limit);
+            }
+            match next {
+                Some(next) if found.len() < limit => from = Cow::Owned(next),
+                _ => return Ok(found),
+            }
             size = (2 * size).min(4_096);
         }
-        found.sort_by(|a, b| a.0.cmp(&b.0));
-        found.truncate(limit);
-        Ok(found)
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct ForeignKey {
     operator: u8,
     left_key: Vec<Expr>,
     /// False if no change is unfinished.
-    may_resume: bool,
+    pub(super) may_resume: bool,
 }
 
 /// Some of the left rows that refer to a changed right row.

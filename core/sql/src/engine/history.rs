@@ -20,6 +20,8 @@ pub(super) struct History {
     is_kept: bool,
     /// Whether the table's times are those at which its records were written.
     has_write_times: bool,
+    /// Whether the first row of a key applies to all older events.
+    meets_first_rows: bool,
     timers: Timers,
 }
 
@@ -40,9 +42,11 @@ fn replaced_after(key: &[u8], time: i64, limit: usize, work: &mut Work<'_>) -> O
 
 impl History {
     pub(super) fn new(operator: u8, plan: &Plan, join: usize) -> Self {
+        let has_write_times = plan.inputs[join + 1].source.timestamp.is_none();
         Self {
             is_kept: plan.options.table_history.is_some(),
-            has_write_times: plan.inputs[join + 1].source.timestamp.is_none(),
+            has_write_times,
+            meets_first_rows: plan.options.meets_first_rows && !has_write_times,
             timers: Timers::new([operator, b'e']),
         }
     }
@@ -54,7 +58,7 @@ impl History {
             row = replaced_after(key, time, 1, work)?.pop().map_or(row, |(_, former)| former);
             // A table is often loaded later than the events of the stream took place, but before they are written.
             let was_written = self.has_write_times && time_of(&row) <= work.timestamp;
-            if (horizon..time_of(&row)).contains(&time) && !was_written {
+            if (horizon..time_of(&row)).contains(&time) && !was_written && !self.meets_first_rows {
                 return Ok(None);
             }
         }

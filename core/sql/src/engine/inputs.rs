@@ -4,12 +4,14 @@
 //! partition without queued records could still deliver one that was committed before it.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 
 use tidelog_protocol::mutants::{Mutant, Mutants};
 
+use super::partition::{Fetch, Partition};
 use super::reader::{Reader, Unread};
 use super::records::{PartitionProgress, Progress, Record};
+use super::watermark::{HEADER, Origin, SourcePartition, Times, Writers};
 use super::work::Event;
 use crate::context::Context;
 use crate::format::Registry;
@@ -26,17 +28,6 @@ pub struct Now {
     pub elapsed: u64,
 }
 
-/// The read progress in a partition, according to a fetch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fetch {
-    /// There are more committed records, or the fetch has failed.
-    Behind,
-    /// All committed records have been passed on, but a transaction is open.
-    AtOpenTransaction,
-    /// All records have been passed on.
-    AtEnd,
-}
-
 /// An input and one of its partitions.
 pub(super) type Index = (usize, usize);
 
@@ -51,51 +42,11 @@ struct Turn {
     index: Index,
 }
 
-struct Partition {
-    /// The records, each with the round in which it was fetched.
-    queue: VecDeque<(Record, u64)>,
-    /// The row of the first record in the queue.
-    head: Option<Event>,
-    /// The offset after the queue.
-    end: i64,
-    /// The latest round whose records need not wait for this partition.
-    reached: u64,
-    stream_time: i64,
-    at_end_since: Option<u64>,
-    is_quiet: bool,
-}
-
-impl Partition {
-    fn new(PartitionProgress { offset, stream_time }: PartitionProgress) -> Self {
-        let queue = VecDeque::new();
-        Self { queue, head: None, end: offset, reached: 0, stream_time, at_end_since: None, is_quiet: false }
-    }
-
-    fn is_idle(&self) -> bool {
-        self.is_quiet && self.queue.is_empty()
-    }
-}
-
-/// The stream times of some partitions.
-#[derive(Clone, Copy)]
-pub(super) struct Times {
-    /// The least of those that are not idle.
-    pub(super) active: Option<i64>,
-    pub(super) least: i64,
-    pub(super) largest: i64,
-}
-
-impl Times {
-    pub(super) fn merge(self, other: Self) -> Self {
-        let active = self.active.into_iter().chain(other.active).min();
-        Self { active, least: self.least.min(other.least), largest: self.largest.max(other.largest) }
-    }
-}
-
 struct Source {
     reader: Reader,
     partitions: Vec<Partition>,
     is_table: bool,
+    writers: Writers,
     /// `None` if it is out of date.
     times: Option<Times>,
 }
@@ -140,6 +91,7 @@ impl Inputs {
             reader: Reader::new(input, plan.has_windows()),
             partitions: progress.inputs.get(index).into_iter().flatten().copied().map(Partition::new).collect(),
             is_table: input.source.is_table(),
+            writers: Writers::Unknown,
             times: None,
         });
         let is_scan = plan.is_pull() && plan.inputs[0].source.is_table();
@@ -163,7 +115,8 @@ impl Inputs {
     }
 
     pub(super) fn add_partition(&mut self, input: usize, offset: i64) {
-        self.sources[input].partitions.push(Partition::new(PartitionProgress { offset, stream_time: i64::MIN }));
+        let progress = PartitionProgress { offset, stream_time: i64::MIN, times: None };
+        self.sources[input].partitions.push(Partition::new(progress));
         self.sources[input].times = None;
         self.reached = None;
     }
@@ -184,7 +137,7 @@ impl Inputs {
     pub(super) fn push(&mut self, input: usize, record: Record) {
         self.queued_bytes += record.size();
         let index = (input, record.partition as usize);
-        self.report(index, record.offset + 1, Fetch::Behind, 0);
+        self.report(index, record.offset + 1, Fetch::Behind, None);
         let round = self.round.unwrap_or(1);
         let queue = &mut self.partition(index).queue;
         queue.push_back((record, round));
@@ -194,18 +147,38 @@ impl Inputs {
         }
     }
 
-    pub(super) fn report(&mut self, index: Index, offset: i64, fetch: Fetch, elapsed: u64) {
+    pub(super) fn report(&mut self, index: Index, offset: i64, fetch: Fetch, elapsed: Option<u64>) {
         if self.round.is_none() {
             self.reach(index, u64::from(fetch != Fetch::Behind));
         }
         let timeout = self.idle_timeout;
         let partition = self.partition(index);
-        let was_quiet = partition.is_quiet;
-        partition.at_end_since = (fetch == Fetch::AtEnd).then(|| partition.at_end_since.unwrap_or(elapsed));
-        partition.is_quiet = partition.at_end_since.is_some_and(|since| elapsed.saturating_sub(since) >= timeout);
         partition.end = offset;
-        if partition.is_quiet != was_quiet {
+        if partition.report(fetch, elapsed, timeout) {
             self.sources[index.0].times = None;
+        }
+        // A record that is being pushed is not in the queue yet.
+        if elapsed.is_some() {
+            self.reach_published(index);
+        }
+    }
+
+    pub(super) fn set_writers(&mut self, input: usize, writers: Writers) {
+        self.sources[input].writers = writers;
+    }
+
+    /// Earlier times are kept until they are reached, or a reader that stays behind would never reach any.
+    pub(super) fn publish(&mut self, index: Index, offset: i64, times: Times) {
+        if self.sources[index.0].writers != Writers::Unknown {
+            self.partition(index).published.get_or_insert((offset, times));
+            self.reach_published(index);
+        }
+    }
+
+    pub(super) fn reach_published(&mut self, (input, partition): Index) {
+        let source = &mut self.sources[input];
+        if source.partitions[partition].published.is_some() && source.partitions[partition].reach_published() {
+            source.times = None;
         }
     }
 
@@ -249,32 +222,57 @@ impl Inputs {
     ) -> Result<(), Unread> {
         let Source { reader, partitions, is_table, .. } = &mut self.sources[index.0];
         let partition = &mut partitions[index.1];
-        let record = &partition.queue[0].0;
-        let mut event = reader.read(record, std::mem::take(&mut self.spare), registry, cx)?;
+        let record = &mut partition.queue[0].0;
+        // The header is neither a part of the row nor of its results.
+        let size = record.size();
+        let header = record.headers.pop_if(|(name, _)| name == HEADER);
+        let mut event = match reader.read(record, std::mem::take(&mut self.spare), registry, cx) {
+            Ok(event) => event,
+            Err(unread) => {
+                record.headers.extend(header);
+                return Err(unread);
+            }
+        };
+        self.queued_bytes -= size - record.size();
         let is_ahead = |time: i64| time > cx.now.saturating_add(self.skew);
-        event.stream_time =
-            if is_ahead(event.time) { partition.stream_time } else { event.time.max(partition.stream_time) };
+        let own_time = if is_ahead(event.time) { i64::MIN } else { event.time };
+        let origin = header.and_then(|(_, value)| Origin::parse(&value?, record.timestamp)).filter(|origin| {
+            !*is_table
+                && event.time == record.timestamp
+                && !is_ahead(origin.stream_time.max(origin.least).max(origin.active))
+        });
+        event.stream_time = origin.map_or(own_time.max(partition.stream_time), |origin| origin.stream_time);
+        let largest = own_time.max(event.stream_time);
+        let times = origin.map(|origin| Times { active: Some(origin.active), least: origin.least, largest });
         let timestamp = if self.is_scan || is_ahead(record.timestamp) { 0 } else { record.timestamp };
         self.turns.push(Reverse(Turn {
             is_merged: !*is_table || self.has_loaded_tables && !has_history,
-            time: if *is_table && !self.is_lookup { timestamp } else { event.stream_time },
+            time: if *is_table && !self.is_lookup { timestamp } else { largest },
             is_stream: !*is_table,
             timestamp,
             index,
         }));
-        partition.head = Some(event);
+        partition.head = Some((event, times));
         Ok(())
     }
 
-    /// Advances the stream time of a partition to that of its first record, and returns it.
-    pub(super) fn observe(&mut self, (input, partition): Index) -> i64 {
+    /// Advances the times of a partition to its first record, and returns that one's stream time. Without `has_space`,
+    /// no window stays open until the writers have published their times.
+    pub(super) fn observe(&mut self, (input, partition): Index, has_space: bool) -> i64 {
         let source = &mut self.sources[input];
         let partition = &mut source.partitions[partition];
-        if let Some(event) = partition.head.as_ref().filter(|event| event.stream_time > partition.stream_time) {
-            partition.stream_time = event.stream_time;
+        if partition.observe(if has_space { source.writers } else { Writers::Unknown }) {
             source.times = None;
         }
-        partition.stream_time
+        partition.head.as_ref().map_or(partition.stream_time, |(event, _)| event.stream_time)
+    }
+
+    /// Returns a partition whose first record has the partition's own stream time, and not that of a header.
+    pub(super) fn unmixed(&self, (input, partition): Index) -> Option<SourcePartition> {
+        let partitions = &self.sources[input].partitions;
+        let (event, header) = partitions[partition].head.as_ref()?;
+        let is_own = header.is_none_or(|times| times.least == event.stream_time);
+        is_own.then_some(SourcePartition { index: partition as u32, count: partitions.len() as u32 })
     }
 
     /// Removes the record that [`Self::next`] has returned, and returns it with its row.
@@ -294,18 +292,18 @@ impl Inputs {
         } else {
             self.undecoded.push(index);
         }
-        (record, partition.head.take())
+        (record, partition.head.take().map(|(event, _)| event))
     }
 
     pub(super) fn times(&mut self, input: usize) -> Times {
         let Source { partitions, times, .. } = &mut self.sources[input];
-        let mut times = *times.get_or_insert_with(|| {
-            let of =
-                |time: i64, is_idle: bool| Times { active: (!is_idle).then_some(time), least: time, largest: time };
-            let all = partitions.iter().map(|it| of(it.stream_time, it.is_idle())).reduce(Times::merge);
-            // An input whose partitions are not known yet holds back the watermark.
-            all.unwrap_or(of(i64::MIN, false))
-        });
+        // An input whose partitions are not known yet holds back the watermark.
+        let all = || partitions.iter().map(Partition::times).reduce(Times::merge).unwrap_or(Times::NONE);
+        let mut times = *times.get_or_insert_with(all);
+        if self.sources[input].writers == Writers::Several {
+            // Like an idle partition, the next INSERT INTO may have older records.
+            times.least = i64::MIN;
+        }
         if self.mutants.planted(Mutant::SqlWatermarkIsMaximum) {
             times = Times { active: times.active.map(|_| times.largest), least: times.largest, ..times };
         }
@@ -318,9 +316,7 @@ impl Inputs {
         let all = streams.flat_map(|(input, source)| {
             source.partitions.iter().enumerate().map(move |(index, it)| (it, (input, index)))
         });
-        all.filter(|(partition, _)| !partition.is_idle())
-            .min_by_key(|(partition, _)| partition.stream_time)
-            .map(|(_, index)| index)
+        all.filter_map(|(partition, index)| Some((partition.times().active?, index))).min().map(|(_, index)| index)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -328,10 +324,8 @@ impl Inputs {
     }
 
     pub(super) fn progress(&self) -> Vec<Vec<PartitionProgress>> {
-        let progress = |it: &Partition| PartitionProgress {
-            offset: it.queue.front().map_or(it.end, |(next, _)| next.offset),
-            stream_time: it.stream_time,
-        };
-        self.sources.iter().map(|source| source.partitions.iter().map(progress).collect()).collect()
+        let queued = self.sources.iter().flat_map(|source| &source.partitions).flat_map(|it| &it.queue);
+        debug_assert_eq!(self.queued_bytes, queued.map(|(record, _)| record.size()).sum::<usize>());
+        self.sources.iter().map(|source| source.partitions.iter().map(Partition::progress).collect()).collect()
     }
 }

@@ -37,6 +37,15 @@ impl Hand {
     }
 }
 
+/// Returns the columns of a foreign key as one value, which is NULL if one of them is.
+fn pack(columns: &[Value]) -> Value {
+    match columns {
+        [only] => only.clone(),
+        _ if columns.iter().any(Value::is_null) => Value::Null,
+        _ => Value::structure(columns.to_vec()),
+    }
+}
+
 pub(super) struct Joiner {
     plan: Join,
     operator: u8,
@@ -81,6 +90,11 @@ impl Joiner {
         Some(window.before.max(window.after) + window.grace)
     }
 
+    /// Returns whether the last change of a right row may not have reached all rows that refer to it.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.foreign_key.as_ref().is_some_and(|it| it.may_resume)
+    }
+
     fn keeps_unmatched(&self, hand: Hand) -> bool {
         matches!(
             (self.plan.kind, hand),
@@ -100,7 +114,7 @@ impl Joiner {
         self.key.clear();
         self.key.extend([self.operator, hand as u8]);
         // The key of a time window has only its start. The end follows from each input's own size.
-        let compared = if self.has_time_windows { 2 } else { self.values.len() };
+        let compared = self.values.len() - usize::from(self.has_time_windows);
         binary::write_all(&self.values[..compared], &mut self.key);
         !self.values.iter().any(Value::is_null)
     }
@@ -172,7 +186,7 @@ impl Joiner {
             return Ok(());
         }
         if let Some(foreign_key) = &mut self.foreign_key {
-            let batch = foreign_key.start(&self.values[0], event.time, work)?;
+            let batch = foreign_key.start(&pack(&self.values), event.time, work)?;
             return self.update_referrers(batch, results, work);
         }
         self.key[1] = hand.other() as u8;
@@ -197,7 +211,7 @@ impl Joiner {
     /// Changes a left row of a foreign-key join.
     fn change_referrer(&mut self, mut event: Event, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
         if event.is_tombstone {
-            self.values = vec![Value::Null];
+            self.values = vec![Value::Null; self.plan.left_keys.len()];
         }
         let refers = !event.is_tombstone && self.find_key(Hand::Left, &event.row, work);
         let right = if refers {
@@ -209,7 +223,8 @@ impl Joiner {
         let mut result = self.refer(&event.row, right.as_ref(), event.time);
         result.is_tombstone |= event.is_tombstone;
         event.row.push(Value::BigInt(event.time));
-        let has_moved = self.foreign_key.as_ref().map_or(Ok(false), |it| it.set(event.row, &self.values[0], work))?;
+        let has_moved =
+            self.foreign_key.as_ref().map_or(Ok(false), |it| it.set(event.row, &pack(&self.values), work))?;
         if !result.is_tombstone || has_moved || self.keeps_unmatched(Hand::Left) {
             results.push(result);
         }
@@ -219,8 +234,8 @@ impl Joiner {
     /// Appends the results for some of the left rows that refer to a changed right row.
     fn update_referrers(&mut self, batch: Batch, results: &mut Vec<Event>, work: &mut Work<'_>) -> Outcome {
         self.key = vec![self.operator, Hand::Right as u8];
-        binary::write(&batch.key, &mut self.key);
-        self.values = vec![batch.key];
+        self.values = if self.plan.left_keys.len() == 1 { vec![batch.key] } else { batch.key.items().to_vec() };
+        binary::write_all(&self.values, &mut self.key);
         let right = work.state.get(&self.key)?;
         results.extend(batch.rows.iter().map(|left| self.refer(left, right.as_ref(), batch.time.max(time_of(left)))));
         Ok(())

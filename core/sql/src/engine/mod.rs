@@ -10,20 +10,26 @@ mod foreign_key;
 mod history;
 mod inputs;
 mod join;
+mod partition;
 mod pipeline;
 mod reader;
 mod records;
 mod run;
 mod sink;
+mod stamper;
 mod store;
 mod table_copy;
 mod timers;
+mod watermark;
 mod work;
 
-pub use inputs::{Fetch, Now};
+pub use inputs::Now;
+pub use partition::Fetch;
 pub use records::{
     ErrorRecord, Header, OutputRecord, PartitionProgress, Problem, Progress, QueryError, Record, ResultRow, Step,
 };
 pub use run::{Engine, Settings, Status};
 pub use store::{Change, MemoryStore, Store, StoreError};
 pub use table_copy::{CopyError, TableCopy, TableScan};
+#[doc(hidden)]
+pub use watermark::{Times, Writers};

@@ -2,10 +2,11 @@
 
 use super::aggregate::Aggregator;
 use super::cache::Row;
-use super::inputs::{Inputs, Times};
+use super::inputs::Inputs;
 use super::join::{Hand, Joiner};
 use super::sink::Sink;
 use super::store::Store;
+use super::watermark::Times;
 use super::work::{Event, Memory, Outcome, Work};
 use crate::binary;
 use crate::evaluate::{evaluate, passes};
@@ -79,6 +80,11 @@ impl Pipeline {
         self.joins.iter().map(|join| join.watermark).chain(self.aggregator.as_ref().map(|it| it.watermark)).collect()
     }
 
+    /// Returns whether some results of the last record may still be missing.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.joins.iter().any(Joiner::is_unfinished)
+    }
+
     /// Processes a row of an input. Returns a buffer that can hold another row.
     pub(super) fn process(&mut self, input: usize, event: Event, work: &mut Work<'_>) -> Outcome<Vec<Value>> {
         match input.checked_sub(1) {
@@ -93,6 +99,7 @@ impl Pipeline {
             return self.join(join, Hand::Left, event, work);
         }
         work.cx.start_row();
+        work.stream_time = event.stream_time;
         self.after_joins(&mut event, work)?;
         if let Some(aggregator) = &mut self.aggregator
             && !work.merges_updates()
@@ -193,9 +200,7 @@ impl Pipeline {
             if let Some(delay) = join.delay() {
                 times = times.merge(inputs.times(index + 1));
                 join.watermark = join.watermark.max(watermark(times));
-                let Times { active, least, largest } = times;
-                let delayed = |time: i64| time.saturating_sub(delay);
-                times = Times { active: active.map(delayed), least: delayed(least), largest: delayed(largest) };
+                times = times.shifted(-delay);
             } else if let Some(history) = self.table_history {
                 let horizon = if has_space {
                     watermark(times).saturating_sub(history)
@@ -208,6 +213,7 @@ impl Pipeline {
                 return Ok(false);
             }
         }
+        memory.times = times;
         let Some(aggregator) = self.aggregator.as_mut().filter(|it| it.has_windows()) else { return Ok(true) };
         aggregator.watermark = aggregator.watermark.max(watermark(times));
         repeat(memory, store, |work| aggregator.close_next(false, &mut self.sink, work))

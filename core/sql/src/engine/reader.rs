@@ -7,7 +7,7 @@ use crate::error::DataError;
 use crate::format::{CodecError, Decoder, KeyWindow, Part, Registry};
 use crate::limits::WINDOW_AHEAD_MS;
 use crate::plan::Input;
-use crate::source::{Role, TimestampColumn};
+use crate::source::{Role, Source, TimestampColumn};
 use crate::time::{self, Zone};
 use crate::value::Value;
 
@@ -33,17 +33,19 @@ pub(super) struct Reader {
     width: usize,
 }
 
+/// Creates the decoder of a part. `slot` returns the position in the row of a column that is used.
+pub(super) fn decoder(source: &Source, part: Part, slot: &dyn Fn(usize) -> Option<usize>) -> Decoder {
+    let format = source.format(part);
+    let subject = format.kind.uses_registry().then(|| part.subject(&source.topic));
+    Decoder::new(format, source.fields(part), source.positions(part).into_iter().map(slot).collect())
+        .with_subject(subject)
+}
+
 impl Reader {
     /// `has_windows` is whether the query's results depend on the input's stream time.
     pub(super) fn new(Input { source, columns }: &Input, has_windows: bool) -> Self {
         let slot = |position: usize| columns.binary_search(&position).ok();
-        let decoder = |part| {
-            Decoder::new(
-                source.format(part),
-                source.fields(part),
-                source.positions(part).into_iter().map(slot).collect(),
-            )
-        };
+        let decoder = |part| decoder(source, part, &slot);
         let headers = source.columns.iter().enumerate().filter(|(_, column)| column.is_header());
         let timestamp =
             source.timestamp.clone().and_then(|it| Some(TimestampColumn { column: slot(it.column)?, ..it }));

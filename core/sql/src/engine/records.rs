@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::store::{Change, StoreError};
+use super::watermark::{Origin, SourcePartition, Times};
 use crate::format::Part;
 use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX};
 use crate::value::Value;
@@ -48,6 +49,8 @@ pub struct OutputRecord {
     pub value: Option<Bytes>,
     pub headers: Vec<Header>,
     pub(super) window_bytes: usize,
+    /// For a stream, the query's times, and the partition whose stream time the record has, if there is one.
+    pub(super) origin: Option<(Origin, Option<SourcePartition>)>,
 }
 
 impl OutputRecord {
@@ -161,6 +164,38 @@ pub struct Progress {
     /// The number of rows that have been numbered.
     pub(super) sequence: i64,
     pub(super) has_loaded_tables: bool,
+    /// The input, the partition and the offset of the last record, if some of its results are still missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unfinished: Option<(usize, usize, i64)>,
+    /// For a stream, the times up to which the output is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub output: Option<Times>,
+    /// Whether the query has left out an update of its table. Release 0.4.0 did not record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub has_merged: Option<bool>,
+}
+
+impl Progress {
+    /// Returns the positions before which all results are in the output.
+    #[doc(hidden)]
+    pub fn finished(&self) -> Vec<Vec<PartitionProgress>> {
+        before(self.inputs.clone(), self.unfinished)
+    }
+}
+
+/// Moves the position of a partition back to a record.
+pub(super) fn before(
+    mut positions: Vec<Vec<PartitionProgress>>,
+    record: Option<(usize, usize, i64)>,
+) -> Vec<Vec<PartitionProgress>> {
+    if let Some((input, partition, offset)) = record
+        && let Some(position) = positions.get_mut(input).and_then(|all| all.get_mut(partition))
+    {
+        position.offset = position.offset.min(offset);
+    }
+    positions
 }
 
 /// How far a query has read a partition.
@@ -171,6 +206,9 @@ pub struct PartitionProgress {
     pub offset: i64,
     /// The largest ROWTIME so far, or `i64::MIN`.
     pub stream_time: i64,
+    /// The times that the queries which write the partition have passed on, unless they equal `stream_time`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) times: Option<Times>,
 }
 
 /// The reason that a query cannot continue. The host drops the engine together with its unfinished step.

@@ -3,16 +3,19 @@
 use tidelog_protocol::mutants::Mutants;
 
 use super::cache::Cache;
-use super::inputs::{Fetch, Inputs, Next, Now};
+use super::inputs::{Inputs, Next, Now};
+use super::partition::Fetch;
 use super::pipeline::Pipeline;
 use super::reader::Unread;
-use super::records::{PartitionProgress, Progress, QueryError, Record, Step};
+use super::records::{OutputRecord, PartitionProgress, Progress, QueryError, Record, Step, before};
 use super::store::{Store, StoreError};
+use super::watermark::{Times, Writers};
 use super::work::Memory;
 use crate::context::Context;
 use crate::format::{CodecError, Registry};
 use crate::limits::{CACHE_BYTES, FUTURE_MS};
 use crate::plan::Plan;
+use crate::source::SourceKind;
 
 /// The most records that one call of [`Engine::run`] processes.
 const RECORDS_PER_RUN: usize = 1_000;
@@ -78,18 +81,28 @@ pub struct Engine {
     /// As of the last step.
     progress: Progress,
     has_input_ended: bool,
+    /// The input, the partition and the offset of the last record.
+    last: Option<(usize, usize, i64)>,
 }
 
 impl Engine {
     /// Starts or continues a query. The store must hold the state of exactly the step in `progress`, and every later
     /// call must get the same store. A stateless query never uses it.
-    pub fn open(plan: Plan, progress: Progress, settings: Settings, store: &mut dyn Store) -> Result<Self, QueryError> {
+    pub fn open(
+        plan: Plan,
+        mut progress: Progress,
+        settings: Settings,
+        store: &mut dyn Store,
+    ) -> Result<Self, QueryError> {
         let mut cache = if plan.is_stateful() {
             Cache::open(store, progress.step, settings.cache_bytes / 4)?
         } else {
             Cache::default()
         };
         cache.state_bytes = progress.state_bytes;
+        if progress.step == 0 && plan.kind() == SourceKind::Table {
+            progress.has_merged = Some(false);
+        }
         let memory = Memory {
             cx: Context::new(settings.seed),
             step: Step::default(),
@@ -99,11 +112,22 @@ impl Engine {
             writes_every_update: plan.options.writes_every_update,
             ahead_ms: settings.ahead_ms,
             stream_time: i64::MIN,
+            times: progress.output.unwrap_or(Times::NONE),
+            has_merged: false,
             cache,
         };
         let inputs = Inputs::new(&plan, &progress, settings.mutants);
         let pipeline = Pipeline::new(&plan, &progress.watermarks, settings.record_bytes);
-        Ok(Self { plan, settings, inputs, pipeline, memory, progress, has_input_ended: false })
+        Ok(Self {
+            plan,
+            settings,
+            inputs,
+            pipeline,
+            memory,
+            last: progress.unfinished,
+            progress,
+            has_input_ended: false,
+        })
     }
 
     /// Returns the plan.
@@ -114,6 +138,37 @@ impl Engine {
     /// Returns how far each partition of each input has been processed, including the current step.
     pub fn positions(&self) -> Vec<Vec<PartitionProgress>> {
         self.inputs.progress()
+    }
+
+    /// Like [`Self::positions`], before a record of which some results are still missing.
+    #[doc(hidden)]
+    pub fn finished_positions(&self) -> Vec<Vec<PartitionProgress>> {
+        before(self.positions(), self.unfinished())
+    }
+
+    fn unfinished(&self) -> Option<(usize, usize, i64)> {
+        if self.pipeline.is_unfinished() { self.last } else { None }
+    }
+
+    /// Sets the queries whose times the host [passes on](Self::publish) for an input.
+    #[doc(hidden)]
+    pub fn set_writers(&mut self, input: usize, writers: Writers) {
+        self.inputs.set_writers(input, writers);
+    }
+
+    /// Reports that the writers of a partition had reached these times when it ended at or before `offset`.
+    #[doc(hidden)]
+    pub fn publish(&mut self, input: usize, partition: u32, offset: i64, times: Times) {
+        self.inputs.publish((input, partition as usize), offset, times);
+    }
+
+    /// Adds the header with the watermarks to a record of a step, if its readers need that. Call it for each record in
+    /// order, with the partition that it goes to. `is_insert` is whether the statement is INSERT INTO.
+    #[doc(hidden)]
+    pub fn stamp(&mut self, record: &mut OutputRecord, partition: u32, partitions: u32, is_insert: bool) {
+        if let Some(stamper) = self.pipeline.sink.stamper() {
+            stamper.stamp(record, partition, partitions, is_insert);
+        }
     }
 
     /// Sets whether a join reads the results. The engine then merges no updates, because a record may meet any of them.
@@ -138,7 +193,7 @@ impl Engine {
 
     /// Reports the outcome of a fetch, after its records have been pushed. `offset` is where the next fetch starts.
     pub fn report(&mut self, input: usize, partition: u32, offset: i64, fetch: Fetch, now: Now) {
-        self.inputs.report((input, partition as usize), offset, fetch, now.elapsed);
+        self.inputs.report((input, partition as usize), offset, fetch, Some(now.elapsed));
     }
 
     /// Numbers the records that are pushed from now on. A host that never calls this must report each partition as
@@ -171,6 +226,7 @@ impl Engine {
             Ok(()) => {}
         }
         self.memory.cx.now = now.wall;
+        self.refresh_times();
         for _ in 0..RECORDS_PER_RUN {
             if let Some(status) =
                 self.obstacle().map_or_else(|| self.process_next(now, store, registry), |it| Ok(Some(it)))?
@@ -179,6 +235,13 @@ impl Engine {
             }
         }
         Ok(Status::Yielded)
+    }
+
+    /// A query without joins does not follow its times from record to record. Earlier ones are always safe to pass on.
+    fn refresh_times(&mut self) {
+        if self.plan.joins.is_empty() {
+            self.memory.times = self.inputs.times(0);
+        }
     }
 
     fn obstacle(&mut self) -> Option<Status> {
@@ -206,7 +269,7 @@ impl Engine {
         let has_history = has_space && self.plan.options.table_history.is_some();
         let next = self.inputs.next(has_history, registry, &mut self.memory.cx);
         if let Next::Ready(index) = next {
-            self.memory.stream_time = self.inputs.observe(index);
+            self.memory.stream_time = self.inputs.observe(index, has_space);
         }
         if !self.pipeline.advance(&mut self.inputs, now.elapsed, has_space, &mut self.memory, store)? {
             return Ok(Some(Status::StepFull));
@@ -224,8 +287,12 @@ impl Engine {
             }
             Next::None => return Ok(Some(Status::Drained)),
         };
+        let source = self.inputs.unmixed(index);
         let (record, event) = self.inputs.pop(index);
+        self.inputs.reach_published(index);
+        self.last = Some((index.0, index.1, record.offset));
         let mut work = self.memory.work(store);
+        work.source = source;
         work.origin = Some((&self.plan.inputs[index.0].source.topic, record.partition, record.offset));
         work.headers = record.headers;
         work.timestamp = record.timestamp;
@@ -247,7 +314,12 @@ impl Engine {
         if let Some(error) = step.errors.iter().find(|error| fatal.iter().any(|name| name == error.problem.name())) {
             return Err(QueryError::Skipped(error.clone()));
         }
+        self.refresh_times();
+        let has_merged = self.memory.has_merged.then_some(true).or(self.progress.has_merged);
         step.progress = Progress {
+            unfinished: self.unfinished(),
+            output: self.plan.publishes_times().then_some(self.memory.times),
+            has_merged,
             inputs: self.inputs.progress(),
             watermarks: self.pipeline.watermarks(),
             sequence: self.memory.sequence,

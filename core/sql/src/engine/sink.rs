@@ -7,12 +7,14 @@ use bytes::{Bytes, BytesMut};
 
 use super::reader::column_time;
 use super::records::{OutputRecord, Problem, ResultRow, payload_size};
+use super::stamper::Stamper;
+use super::watermark::{Origin, SourcePartition, Times};
 use super::work::{Outcome, Work};
 use crate::error::DataError;
 use crate::evaluate::evaluate;
 use crate::expr::Expr;
 use crate::format::{CodecError, Encoder, Part, Registry};
-use crate::plan::{Client, Plan, Target};
+use crate::plan::{Client, JoinMethod, Plan, Target};
 use crate::source::Source;
 use crate::value::Value;
 
@@ -46,6 +48,10 @@ struct Topic {
     buffer: BytesMut,
     /// For a table without an aggregation, the position of each key in the records of the step.
     positions: Option<BTreeMap<Bytes, usize>>,
+    /// For a stream that passes its watermarks on.
+    stamper: Option<Stamper>,
+    /// With a timestamp column, the largest time of the results of each partition of the input.
+    stream_times: Vec<i64>,
 }
 
 struct Rows {
@@ -53,6 +59,13 @@ struct Rows {
     returned: u64,
     /// With ORDER BY, the best rows so far, each after its sort keys.
     best: Vec<(Vec<Value>, Vec<Value>)>,
+}
+
+/// Returns whether `keys` are the columns of the first input's key, or the key of a lookup by those.
+fn keeps_key(plan: &Plan, keys: &[Expr], own_keys: &[Option<usize>]) -> bool {
+    let is_own = |keys: &[Expr]| keys.iter().map(Expr::as_column).eq(own_keys.iter().copied());
+    is_own(keys)
+        || matches!(&plan.joins[..], [only] if only.method == JoinMethod::StreamTable && is_own(&only.left_keys))
 }
 
 impl Sink {
@@ -79,8 +92,15 @@ impl Sink {
         let is_known = |(index, key): (usize, &Expr)| {
             index < key_count && (source.is_table() || key.columns().iter().all(|it| own_keys.contains(&Some(*it))))
         };
+        let has_new_keys = !keeps_key(plan, &columns[..key_count], &own_keys);
+        // The rows of a join of streams have no stream time that a timestamp column could follow.
+        let is_mixed = plan.has_windows();
+        let passes_times =
+            !(source.is_table() || plan.options.omits_watermarks || is_mixed && source.timestamp.is_some());
         let topic = Topic {
             has_new_keys: key_count > 1 && !columns[..key_count].iter().map(Expr::as_column).eq(own_keys.clone()),
+            stamper: passes_times.then(|| Stamper { has_new_keys, is_mixed, stream_times: Vec::new(), record_bytes }),
+            stream_times: Vec::new(),
             source: Source::clone(source),
             window: plan.output.window.clone(),
             time_position: source.timestamp.as_ref().and_then(|time| order.iter().position(|it| *it == time.column)),
@@ -122,6 +142,10 @@ impl Sink {
             Destination::Topic(topic) => topic.write(&self.values, row, time, is_tombstone, work),
             Destination::Client(rows) => rows.add(self.values.clone(), row, is_tombstone, work),
         }
+    }
+
+    pub(super) fn stamper(&mut self) -> Option<&mut Stamper> {
+        if let Destination::Topic(topic) = &mut self.destination { topic.stamper.as_mut() } else { None }
     }
 
     /// Returns whether a client has got all rows of its LIMIT.
@@ -180,6 +204,7 @@ impl Topic {
                 format!("the result has {size} bytes, and the topic allows {}", self.record_bytes),
             );
         }
+        record.origin = self.stamper.is_some().then(|| (self.origin(record.timestamp, work), work.source));
         let merges = work.merges_updates();
         let records = &mut work.step.records;
         let position = match (&mut self.positions, &record.key) {
@@ -188,10 +213,30 @@ impl Topic {
             _ => records.len(),
         };
         match records.get_mut(position) {
-            Some(earlier) => *earlier = record,
+            Some(earlier) => {
+                *earlier = record;
+                *work.has_merged = true;
+            }
             None => records.push(record),
         }
         work.count_output(size + 64)
+    }
+
+    /// Returns the query's times in the terms of the result's time, which a timestamp column may have replaced.
+    fn origin(&mut self, time: i64, work: &Work<'_>) -> Origin {
+        let active = |times: Times| times.active.unwrap_or(times.largest);
+        if self.time_position.is_none() {
+            return Origin { stream_time: work.stream_time, least: work.times.least, active: active(*work.times) };
+        }
+        let Some(SourcePartition { index, count }) = work.source else {
+            return Origin { stream_time: i64::MIN, least: time, active: time };
+        };
+        self.stream_times.resize(count as usize, i64::MIN);
+        let stream_time = &mut self.stream_times[index as usize];
+        *stream_time = time.max(*stream_time);
+        let stream_time = *stream_time;
+        let least = self.stream_times.iter().copied().min().unwrap_or(i64::MIN);
+        Origin { stream_time, least, active: active(work.times.shifted(stream_time.saturating_sub(work.stream_time))) }
     }
 
     fn encode(
@@ -219,7 +264,14 @@ impl Topic {
         self.buffer.extend_from_slice(&self.scratch);
         let key = has_key.then(|| self.buffer.split_to(key_bytes).freeze());
         let value = has_value.then(|| self.buffer.split().freeze());
-        Ok(OutputRecord { timestamp, key, value, headers: Vec::new(), window_bytes: key_bytes - own_bytes })
+        Ok(OutputRecord {
+            timestamp,
+            key,
+            value,
+            headers: Vec::new(),
+            window_bytes: key_bytes - own_bytes,
+            origin: None,
+        })
     }
 }
 

@@ -1,24 +1,46 @@
 //! The local copy of a table that pull queries read. It maps each decoded key and partition to the last record, so keys
 //! whose bytes differ only in their formatting are one key. If a key is in several partitions, its latest record counts.
+//!
+//! A query skips a record in which a column that it uses cannot be read, and the key keeps its earlier row. So the copy
+//! also has the last record for each set of unreadable columns.
 
 use bytes::Bytes;
 
 use super::cache::successor;
+use super::reader::{Reader, Unread, decoder};
 use super::records::Record;
 use super::store::{Change, Store, StoreError};
 use super::timers::time_bytes;
 use crate::binary;
+use crate::context::Context;
 use crate::error::DataError;
-use crate::format::{CodecError, Decoder, KeyWindow, Part, Registry};
-use crate::plan::Plan;
-use crate::source::Source;
+use crate::format::{CodecError, Decoder, Part, Registry};
+use crate::plan::{Input, Plan};
+use crate::source::{Role, Source};
 use crate::value::Value;
+
+/// In a set of columns, the bit for a record of which nothing can be read. The columns share the lower bits.
+const WHOLE: usize = 63;
+/// The size of the partition and the set of columns at the end of a key.
+const SUFFIX_BYTES: usize = size_of::<u32>() + size_of::<u64>();
+
+/// Returns a reader of the value columns that `selects` accepts.
+fn reader(table: &Source, selects: &dyn Fn(usize) -> bool) -> Reader {
+    let time = table.timestamp.as_ref().map(|timestamp| timestamp.column);
+    let columns = (0..table.columns.len())
+        .filter(|it| Some(*it) == time || table.columns[*it].role == Role::Value && selects(*it));
+    Reader::new(&Input { source: table.clone(), columns: columns.collect() }, false)
+}
 
 /// Turns the records of a table's topic into changes of a store.
 pub struct TableCopy {
     key: Decoder,
     key_count: usize,
-    window: Option<KeyWindow>,
+    table: Source,
+    value: Reader,
+    /// From the first unreadable record on, the reader for each bit of a set of columns.
+    parts: Vec<(usize, Reader)>,
+    cx: Context,
 }
 
 /// The reason that a record does not change the copy.
@@ -35,16 +57,40 @@ pub enum CopyError {
 impl TableCopy {
     /// Creates the converter for a table.
     pub fn new(table: &Source) -> Self {
-        let fields = table.fields(Part::Key);
-        Self { key_count: fields.len(), key: Decoder::whole(&table.key_format, fields), window: table.window }
+        let positions = table.positions(Part::Key);
+        Self {
+            key: decoder(table, Part::Key, &|position| positions.binary_search(&position).ok()),
+            key_count: positions.len(),
+            table: table.clone(),
+            value: reader(table, &|_| true),
+            parts: Vec::new(),
+            cx: Context::new(0),
+        }
+    }
+
+    /// Returns the set of the record's columns that cannot be read.
+    fn unreadable(&mut self, record: &Record, registry: &mut dyn Registry) -> Result<u64, CopyError> {
+        let mut is_read = |reader: &mut Reader| match reader.read(record, Vec::new(), registry, &mut self.cx) {
+            Err(Unread::NeedsSchema) => Err(CopyError::NeedsSchema),
+            result => Ok(result.is_ok()),
+        };
+        if is_read(&mut self.value)? {
+            return Ok(0);
+        }
+        if self.parts.is_empty() {
+            let bits = (0..self.table.columns.len().min(WHOLE)).chain([WHOLE]);
+            self.parts = bits.map(|bit| (bit, reader(&self.table, &|column| column % WHOLE == bit))).collect();
+        }
+        self.parts.iter_mut().try_fold(0, |set, (bit, reader)| Ok(set | u64::from(!is_read(reader)?) << *bit))
     }
 
     /// Returns the change for a record. The first byte of its key is between 1 and 254, so the host can use other keys.
     pub fn change(&mut self, record: &Record, registry: &mut dyn Registry) -> Result<Change, CopyError> {
-        let key = self.key(record, registry).map_err(|error| match error {
+        let mut key = self.key(record, registry).map_err(|error| match error {
             CodecError::Pending => CopyError::NeedsSchema,
             CodecError::Invalid(error) => CopyError::InvalidKey(error),
         })?;
+        key.extend(self.unreadable(record, registry)?.to_be_bytes());
         let bytes = |bytes: &Option<Bytes>| bytes.as_deref().map_or(Value::Null, Value::bytes);
         let mut row = [record.partition.into(), record.offset, record.timestamp].map(Value::BigInt).to_vec();
         row.extend([bytes(&record.key), bytes(&record.value)]);
@@ -57,13 +103,13 @@ impl TableCopy {
     fn key(&mut self, record: &Record, registry: &mut dyn Registry) -> Result<Vec<u8>, CodecError> {
         let missing = || DataError::new("the record of a table has no key");
         let bytes = record.key.as_deref().ok_or_else(missing)?;
-        let (bytes, bounds) = self.window.map_or(Ok((bytes, [0, 0])), |window| window.split(bytes))?;
+        let (bytes, bounds) = self.table.window.map_or(Ok((bytes, [0, 0])), |window| window.split(bytes))?;
         let mut values = vec![Value::Null; self.key_count];
         if !self.key.decode(bytes, record.header(Part::Key.header()), registry, &mut values)? {
             return Err(missing().into());
         }
         let mut key = prefix(&values);
-        key.extend(self.window.iter().flat_map(|_| bounds).flat_map(time_bytes));
+        key.extend(self.table.window.iter().flat_map(|_| bounds).flat_map(time_bytes));
         key.extend(record.partition.to_be_bytes());
         Ok(key)
     }
@@ -79,8 +125,13 @@ fn prefix(values: &[Value]) -> Vec<u8> {
 pub struct TableScan {
     /// The remaining ranges of keys. The next one is last.
     ranges: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The last key that was read, and its latest record so far.
-    last: Option<(Bytes, Record)>,
+    /// The last key that was read, and its records, each with its set of unreadable columns.
+    key: Bytes,
+    records: Vec<(Record, u64)>,
+    /// The set of the columns that the query uses.
+    used: u64,
+    /// The bits that stand for one column each. Only those show that the query will skip a record.
+    exact: u64,
 }
 
 impl TableScan {
@@ -89,7 +140,32 @@ impl TableScan {
         let everything = [Vec::new()];
         let keys = plan.client().and_then(|client| client.lookups.as_deref()).unwrap_or(&everything);
         let range = |key: &Vec<Value>| (prefix(key), [prefix(key), vec![u8::MAX; 17]].concat());
-        Self { ranges: keys.iter().rev().map(range).collect(), last: None }
+        let Input { source, columns } = &plan.inputs[0];
+        let own = columns.iter().filter(|column| **column < source.columns.len());
+        Self {
+            ranges: keys.iter().rev().map(range).collect(),
+            key: Bytes::new(),
+            records: Vec::new(),
+            used: own.fold(1 << WHOLE, |set, column| set | 1 << (column % WHOLE)),
+            exact: u64::MAX << source.columns.len().saturating_sub(WHOLE).min(WHOLE),
+        }
+    }
+
+    /// Appends the last readable record of the key. A later one follows, which the query reports as skipped.
+    fn finish_key(&mut self, out: &mut Vec<Record>) {
+        let last = |records: &[(Record, u64)], unreadable: u64| {
+            let candidates = records.iter().enumerate().filter(|(_, (_, set))| set & unreadable == 0);
+            let is_replaced = |own: &Record| {
+                candidates.clone().any(|(_, (other, _))| other.partition == own.partition && other.offset > own.offset)
+            };
+            let current = candidates.clone().filter(|(_, (record, _))| !is_replaced(record));
+            current.max_by_key(|(_, (record, _))| record.timestamp).map(|(index, _)| index)
+        };
+        let readable = last(&self.records, self.used);
+        let skipped = last(&self.records, 0).filter(|index| self.records[*index].1 & self.used & self.exact != 0);
+        let chosen =
+            self.records.drain(..).enumerate().filter(|(index, _)| [readable, skipped].contains(&Some(*index)));
+        out.extend(chosen.map(|(_, (record, _))| record).filter(|record| record.value.is_some()));
     }
 
     /// Returns about `limit` records for [`Engine::push`](super::Engine::push), or none at the end.
@@ -101,17 +177,18 @@ impl TableScan {
             let next = batch.get(limit - 1).map(|(last, _)| (successor(last), to));
             for (mut key, value) in batch {
                 let record = read(&value).ok_or_else(|| StoreError("a row cannot be decoded".to_owned()))?;
-                key.truncate(key.len().saturating_sub(size_of::<u32>()));
-                records.extend(self.last.take_if(|(last, _)| *last != key).map(|(_, record)| record));
-                if self.last.as_ref().is_none_or(|(_, last)| last.timestamp <= record.timestamp) {
-                    self.last = Some((key, record));
+                let unreadable = key.last_chunk().map_or(0, |set| u64::from_be_bytes(*set));
+                key.truncate(key.len().saturating_sub(SUFFIX_BYTES));
+                if key != self.key {
+                    self.finish_key(&mut records);
+                    self.key = key;
                 }
+                self.records.push((record, unreadable));
             }
             match next {
                 Some(range) => self.ranges.push(range),
-                None => records.extend(self.last.take().map(|(_, record)| record)),
+                None => self.finish_key(&mut records),
             }
-            records.retain(|record| record.value.is_some());
         }
         Ok(records)
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::cache::{Cache, State};
 use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
 use super::store::Store;
+use super::watermark::{SourcePartition, Times};
 use crate::context::Context;
 use crate::format::Part;
 use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES, UNMERGED_RESULTS};
@@ -35,6 +36,10 @@ pub(super) struct Memory {
     pub(super) ahead_ms: i64,
     /// That of the partition of the latest record.
     pub(super) stream_time: i64,
+    /// The times up to which the rows after the joins are complete.
+    pub(super) times: Times,
+    /// Whether an update has replaced an earlier one of its key.
+    pub(super) has_merged: bool,
 }
 
 /// The latest timestamp that the output topic accepts.
@@ -61,6 +66,11 @@ pub(super) struct Work<'a> {
     /// The record's own timestamp, which may differ from its ROWTIME.
     pub(super) timestamp: i64,
     pub(super) limit: TimeLimit,
+    /// The stream time of the current row, and the partition whose time that is.
+    pub(super) stream_time: i64,
+    pub(super) source: Option<SourcePartition>,
+    pub(super) times: &'a Times,
+    pub(super) has_merged: &'a mut bool,
     writes_every_update: bool,
     output_bytes: &'a mut usize,
     sequence: &'a mut i64,
@@ -79,6 +89,10 @@ impl Memory {
                 latest: now.saturating_add(self.ahead_ms),
                 replacement: if self.stream_time < 0 { now } else { self.stream_time.min(now) },
             },
+            stream_time: i64::MIN,
+            source: None,
+            times: &self.times,
+            has_merged: &mut self.has_merged,
             writes_every_update: self.writes_every_update,
             state: State { cache: &mut self.cache, store },
             cx: &mut self.cx,

@@ -30,6 +30,7 @@ pub(crate) fn attach(
         (plan.options.idle_timeout.is_some(), "IDLE_TIMEOUT"),
         (plan.options.table_history.is_some_and(|it| it != HISTORY_MS), "TABLE_HISTORY"),
         (plan.options.loads_tables_first, "LOAD_TABLE_FIRST"),
+        (plan.has_composite_join(), "a join on several columns"),
         (!plan.options.tolerates_errors, "errors.tolerance=none"),
     ];
     if let Some((_, option)) = options.iter().find(|(is_set, _)| *is_set) {
@@ -41,6 +42,7 @@ pub(crate) fn attach(
     // These concern only the native engine, and would make the plan differ from one that an earlier release has stored.
     plan.options.table_history = None;
     plan.options.writes_every_update = false;
+    plan.options.meets_first_rows = false;
     Ok(plan)
 }
 

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use tidelog_schemas::avro::{AvroSchema, Kind, TypeId};
+use tidelog_schemas::typed::Unit;
 
 use super::text::unsupported;
 use crate::error::{Result, excerpt};
+use crate::format::time_kind;
 use crate::types::{Field, SqlType};
 
 /// The expected spelling of names, by their upper case.
@@ -46,8 +48,8 @@ impl Spelling {
 
     fn fits(&mut self, schema: &AvroSchema, id: TypeId, ty: &SqlType) -> bool {
         let avro = schema.get(id);
-        let logical = avro.attribute("logicalType").and_then(|it| it.as_str()).unwrap_or_default();
         match (&avro.kind, ty) {
+            _ if Unit::of_avro(avro).zip(time_kind(ty)).is_some_and(|(unit, kind)| unit != kind.unit()) => false,
             (Kind::Union(branches), _) => branches.iter().all(|branch| self.fits(schema, *branch, ty)),
             (Kind::Record(record), SqlType::Struct(fields)) => fields.iter().all(|field| {
                 let found =
@@ -63,11 +65,10 @@ impl Spelling {
             (Kind::Bytes, SqlType::Decimal(_, scale)) => {
                 avro.attribute("scale").and_then(|it| it.as_integer::<u32>()).unwrap_or(0) == *scale
             }
-            (Kind::Long, SqlType::Timestamp) => logical.is_empty() || logical.ends_with("millis"),
             (Kind::Null, _)
             | (Kind::Boolean, SqlType::Boolean)
             | (Kind::Int, SqlType::Int | SqlType::BigInt | SqlType::Date | SqlType::Time)
-            | (Kind::Long, SqlType::BigInt)
+            | (Kind::Long, SqlType::BigInt | SqlType::Timestamp)
             | (Kind::Float | Kind::Double, SqlType::Double)
             | (Kind::String, SqlType::String)
             | (Kind::Bytes, SqlType::Bytes) => true,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_schemas::client::{Query, Registered};
+use tidelog_schemas::typed::{Class, Reading, Shape};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{Model, Usage, Value as Datum};
 
 use super::registry::{CodecError, Lookup, Registry, by_id, require, submission};
-use super::schema::{generate, latest_with, shape_of};
-use super::shape::Shape;
+use super::schema::{generate, latest_with, reading_of, shape_of};
 use super::spec::{Format, FormatKind};
-use super::{convert, delimited, json_schema, kafka};
+use super::{delimited, json_schema, kafka, read, write};
 use crate::cast;
 use crate::error::{DataError, excerpt};
 use crate::json::{self, Style};
@@ -24,6 +24,8 @@ const WRITERS_MAX: usize = 64;
 /// Decodes the columns that a query uses, and skips the others.
 pub(crate) struct Decoder {
     format: Format,
+    /// The subject whose versions explain renamed fields.
+    subject: Option<String>,
     all: Vec<Field>,
     used: Vec<Field>,
     /// For each of `all`, its position in the row.
@@ -39,9 +41,7 @@ pub(crate) struct Decoder {
 /// A schema with which records were written.
 struct Writer {
     registered: Arc<Registered>,
-    shape: Shape,
-    /// For each used column, its member of the shape.
-    members: Vec<Option<usize>>,
+    reading: Reading,
 }
 
 impl Decoder {
@@ -51,6 +51,7 @@ impl Decoder {
             all.iter().zip(&slots).filter_map(|(field, slot)| Some((field.clone(), (*slot)?))).unzip();
         Self {
             format: format.clone(),
+            subject: None,
             all,
             used,
             slots,
@@ -58,6 +59,11 @@ impl Decoder {
             writers: BTreeMap::new(),
             json_shapes: BTreeMap::new(),
         }
+    }
+
+    /// Names the subject whose versions can explain a renamed field.
+    pub(crate) fn with_subject(self, subject: Option<String>) -> Self {
+        Self { subject, ..self }
     }
 
     /// Creates a decoder for all fields.
@@ -189,32 +195,25 @@ impl Decoder {
             None => require(registry, &by_id(*id))?,
         };
         registered.schema.check_rules(Usage::Read)?;
-        let shape = shape_of(&registered.schema, &self.format, Some(indexes))?;
-        let members = if let Shape::Struct(members) = &shape { &members[..] } else { &[] };
-        Ok(Writer {
-            registered,
-            members: self.used.iter().map(|field| convert::member_of(members, field)).collect(),
-            shape,
-        })
+        let ty = self.format.whole_type(&self.all);
+        let reading = reading_of((&registered, indexes), &ty, &self.format, self.subject.as_deref(), registry)?;
+        Ok(Writer { registered, reading })
     }
 
     fn convert(&self, datum: &Datum, writer: &Writer, row: &mut [Value]) -> Result<bool, DataError> {
-        match (datum, &writer.shape) {
-            _ if self.format.is_unwrapped => {
-                Ok(self.set_only(convert::read(datum, &writer.shape, &self.all[0].ty)?, row))
-            }
-            (Datum::Null, _) => Ok(false),
-            (Datum::Branch(_, inner), Shape::Struct(_)) => self.convert(inner, writer, row),
-            (Datum::Object(_), Shape::Struct(members)) => {
-                for ((field, slot), member) in self.used.iter().zip(&self.used_slots).zip(&writer.members) {
-                    if let Some(member) = member {
-                        row[*slot] = convert::read_member(datum, &members[*member], field)?;
-                    }
-                }
-                Ok(true)
-            }
-            _ => Err(DataError::new(format!("expected a record, but found {}", excerpt(datum)))),
+        if self.format.is_unwrapped {
+            return Ok(self.set_only(read::read(datum, &writer.reading, &self.all[0].ty)?, row));
         }
+        let Some((datum, reading)) = read::select(datum, &writer.reading) else { return Ok(false) };
+        let Reading::Struct(parts) = reading else {
+            return Err(DataError::new(format!("expected a record, but found {}", excerpt(datum))));
+        };
+        for part in parts {
+            if let Some(slot) = self.slots[part.slot] {
+                row[slot] = read::read_part(datum, part, &self.all[part.slot])?;
+            }
+        }
+        Ok(true)
     }
 }
 
@@ -285,15 +284,15 @@ impl Encoder {
                 if self.format.is_unwrapped {
                     json_schema::write(first, &self.fields[0].ty, shape, out);
                 } else {
-                    json_schema::write_object(values, &self.fields, shape, out);
+                    json_schema::write_object(values, &self.fields, shape.view(Class::Struct), out);
                 }
             }
             (kind, Some((registered, shape))) => {
-                let datum = match shape {
-                    Shape::Struct(members) if !self.format.is_unwrapped => {
-                        convert::write_object(values, &self.fields, members)?
+                let datum = match shape.view(Class::Struct) {
+                    shape @ (Shape::Struct(_) | Shape::Union(_)) if !self.format.is_unwrapped => {
+                        write::write_struct(values, &self.fields, shape)?
                     }
-                    _ => convert::write(first, &self.fields[0].ty, shape)?,
+                    _ => write::write(first, &self.fields[0].ty, shape)?,
                 };
                 match registered.schema.model() {
                     Model::Protobuf(schema) if !kind.uses_registry() => schema.message_at(&[0])?.encode(&datum, out)?,

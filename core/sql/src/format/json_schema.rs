@@ -1,11 +1,12 @@
-//! Reads and generates JSON Schemas, with the conventions of Kafka Connect's converter.
+//! Reads and writes the values of JSON Schemas, and generates those, with the conventions of Kafka Connect's converter.
 
 use serde_json::{Map, Value as Json, json};
 use tidelog_schemas::Value as Node;
-use tidelog_schemas::json_schema::{Form, JsonSchema, Layout, Part, PartId};
+use tidelog_schemas::typed::{Base, Shape};
 
-use super::convert::{member_at, member_of, time_text};
-use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape};
+use super::read::read_time;
+use super::shape::{class_of, member_at, sql_type, time_kind};
+use super::write::{self, time_text};
 use crate::error::DataError;
 use crate::json::{Style, write_list, write_string};
 use crate::types::{Field, SqlType};
@@ -14,99 +15,42 @@ use crate::{cast, decimal};
 
 const CONNECT: &str = "org.apache.kafka.connect.data.";
 
-/// Unless it `unrolls`, an object inside itself is a STRING with its JSON.
-pub(super) fn shape(schema: &JsonSchema, unrolls: bool) -> Shape {
-    part(&schema.layout(true), 0, unrolls, &mut Budget::default())
-}
-
-fn text<'a>(node: &'a Node, key: &str) -> &'a str {
-    node.get(key).and_then(Node::as_str).unwrap_or_default()
-}
-
-/// A part that allows several types is a STRING, which holds any JSON.
-fn part(layout: &Layout, id: PartId, unrolls: bool, budget: &mut Budget) -> Shape {
-    let Part { form, keywords, .. } = &layout.parts[id];
-    let string = || Shape::Plain(SqlType::String);
-    // A nullable or annotated reference to an object is another part, with the same parts as its properties.
-    let name = match form {
-        Form::Object(object) if !unrolls => format!("{:?}", Vec::from_iter(object.properties.iter().map(|it| it.part))),
-        _ => id.to_string(),
-    };
-    if matches!(form, Form::Object(_)) && !unrolls && budget.encloses(&name) {
-        return Shape::Json { has_arrays: false };
-    }
-    budget.enter(&name, |budget| match form {
-        Form::Scalar(name) => match scalar(name, keywords) {
-            SqlType::Decimal(precision, scale) if *name == "string" => Shape::Decimal(precision, scale, None),
-            ty => Shape::Plain(ty),
-        },
-        Form::AnyObject => Shape::Json { has_arrays: false },
-        Form::Any if is_never_text(&layout.parts[id]) => Shape::Json { has_arrays: false },
-        Form::AnyArray => Shape::Array(Box::new(string())),
-        Form::Array(items) => match part(layout, *items, unrolls, budget) {
-            Shape::Struct(entry) if entry.len() == 2 && text(keywords, "connect.type") == "map" => {
-                Shape::Entries(Box::new([entry[0].shape.clone(), entry[1].shape.clone()]))
-            }
-            item => Shape::Array(Box::new(item)),
-        },
-        Form::Map(values) => Shape::Map(Box::new([string(), part(layout, *values, unrolls, budget)])),
-        Form::Object(object) => {
-            let members = object.properties.iter().enumerate().map(|(index, property)| Member {
-                name: property.name.clone(),
-                index: Some(index),
-                shape: match part(layout, property.part, unrolls, budget) {
-                    shape if property.is_required || layout.parts[property.part].is_nullable => shape,
-                    shape => Shape::Defaulted(Box::new(shape)),
-                },
-            });
-            Shape::Struct(members.collect())
-        }
-        Form::OneOf(only) | Form::AnyOf(only) if only.len() == 1 => part(layout, only[0], unrolls, budget),
-        Form::OneOf(all) | Form::AnyOf(all) if all.iter().all(|id| is_never_text(&layout.parts[*id])) => Shape::Json {
-            has_arrays: all.iter().any(|id| matches!(layout.parts[*id].form, Form::Array(_) | Form::AnyArray)),
-        },
-        Form::Either(all) => {
-            let mut shapes: Vec<Shape> = all.iter().map(|id| part(layout, *id, unrolls, budget)).collect();
-            let agree = shapes.windows(2).all(|pair| pair[0].sql_type(true).ok() == pair[1].sql_type(true).ok());
-            if agree { shapes.pop().unwrap_or_else(string) } else { string() }
-        }
-        _ => string(),
-    })
-}
-
-fn is_never_text(part: &Part) -> bool {
-    match (&part.form, part.keywords.get("enum")) {
-        (_, Some(Node::Array(values))) => values.iter().all(|value| value.as_str().is_none()),
-        (form, _) => {
-            !matches!(form, Form::Any | Form::Scalar("string") | Form::OneOf(_) | Form::AnyOf(_) | Form::Either(_))
-        }
-    }
-}
-
-/// Returns whether a column has parts that only the schema explains: decimals in base64, maps as arrays, or arrays
-/// in a STRING, which would otherwise lose their quotes.
+/// Returns whether a column has parts that only the schema explains: decimals in base64, times in other units, maps as
+/// arrays, or arrays in a STRING, which would otherwise lose their quotes.
 pub(super) fn needs_schema(shape: &Shape, ty: &SqlType) -> bool {
-    match (shape, ty) {
-        (Shape::Decimal(..), _) => ty.is_number(),
+    match (shape.view(class_of(ty)), ty) {
+        (Shape::Decimal(..) | Shape::DecimalMessage { .. }, _) => ty.is_number(),
+        (Shape::Time(unit), _) => time_kind(ty).is_some_and(|kind| kind.unit() != *unit),
         (Shape::Entries(_), SqlType::Map(..)) | (Shape::Json { has_arrays: true }, SqlType::String) => true,
-        (Shape::Defaulted(inner), _) => needs_schema(inner, ty),
         (Shape::Array(inner), SqlType::Array(ty)) => needs_schema(inner, ty),
         (Shape::Map(entry), SqlType::Map(_, ty)) => needs_schema(&entry[1], ty),
-        (Shape::Struct(members), SqlType::Struct(fields)) => fields
-            .iter()
-            .any(|field| member_of(members, field).is_some_and(|at| needs_schema(&members[at].shape, &field.ty))),
+        (shape, SqlType::Struct(fields)) => fields.iter().enumerate().any(|(position, field)| {
+            member_at(shape.members(), position, field).is_some_and(|member| needs_schema(&member.shape, &field.ty))
+        }),
         _ => false,
     }
 }
 
 /// Turns those parts into numbers, objects and strings.
 pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(), DataError> {
-    match (&mut *node, shape, ty) {
-        (_, Shape::Defaulted(inner), _) => to_plain(node, inner, ty)?,
+    let number = |unscaled: Option<&str>, scale: Option<i64>| {
+        let (bytes, scale) = unscaled.and_then(cast::parse_base64).zip(scale)?;
+        Some(decimal::from_bytes(&bytes, scale).map(|it| Node::Number(it.to_plain_string().into())))
+    };
+    match (&mut *node, shape.view(class_of(ty)), ty) {
         (Node::String(text), Shape::Decimal(_, scale, _), _) if ty.is_number() => {
-            if let Some(bytes) = cast::parse_base64(text) {
-                *node = Node::Number(decimal::from_bytes(&bytes, (*scale).into())?.to_plain_string().into());
+            if let Some(number) = number(Some(text), Some((*scale).into())) {
+                *node = number?;
             }
+        }
+        (Node::Object(_), Shape::DecimalMessage { .. }, _) => {
+            let scale = node.get("scale").and_then(Node::as_integer);
+            if let Some(number) = number(node.get("value").and_then(Node::as_str), scale) {
+                *node = number?;
+            }
+        }
+        (Node::Int(count), Shape::Time(unit), _) if ty.is_temporal() => {
+            *count = read_time(unit.time(*count), ty)?.as_i64()
         }
         (Node::Array(_), Shape::Json { .. }, SqlType::String) => *node = Node::String(node.to_string()),
         (Node::Array(items), Shape::Array(shape), SqlType::Array(ty)) => {
@@ -121,9 +65,9 @@ pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(
         (Node::Object(entries), Shape::Map(shapes) | Shape::Entries(shapes), SqlType::Map(_, ty)) => {
             entries.iter_mut().try_for_each(|(_, value)| to_plain(value, &shapes[1], ty))?;
         }
-        (Node::Object(given), Shape::Struct(members), SqlType::Struct(fields)) => {
-            for field in fields {
-                let Some(member) = member_of(members, field).map(|at| &members[at]) else { continue };
+        (Node::Object(given), shape, SqlType::Struct(fields)) => {
+            for (position, field) in fields.iter().enumerate() {
+                let Some(member) = member_at(shape.members(), position, field) else { continue };
                 if let Some((_, value)) = given.iter_mut().find(|(name, _)| *name == member.name) {
                     to_plain(value, &member.shape, &field.ty).map_err(|error| error.within(&field.name))?;
                 }
@@ -134,29 +78,11 @@ pub(super) fn to_plain(node: &mut Node, shape: &Shape, ty: &SqlType) -> Result<(
     Ok(())
 }
 
-fn scalar(ty: &str, node: &Node) -> SqlType {
-    let parameter = |name: &str| text(node.get("connect.parameters")?, name).parse().ok();
-    match (ty, text(node, "title").strip_prefix(CONNECT), text(node, "connect.type")) {
-        (_, Some("Decimal"), _) => SqlType::Decimal(
-            parameter("connect.decimal.precision").unwrap_or(DEFAULT_PRECISION),
-            parameter("scale").unwrap_or(0),
-        ),
-        (_, Some("Date"), _) => SqlType::Date,
-        (_, Some("Time"), _) => SqlType::Time,
-        (_, Some("Timestamp"), _) => SqlType::Timestamp,
-        ("integer", _, "int8" | "int16" | "int32") => SqlType::Int,
-        ("integer", ..) => SqlType::BigInt,
-        ("number", ..) => SqlType::Double,
-        ("boolean", ..) => SqlType::Boolean,
-        (_, _, "bytes") => SqlType::Bytes,
-        _ => SqlType::String,
-    }
-}
-
 /// Appends a value with the names of the schema. It leaves out a property that cannot be null.
 pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8>) {
+    let shape = shape.view(class_of(ty));
     match (value, ty, shape) {
-        (_, _, Shape::Defaulted(inner)) => write(value, ty, inner, out),
+        (Value::Null, ..) => out.extend_from_slice(b"null"),
         (Value::Struct(values), SqlType::Struct(fields), _) => write_object(values, fields, shape, out),
         (Value::Array(items), SqlType::Array(ty), Shape::Array(shape)) => {
             write_list(*b"[]", items.iter(), out, |item, out| write(item, ty, shape, out));
@@ -172,7 +98,7 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8
             write_list(*b"[]", entries.iter(), out, |(key, value), out| {
                 out.extend_from_slice(br#"{"key":"#);
                 let own =
-                    shapes[0].sql_type(true).ok().and_then(|own| Some((cast::cast(key, key_type, &own).ok()?, own)));
+                    sql_type(&shapes[0], true).ok().and_then(|own| Some((cast::cast(key, key_type, &own).ok()?, own)));
                 let (key, key_type) = own.as_ref().map_or((key, &**key_type), |(key, own)| (key, own));
                 write(key, key_type, &shapes[0], out);
                 out.extend_from_slice(br#","value":"#);
@@ -189,15 +115,22 @@ pub(super) fn write(value: &Value, ty: &SqlType, shape: &Shape, out: &mut Vec<u8
         (Value::String(text), _, Shape::Json { .. } | Shape::Struct(_)) if Node::from_json(text).is_ok() => {
             out.extend_from_slice(text.as_bytes());
         }
-        (_, _, Shape::Plain(SqlType::String)) if ty.is_temporal() && !value.is_null() => {
-            write_string(&time_text(value, ty), out);
+        (Value::Decimal(number), _, Shape::DecimalMessage { .. }) => {
+            let unscaled = cast::text(&Value::bytes(&decimal::to_bytes(number)[..]), &SqlType::Bytes);
+            out.extend(json!({"scale": number.fractional_digit_count(), "value": unscaled}).to_string().bytes());
         }
+        (_, _, Shape::Plain(Base::String) | Shape::Time(_)) if ty.is_temporal() => match write::write(value, ty, shape)
+        {
+            Ok(Node::Int(count)) => out.extend(count.to_string().bytes()),
+            // The text of a time that does not fit the unit is at least not another time.
+            _ => write_string(&time_text(value, ty), out),
+        },
         _ => crate::json::write(value, ty, Style::Record, out),
     }
 }
 
 pub(super) fn write_object(values: &[Value], fields: &[Field], shape: &Shape, out: &mut Vec<u8>) {
-    let members = if let Shape::Struct(members) = shape { &members[..] } else { &[] };
+    let members = shape.members();
     let properties = values.iter().zip(fields).enumerate().filter_map(|(position, (value, field))| {
         let member = member_at(members, position, field);
         let (name, shape) = member.map_or((&*field.name, &Shape::Unsupported), |it| (&*it.name, &it.shape));

@@ -1,90 +1,11 @@
-//! Reads and generates Protobuf schemas, with the conventions of Kafka Connect's converter.
+//! Generates Protobuf schemas, with the conventions of Kafka Connect's converter.
 
 use std::collections::BTreeSet;
 
-use tidelog_schemas::protobuf::meta_parameters;
-use tidelog_schemas::protobuf::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
-
-use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape, schema_name};
+use super::shape::schema_name;
 use super::spec::Nullable;
 use crate::error::DataError;
 use crate::types::{Field, SqlType};
-
-/// The recursive types that stand for JSON.
-const FREE_FORM: [&str; 3] = ["google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Value"];
-
-pub(super) fn shape(message: &MessageDescriptor, budget: &mut Budget) -> Shape {
-    budget.enter(message.full_name(), |budget| {
-        // The oneofs come first, as in Confluent's converter.
-        let oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic());
-        let mut members: Vec<Member> = Vec::new();
-        let mut plain = Vec::new();
-        let mut groups: Vec<_> = oneofs.map(|oneof| (oneof, Vec::new())).collect();
-        for (index, field) in message.fields().enumerate() {
-            let member = Member { name: field.name().into(), index: Some(index), shape: field_shape(&field, budget) };
-            match groups.iter_mut().find(|(oneof, _)| field.containing_oneof().as_ref() == Some(oneof)) {
-                Some((_, alternatives)) => alternatives.push(member),
-                None => plain.push(member),
-            }
-        }
-        for (number, (oneof, alternatives)) in groups.into_iter().enumerate() {
-            let name = format!("{}_{number}", oneof.name()).into();
-            members.push(Member { name, index: None, shape: Shape::Struct(alternatives) });
-        }
-        members.extend(plain);
-        Shape::Struct(members)
-    })
-}
-
-fn field_shape(field: &FieldDescriptor, budget: &mut Budget) -> Shape {
-    if let Kind::Message(entry) = field.kind()
-        && (field.is_map() || field.is_list())
-        && entry.name().ends_with("Entry")
-        && entry.fields().len() == 2
-        && let (Some(key), Some(value)) = (entry.get_field_by_name("key"), entry.get_field_by_name("value"))
-    {
-        return budget.enter(entry.full_name(), |budget| {
-            let shapes = Box::new([field_shape(&key, budget), field_shape(&value, budget)]);
-            if field.is_map() { Shape::Map(shapes) } else { Shape::Entries(shapes) }
-        });
-    }
-    let item = match field.kind() {
-        Kind::Message(message) if budget.encloses(message.full_name()) || FREE_FORM.contains(&message.full_name()) => {
-            let levels = Box::new(shape(&message, budget));
-            Shape::Recursive(message, levels)
-        }
-        Kind::Message(message) => well_known(field, &message, budget).unwrap_or_else(|| shape(&message, budget)),
-        Kind::Bool => Shape::Plain(SqlType::Boolean),
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Shape::Plain(SqlType::Int),
-        Kind::Float | Kind::Double => Shape::Plain(SqlType::Double),
-        Kind::String | Kind::Enum(_) => Shape::Plain(SqlType::String),
-        Kind::Bytes => Shape::Plain(SqlType::Bytes),
-        _ => Shape::Plain(SqlType::BigInt),
-    };
-    if field.is_list() { Shape::Array(Box::new(Shape::Zeroed(Box::new(item)))) } else { item }
-}
-
-fn well_known(field: &FieldDescriptor, message: &MessageDescriptor, budget: &mut Budget) -> Option<Shape> {
-    Some(match message.full_name() {
-        "google.protobuf.Timestamp" => Shape::Message(SqlType::Timestamp),
-        "google.type.Date" => Shape::Message(SqlType::Date),
-        "google.type.TimeOfDay" => Shape::Message(SqlType::Time),
-        "confluent.type.Decimal" => {
-            let precision = parameter(field, "precision").unwrap_or(DEFAULT_PRECISION);
-            Shape::Message(SqlType::Decimal(precision, parameter(field, "scale").unwrap_or(0)))
-        }
-        name if message.parent_file().name() == "google/protobuf/wrappers.proto" => {
-            let value = message.get_field_by_name("value")?;
-            budget.enter(name, |budget| Shape::Wrapper(Box::new(field_shape(&value, budget))))
-        }
-        _ => return None,
-    })
-}
-
-/// Returns a number from the option `confluent.field_meta`.
-fn parameter(field: &FieldDescriptor, name: &str) -> Option<u32> {
-    meta_parameters(field).into_iter().find(|(known, _)| known == name)?.1.parse().ok()
-}
 
 pub(super) fn generate(fields: &[Field], full_name: Option<&str>, nullable: Nullable) -> Result<String, DataError> {
     let full_name = full_name.unwrap_or("ConnectDefault1");

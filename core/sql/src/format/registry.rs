@@ -91,6 +91,14 @@ pub(crate) fn require(registry: &mut dyn Registry, query: &Query) -> Result<Arc<
     }
 }
 
+/// Like [`require`], for a schema that need not exist.
+pub(super) fn optional(registry: &mut dyn Registry, query: &Query) -> Result<Option<Arc<Registered>>, CodecError> {
+    match require(registry, query) {
+        Err(CodecError::Invalid(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 impl<E: Into<DataError>> From<E> for CodecError {
     fn from(error: E) -> Self {
         Self::Invalid(error.into())

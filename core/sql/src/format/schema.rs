@@ -4,14 +4,19 @@ use std::sync::Arc;
 
 use tidelog_schemas::avro::Kind;
 use tidelog_schemas::client::{Part, Query, Registered};
+use tidelog_schemas::typed::{Reading, Shape, find, resolve};
+use tidelog_schemas::wire::SchemaId;
 use tidelog_schemas::{Model, Schema, SchemaType};
 
-use super::registry::{CodecError, Lookup, Registry};
-use super::shape::{Budget, Shape, find};
+use super::registry::{CodecError, Lookup, Registry, by_id, optional};
+use super::shape::{sql_type, wanted};
 use super::spec::{Format, FormatKind};
 use super::{avro, json_schema, protobuf};
 use crate::error::{DataError, excerpt};
 use crate::types::{Field, SqlType};
+
+/// How many versions of a subject are searched for the former names of a field.
+const VERSIONS_MAX: usize = 100;
 
 fn schema_type(kind: FormatKind) -> Option<SchemaType> {
     match kind {
@@ -33,26 +38,65 @@ pub(super) fn shape_of(schema: &Schema, format: &Format, indexes: Option<&[usize
         )));
     }
     Ok(match schema.model() {
-        Model::Avro(schema) => avro::root_shape(schema),
-        Model::Json(schema) => json_schema::shape(schema, true),
+        Model::Avro(schema) => Shape::of_avro(schema),
+        Model::Json(schema) => Shape::of_json(schema, true),
         Model::Protobuf(schema) => {
             let missing = |name| DataError::new(format!("the schema has no message {}", excerpt(name)));
             let message = match (indexes, &format.full_name) {
                 (None, Some(name)) => schema.message_named(name).ok_or_else(|| missing(name))?,
                 _ => schema.message_at(indexes.unwrap_or(&[0]))?,
             };
-            protobuf::shape(message.descriptor(), &mut Budget::default())
+            Shape::of_message(message.descriptor())
         }
     })
+}
+
+/// Returns how to read a writer's values as `ty`. If the reader's schema does not explain a mismatch, the other versions
+/// of the subject may. `indexes` are those of the writer's Protobuf message.
+pub(super) fn reading_of(
+    (written, indexes): (&Registered, &[usize]),
+    ty: &SqlType,
+    format: &Format,
+    subject: Option<&str>,
+    registry: &mut dyn Registry,
+) -> Result<Reading, CodecError> {
+    let writer = &shape_of(&written.schema, format, Some(indexes))?;
+    let full_name = match written.schema.model() {
+        Model::Protobuf(schema) => Some(schema.message_at(indexes)?.descriptor().full_name().to_owned()),
+        _ => None,
+    };
+    let format = &Format { full_name, ..format.clone() };
+    let shape = |found: Option<Arc<Registered>>| shape_of(&found?.schema, format, None).ok();
+    let id = format.schema_id.or(format.reader_id);
+    let reader = shape(id.map_or(Ok(None), |id| optional(registry, &by_id(SchemaId::Id(id))))?);
+    let wanted = wanted(ty);
+    let with =
+        |others: &[Shape]| resolve(writer, &wanted, &Vec::from_iter(reader.iter().chain([writer]).chain(others)));
+    let (reading, has_mismatch) = with(&[]);
+    let (Some(subject), true) = (subject, has_mismatch) else { return Ok(reading) };
+    let Some(latest) = optional(registry, &Query::latest(subject))? else { return Ok(reading) };
+    let mut number = latest.version.unwrap_or(0);
+    let mut get = |version| optional(registry, &Query::Referenced { subject: subject.to_owned(), version });
+    let mut versions = vec![latest];
+    for version in (1..number).rev().take(VERSIONS_MAX) {
+        versions.extend(get(version)?);
+    }
+    // The latest version in the cache may be older than the writer's.
+    while versions.len() <= VERSIONS_MAX && versions.iter().all(|it| it.id != written.id) {
+        number = number.saturating_add(1);
+        let Some(next) = get(number)? else { break };
+        versions.insert(0, next);
+    }
+    Ok(with(&Vec::from_iter(versions.into_iter().filter_map(|it| shape(Some(it))))).0)
 }
 
 /// Returns the type of a whole key or value.
 pub(crate) fn infer_type(schema: &Schema, format: &Format, keeps_case: bool) -> Result<SqlType, DataError> {
     let shape = match (schema.model(), format.kind) {
-        (Model::Json(schema), FormatKind::JsonSchema) => json_schema::shape(schema, false),
+        (Model::Json(schema), FormatKind::JsonSchema) => Shape::of_json(schema, false),
         _ => shape_of(schema, format, None)?,
     };
-    shape.sql_type(keeps_case)
+    sql_type(&shape, keeps_case)
 }
 
 /// Returns the columns for a schema. Their names are in upper case, unless the format names the schema's id.
@@ -68,8 +112,8 @@ pub(crate) fn infer(schema: &Schema, format: &Format, part: Part) -> Result<Vec<
 
 /// Returns the schema for columns, if the format has schemas.
 pub(crate) fn generate(format: &Format, fields: &[Field]) -> Result<Option<Schema>, DataError> {
-    let (Some(schema_type), [first, ..]) = (schema_type(format.kind), fields) else { return Ok(None) };
-    let ty = if format.is_unwrapped { first.ty.clone() } else { SqlType::Struct(fields.to_vec()) };
+    let (Some(schema_type), [_, ..]) = (schema_type(format.kind), fields) else { return Ok(None) };
+    let ty = format.whole_type(fields);
     let text = match schema_type {
         SchemaType::Avro => avro::generate(&ty, format.full_name.as_deref()),
         SchemaType::Json => json_schema::generate(&ty),
@@ -89,12 +133,16 @@ pub(crate) fn latest_with(
     if !format.kind.uses_registry() || format.schema_id.is_some() || fields.is_empty() {
         return Ok(None);
     }
-    let whole = if format.is_unwrapped { fields[0].ty.clone() } else { SqlType::Struct(fields.to_vec()) };
+    let whole = format.whole_type(fields);
+    let fits = |schema: &Schema| {
+        let Ok(ty) = infer_type(schema, format, true) else { return false };
+        let is_union = || matches!(shape_of(schema, format, None), Ok(Shape::Union(_)));
+        has_fields(&ty, &whole)
+            || is_union() && ty.fields().iter().any(|record| record.ty.is_nested() && has_fields(&record.ty, &whole))
+    };
     match registry.get(&Query::latest(subject)) {
         Lookup::Pending => Err(CodecError::Pending),
-        Lookup::Found(latest) if infer_type(&latest.schema, format, true).is_ok_and(|ty| has_fields(&ty, &whole)) => {
-            Ok(Some(latest))
-        }
+        Lookup::Found(latest) if fits(&latest.schema) => Ok(Some(latest)),
         _ => Ok(None),
     }
 }

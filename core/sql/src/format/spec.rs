@@ -56,6 +56,9 @@ pub struct Format {
     /// For DELIMITED, the numbers of fields that records had before columns were added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_fields: Vec<usize>,
+    /// The reader's schema: the latest one when the columns were declared. It decides which field a name means.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reader_id: Option<i32>,
 }
 
 impl FormatKind {
@@ -148,6 +151,14 @@ impl Format {
         }
     }
 
+    /// Returns the type of a whole key or value with these columns.
+    pub(super) fn whole_type(&self, fields: &[Field]) -> SqlType {
+        match fields {
+            [only, ..] if self.is_unwrapped => only.ty.clone(),
+            _ => SqlType::Struct(fields.to_vec()),
+        }
+    }
+
     pub(crate) fn new(kind: FormatKind) -> Self {
         Self {
             kind,
@@ -157,6 +168,7 @@ impl Format {
             full_name: None,
             nullable: Nullable::AsDefault,
             former_fields: Vec::new(),
+            reader_id: None,
         }
     }
 }

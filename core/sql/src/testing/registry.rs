@@ -13,7 +13,7 @@ use crate::format::{Lookup, Registry};
 #[derive(Clone, Debug, Default)]
 pub struct MemoryRegistry {
     schemas: BTreeMap<SchemaId, Arc<Registered>>,
-    latest: BTreeMap<String, Arc<Registered>>,
+    versions: BTreeMap<String, Vec<Arc<Registered>>>,
 }
 
 impl MemoryRegistry {
@@ -23,9 +23,12 @@ impl MemoryRegistry {
         let equal = || self.schemas.values().find(|known| known.schema.text() == schema.text()).map(|known| known.id);
         let unused = || (1..i32::MAX).map(SchemaId::Id).find(|id| !self.schemas.contains_key(id));
         let id = id.map(SchemaId::Id).or_else(equal).or_else(unused).unwrap_or(SchemaId::Id(0));
-        let registered = Arc::new(Registered::new(id, schema));
+        let versions = self.versions.entry(subject.to_owned()).or_default();
+        let mut registered = Registered::new(id, schema);
+        registered.version = Some(versions.len() as i32 + 1);
+        let registered = Arc::new(registered);
         self.schemas.insert(id, Arc::clone(&registered));
-        self.latest.insert(subject.to_owned(), Arc::clone(&registered));
+        versions.push(Arc::clone(&registered));
         registered
     }
 }
@@ -34,7 +37,10 @@ impl Registry for MemoryRegistry {
     fn get(&mut self, query: &Query) -> Lookup {
         let found = match query {
             Query::ById { id, .. } => self.schemas.get(id).cloned(),
-            Query::Version { subject, version: None } => self.latest.get(subject).cloned(),
+            Query::Version { subject, version: None } => self.versions.get(subject).and_then(|all| all.last().cloned()),
+            Query::Referenced { subject, version } => {
+                self.versions.get(subject).into_iter().flatten().find(|it| it.version == Some(*version)).cloned()
+            }
             Query::Register(new) => match Schema::parse(new.schema_type, &new.text, &[]) {
                 Ok(schema) => Some(self.add(&new.subject, None, schema)),
                 Err(error) => return Lookup::Refused(format!("cannot {query}: {error}")),

@@ -364,10 +364,13 @@ impl Test {
             self.report.errors.extend(step.errors.into_iter().map(|error| (query.id.clone(), error)));
             let fields = query.engine.plan().client().map_or(&[][..], |client| &client.fields);
             self.report.output.extend(step.rows.iter().map(|row| render::row(&query.id, row, fields)));
-            for record in step.records {
+            for mut record in step.records {
                 let Some(renderer) = &mut self.queries[index].renderer else { break };
                 self.report.output.push(renderer.record(&record, &mut self.registry));
                 let topic = renderer.topic().to_owned();
+                let query = &mut self.queries[index];
+                let is_insert = self.report.catalog.queries().get(&query.id).is_some_and(|it| it.is_insert);
+                query.engine.stamp(&mut record, 0, 1, is_insert);
                 let record = Record {
                     timestamp: record.timestamp,
                     key: record.key,

@@ -1,10 +1,8 @@
 //! The proleptic Gregorian calendar, for every `i64` of milliseconds.
 
+use tidelog_text::calendar::Calendar;
+
 pub(crate) const DAY_MS: i64 = 86_400_000;
-/// The days from 1 March of year 0 to 1970. Years that start in March end with their leap day.
-const EPOCH: i64 = 719_468;
-/// The days of 400 years.
-const CYCLE: i64 = 146_097;
 
 /// Returns the length of a unit such as `SECOND` or `SECONDS`.
 pub(crate) fn unit_millis(name: &str) -> Option<i64> {
@@ -20,12 +18,7 @@ pub(crate) fn unit_millis(name: &str) -> Option<i64> {
 
 /// Returns the days since 1970. Months and days count from 1.
 pub(crate) fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
-    year.div_euclid(400) * CYCLE + start_of_year(year.rem_euclid(400)) + (153 * month + 2) / 5 + day - 1 - EPOCH
-}
-
-fn start_of_year(year_of_cycle: i64) -> i64 {
-    365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100
+    Calendar::GREGORIAN.days([year, month, day])
 }
 
 pub(super) fn days_in_month(year: i64, month: i64) -> i64 {
@@ -46,17 +39,8 @@ pub(crate) struct Civil {
 impl Civil {
     pub(crate) fn new(millis: i64) -> Self {
         let days = millis.div_euclid(DAY_MS);
-        let of_cycle = (days + EPOCH).rem_euclid(CYCLE);
-        let year = (of_cycle - of_cycle / 1_460 + of_cycle / 36_524 - of_cycle / (CYCLE - 1)) / 365;
-        let of_year = of_cycle - start_of_year(year);
-        let month = (5 * of_year + 2) / 153;
-        Self {
-            year: (days + EPOCH).div_euclid(CYCLE) * 400 + year + i64::from(month >= 10),
-            month: (month + 2) % 12 + 1,
-            day: of_year - (153 * month + 2) / 5 + 1,
-            days,
-            millis: millis.rem_euclid(DAY_MS),
-        }
+        let [year, month, day] = Calendar::GREGORIAN.date(days);
+        Self { year, month, day, days, millis: millis.rem_euclid(DAY_MS) }
     }
 
     /// Returns the hour, minute, second and millisecond.

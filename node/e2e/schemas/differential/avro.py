@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import uuid
 from collections.abc import Callable
 from random import Random
@@ -22,6 +23,21 @@ def binary(data: bytes) -> Sample:
     return same(data.decode("latin-1"), native=data, connect=to_base64(data), sql=to_base64(data))
 
 
+def debezium(random: Random, name: str) -> Type:
+    def draw(_: int) -> Sample:
+        sample = samples.debezium(random, name)[0]
+        if name != samples.DEBEZIUM_DECIMAL:
+            return sample
+        return struct({"scale": same(sample.native["scale"]), "value": binary(sample.native["value"])})
+
+    meaning = {"connect.name": name, "connect.version": 1}
+    if name == samples.DEBEZIUM_DECIMAL:
+        fields = [{"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]
+        return Type({"type": "record", "name": name, "fields": fields, **meaning}, name, draw)
+    base = "int" if samples.DEBEZIUM_TIMES[name][0] == 32 else "long"
+    return Type({"type": base, **meaning}, base, draw)
+
+
 class Generator:
     def __init__(self, random: Random, recursion: float) -> None:
         self.random = random
@@ -33,7 +49,7 @@ class Generator:
         self.defined: list[Type] = []
 
     def name(self, kind: str) -> str:
-        return f"{self.random.choice(['shop', 'shop.eu'])}.{kind}{next(self.numbers)}"
+        return f"{self.random.choice(['shop', 'shop.eu', 'shop.españa'])}.{kind}{next(self.numbers)}"
 
     def named(self, schema: dict[str, Any], draw: Draw) -> Type:
         self.defined.append(Type(schema["name"], schema["name"], draw))
@@ -67,6 +83,9 @@ class Generator:
         def draw(_: int) -> Sample:
             number, short = samples.decimal(self.random, precision, scale)
             data = short.rjust(size or 0, b"\xff" if number < 0 else b"\0")
+            # Bytes that spell an amount would be mistaken for it, so they get a leading zero.
+            if not size and re.fullmatch(rb"(?=.*\d)[\d+\-.,$eE ]+", data):
+                data = b"\0" + data
             return same(number, standard=data.decode("latin-1"), connect=samples.Unscaled(short))
 
         logical = {"logicalType": "decimal", "precision": precision, "scale": scale}
@@ -95,6 +114,13 @@ class Generator:
 
         return Type({"type": base, "logicalType": name}, base, draw)
 
+    def debezium(self) -> Type:
+        drawn = debezium(self.random, self.random.choice(samples.DEBEZIUM))
+        if drawn.label != samples.DEBEZIUM_DECIMAL:
+            return drawn
+        known = [it for it in self.defined if it.label == drawn.label]
+        return known[0] if known else self.named(drawn.schema, drawn.draw)
+
     def array(self, item: Type) -> Type:
         schema = {"type": "array", "items": item.schema}
         return Type(schema, "array", lambda depth: array(several(self.random, item.draw, depth)))
@@ -121,7 +147,7 @@ class Generator:
         return Type(schemas, "union", draw)
 
     def record(self, level: int) -> Type:
-        name = self.name("Record")
+        name = self.name(self.random.choice(["Record", "Größe"]))
         members: dict[str, Type] = {}
 
         def draw(depth: int) -> Sample:
@@ -129,7 +155,7 @@ class Generator:
 
         self.enclosing.append(Type(name, name, lambda depth: recursive(draw(depth + 1))))
         for _ in range(self.random.randint(1, 3) if level else self.random.randint(4, 8)):
-            members[f"{self.random.choice(['f', 'snake_f', 'camelF'])}{next(self.numbers)}"] = self.any(level + 1)
+            members[f"{self.random.choice(samples.NAMES)}{next(self.numbers)}"] = self.any(level + 1)
         self.enclosing.pop()
         fields = [{"name": field, "type": member.schema} for field, member in members.items()]
         for field in fields:
@@ -141,7 +167,7 @@ class Generator:
         other = Generator(self.random, self.recursion)
         other.numbers = self.numbers
         record = other.record(max(level, 2))
-        self.references[record.label] = json.dumps(record.schema)
+        self.references[record.label] = json.dumps(record.schema, ensure_ascii=False)
         return record._replace(schema=record.label)
 
     def single(self, level: int) -> Type:
@@ -151,7 +177,7 @@ class Generator:
             choices.append(lambda: self.random.choice(self.defined))
         if level < 3:
             choices += [lambda: self.array(self.any(level + 1)), lambda: self.map(self.any(level + 1))]
-            choices += [lambda: self.record(level), lambda: self.imported(level)]
+            choices += [lambda: self.record(level), lambda: self.imported(level), self.debezium]
         return self.random.choice(choices)()
 
     def any(self, level: int) -> Type:
@@ -173,4 +199,7 @@ class Generator:
 def draw_case(seed: int, count: int) -> Case:
     generator = Generator(Random(seed), samples.recursion(seed))
     root = generator.record(0)
-    return Case("AVRO", seed, json.dumps(root.schema), generator.references, [root.draw(0) for _ in range(count)])
+    if seed % 5 == 2:
+        root = generator.union([root, *(generator.record(1) for _ in range(generator.random.randint(1, 2)))], False)
+    text = json.dumps(root.schema, ensure_ascii=False)
+    return Case("AVRO", seed, text, generator.references, [root.draw(0) for _ in range(count)])

@@ -23,6 +23,18 @@ class Type(NamedTuple):
     is_nullable: bool = False
 
 
+def debezium(random: Random, name: str) -> Type:
+    def draw(_: int) -> Sample:
+        return same(samples.debezium(random, name)[0].plain)
+
+    meaning = {"title": name, "connect.version": 1}
+    if name == samples.DEBEZIUM_DECIMAL:
+        parts = {"scale": ("integer", "int32"), "value": ("string", "bytes")}
+        properties = {part: {"type": it[0], "connect.type": it[1]} for part, it in parts.items()}
+        return Type({"type": "object", "properties": properties, **meaning}, draw)
+    return Type({"type": "integer", "connect.type": f"int{samples.DEBEZIUM_TIMES[name][0]}", **meaning}, draw)
+
+
 class Generator:
     def __init__(self, random: Random, recursion: float, draft: str) -> None:
         self.random = random
@@ -118,7 +130,7 @@ class Generator:
         if pointer:
             self.enclosing.append(Type({"$ref": pointer}, lambda depth: recursive(draw(depth + 1))))
         for _ in range(self.random.randint(2, 3) if level else self.random.randint(4, 8)):
-            name = f"{self.random.choice(['f', 'snake_f', 'camelF', 'with-dash'])}{next(self.numbers)}"
+            name = f"{self.random.choice([*samples.NAMES, 'with-dash'])}{next(self.numbers)}"
             members[name] = self.any(level + 1)
             required += [name] if self.random.random() < 0.5 else []
         if pointer:
@@ -144,6 +156,7 @@ class Generator:
 
     def single(self, level: int) -> Type:
         choices: list[Callable[[], Type]] = [self.integer, self.number, self.boolean, self.text, self.logical]
+        choices.append(lambda: debezium(self.random, self.random.choice(samples.DEBEZIUM)))
         if level < 3:
             choices += [lambda: self.array(self.any(level + 1)), lambda: self.map(self.any(level + 1))]
             choices += [lambda: self.object(level), lambda: self.defined(level), self.imported]

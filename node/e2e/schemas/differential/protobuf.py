@@ -27,6 +27,7 @@ OPTIONS = (
     "(rules.range).min = 1, (rules.range).max = 9",
     "(rules.marks) = 2, (rules.marks) = 1",
 )
+DECIMAL_MESSAGE = "message VariableScaleDecimal { optional int32 scale = 1; optional bytes value = 2; }"
 
 
 class Type(NamedTuple):
@@ -45,6 +46,18 @@ class Field(NamedTuple):
 
 def json_name(name: str) -> str:
     return re.sub("_(.)", lambda found: found[1].upper(), name)
+
+
+def debezium(random: Random, name: str) -> Type:
+    """The message of the decimal is `DECIMAL_MESSAGE`."""
+    base = "VariableScaleDecimal" if name == samples.DEBEZIUM_DECIMAL else f"int{samples.DEBEZIUM_TIMES[name][0]}"
+
+    def draw(_: int) -> Sample:
+        plain = samples.debezium(random, name)[0].plain
+        return same(plain, standard=str(plain) if base == "int64" else plain)
+
+    option = f'(confluent.field_meta) = {{ params: [{{ key: "connect.name", value: "{name}" }}] }}'
+    return Type(base, draw, name == samples.DEBEZIUM_DECIMAL, (option,))
 
 
 def as_value(json: Any) -> dict[str, Any]:
@@ -143,6 +156,13 @@ class Generator:
         parameters = '{ key: "precision", value: "9" }, { key: "scale", value: "2" }'
         return known._replace(options=(f"(confluent.field_meta) = {{ params: [{parameters}] }}",))
 
+    def debezium(self, body: list[str]) -> Type:
+        drawn = debezium(self.random, self.random.choice(samples.DEBEZIUM))
+        self.imports.add("confluent/meta.proto")
+        if drawn.is_message and DECIMAL_MESSAGE not in body:
+            body.append(DECIMAL_MESSAGE)
+        return drawn
+
     def enum(self, scope: str, body: list[str]) -> Type:
         name = f"Enum{next(self.numbers)}"
         symbols = {f"{name.upper()}_{letter}": number for letter, number in zip("ZAB", (0, 5, -1))}
@@ -164,7 +184,7 @@ class Generator:
         if self.random.random() < self.recursion:
             return self.random.choice(self.enclosing)
         choices: list[Callable[[], Type]] = [self.any_scalar, self.any_scalar, self.well_known]
-        choices.append(lambda: self.enum(scope, body))
+        choices += [lambda: self.enum(scope, body), lambda: self.debezium(body)]
         if self.defined:
             choices.append(lambda: self.random.choice(self.defined))
         if level < 3:
@@ -177,7 +197,7 @@ class Generator:
         key = json_name(name)
         options = list(of.options)
         if self.random.random() < 0.1:
-            key = f"other-{number}"
+            key = f"{self.random.choice(samples.NAMES)}-{number}"
             options.append(f'json_name = "{key}"')
         if self.random.random() < 0.2:
             options.append(self.random.choice(OPTIONS))
@@ -204,7 +224,7 @@ class Generator:
             return None if depth >= DEPTH_MAX or random.random() < 0.3 else of.draw(depth)
 
         chance = random.random()
-        # The scale of a decimal is an option of its field, which the value of a map does not have.
+        # A decimal's scale or a time's unit is an option of its field, which the value of a map does not have.
         if chance < 0.2 and not of.options:
             return self.declare("", Type(f"map<{key.name}, {of.name}>", entries), entries)
         if chance < 0.4:

@@ -13,6 +13,18 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 STRINGS = ("", "a", "null", "12.5", "2024-05-03", 'q"\\/', "line\nfeed\t\0", "é日本\U0001f30a", '{"a": 1}', "NaN")
 #: Values at this depth of recursion or below have no recursive parts.
 DEPTH_MAX = 2
+#: The starts of names. In upper case, `straße` has one more letter.
+NAMES = ("f", "snake_f", "camelF", "año", "straße", "Цена")
+#: Debezium's times, each with its bits, the type that a column may declare, and its units in one of that type.
+DEBEZIUM_TIMES = {
+    f"io.debezium.time.{name}": it for name, it in {
+        "Date": (32, "DATE", 1), "Time": (32, "TIME", 1), "MicroTime": (64, "TIME", 10**3),
+        "NanoTime": (64, "TIME", 10**6), "Timestamp": (64, "TIMESTAMP", 1), "MicroTimestamp": (64, "TIMESTAMP", 10**3),
+        "NanoTimestamp": (64, "TIMESTAMP", 10**6),
+    }.items()
+}
+DEBEZIUM_DECIMAL = "io.debezium.data.VariableScaleDecimal"
+DEBEZIUM = (*DEBEZIUM_TIMES, DEBEZIUM_DECIMAL)
 
 
 class Sample(NamedTuple):
@@ -48,6 +60,13 @@ class Unscaled:
     """A decimal in Connect: base64 of this number, with any padding."""
 
     data: bytes
+
+
+@dataclass
+class AnyOf:
+    """A value that has several correct forms."""
+
+    forms: list[Any]
 
 
 @dataclass
@@ -115,7 +134,8 @@ def to_base64(data: bytes) -> str:
 
 def decimal(random: Random, precision: int, scale: int) -> tuple[Decimal, bytes]:
     """Returns a number, and its unscaled value in two's complement."""
-    unscaled = random.choice([0, 10**precision - 1, random.randrange(10**precision)]) * random.choice([1, -1])
+    spelled = int.from_bytes(random.choice([b"7", b"42", b"-1", b"100"])) % 10**precision
+    unscaled = random.choice([0, 10**precision - 1, random.randrange(10**precision), spelled]) * random.choice([1, -1])
     size = (unscaled + (unscaled < 0)).bit_length() // 8 + 1
     return Decimal(f"{unscaled}e-{scale}"), unscaled.to_bytes(size, signed=True)
 
@@ -139,6 +159,20 @@ def day(random: Random) -> tuple[date, int]:
     return EPOCH.date() + timedelta(days), days
 
 
+def debezium(random: Random, name: str) -> tuple[Sample, Any]:
+    """Returns a value of one of Debezium's types, and what a column that declares its meaning has."""
+    if name == DEBEZIUM_DECIMAL:
+        scale = random.randrange(5)
+        number, data = decimal(random, 9, scale)
+        return struct({"scale": same(scale), "value": same(to_base64(data), native=data)}), number
+    _, column, units = DEBEZIUM_TIMES[name]
+    if column == "DATE":
+        calendar_day, days = day(random)
+        return same(days), calendar_day.isoformat()
+    millis, text = (time_of_day if column == "TIME" else instant)(random)[1:]
+    return same(millis * units + random.randrange(units)), text
+
+
 def to_json(value: Any) -> str:
     """Unlike `json.dumps`, writes a `Decimal` with all its digits."""
     if isinstance(value, dict):
@@ -154,6 +188,9 @@ def from_json(text: str | bytes) -> Any:
 
 def difference(expected: Any, found: Any, is_tabular: bool = False, path: str = "value") -> str | None:
     """Describes the first difference. In Connect and SQL (`is_tabular`), a member that is missing is null."""
+    if isinstance(expected, AnyOf):
+        differences = [difference(it, found, is_tabular, path) for it in expected.forms]
+        return differences[0] if all(differences) else None
     if isinstance(expected, JsonText):
         if not isinstance(found, str):
             structured = expected.json if expected.structured is None else expected.structured

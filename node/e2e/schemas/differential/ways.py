@@ -54,16 +54,21 @@ def with_references(registry: Any, case: Case, text: str) -> Schema:
 class Topic:
     """The topic of one case. A method `write_*` appends the samples in order, and `read_*` returns all values."""
 
-    def __init__(self, node: Node, case: Case) -> None:
+    def __init__(self, node: Node, case: Case, prefix: str = "") -> None:
         self.node = node
-        self.case = case
-        self.name = f"{case.schema_type.lower()}{case.seed}"
+        self.name = f"{prefix}{case.schema_type.lower()}{case.seed}"
         self.subject = f"{self.name}-value"
         self.embedded, self.converter, self.sql_format = FORMATS[case.schema_type]
         self.context = SerializationContext(self.name, MessageField.VALUE)
         self.registry = node.client()
         settings = {"group.id": "test-reader", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
         self.consumer = Consumer(node.client_settings() | settings)
+        self.use(case)
+        node.create_topic(self.name)
+
+    def use(self, case: Case) -> None:
+        """Takes the schema and the samples to write from a case."""
+        self.case = case
         self.natives = [sample.native for sample in case.samples]
         if case.schema_type == "PROTOBUF":
             self.pool = protoc.compile_text(case.text, case.references, has_json_names=case.seed % 4 > 1)
@@ -71,7 +76,6 @@ class Topic:
             self.message = protoc.message_class(self.pool, case.message)
             self.natives = [json_format.ParseDict(it.standard, self.message()) for it in case.samples]
         self.expected = [comparable(native) for native in self.natives]
-        node.create_topic(self.name)
 
     def end(self) -> int:
         return int(self.consumer.get_watermark_offsets(TopicPartition(self.name, 0), TIMEOUT)[1])
@@ -209,8 +213,10 @@ class Topic:
 
     def write_with_sql(self) -> None:
         """Inserts what a query has read."""
-        rows = self.read_with_sql()[: len(self.expected)]
-        lines = "".join(to_json(line) + "\n" for line in [{"target": self.name}, *rows])
+        self.insert(self.name, self.read_with_sql()[: len(self.expected)])
+
+    def insert(self, stream: str, rows: list[Any]) -> None:
+        lines = "".join(to_json(line) + "\n" for line in [{"target": stream}, *rows])
         with contextlib.closing(http.client.HTTPConnection(self.node.sql.address, timeout=TIMEOUT)) as connection:
             connection.request("POST", "/inserts-stream", lines)
             results = connection.getresponse().read().decode()
@@ -218,10 +224,16 @@ class Topic:
 
     def read_with_sql(self) -> list[Any]:
         message = f", VALUE_SCHEMA_FULL_NAME='{self.case.message}'" if self.case.message else ""
-        self.node.sql.run(f"""CREATE STREAM IF NOT EXISTS {self.name} WITH (KAFKA_TOPIC='{self.name}',
-            KEY_FORMAT='NONE', VALUE_FORMAT='{self.sql_format}', VALUE_SCHEMA_ID={self.schema_id()}{message});""")
-        fields = self.node.sql.run(f"DESCRIBE {self.name};")["sourceDescription"]["fields"]
-        with self.node.sql.post("/query-stream", {"sql": f"SELECT * FROM {self.name};"}) as response:
+        self.declare(self.name, properties=f", VALUE_SCHEMA_ID={self.schema_id()}{message}")
+        return self.query(self.name)
+
+    def declare(self, stream: str, columns: str = "", properties: str = "") -> Any:
+        return self.node.sql.run(f"""CREATE STREAM IF NOT EXISTS {stream} {columns} WITH (KAFKA_TOPIC='{self.name}',
+            KEY_FORMAT='NONE', VALUE_FORMAT='{self.sql_format}'{properties});""")
+
+    def query(self, stream: str) -> list[Any]:
+        fields = self.node.sql.run(f"DESCRIBE {stream};")["sourceDescription"]["fields"]
+        with self.node.sql.post("/query-stream", {"sql": f"SELECT * FROM {stream};"}) as response:
             events = [from_json(line) for line in response]
         problems = [event for event in events if "errorMessage" in event or "skipped" in event]
         assert not problems, problems

@@ -86,7 +86,7 @@ impl Scenario {
             kinds: 0,
             records: rng.between(400, 700) as u32,
             preloaded: [0, 100, 300][rng.below(3) as usize],
-            cache_bytes: [64 << 10, 128 << 10, 256 << 10][rng.below(3) as usize],
+            cache_bytes: [16 << 10, 64 << 10, 256 << 10][rng.below(3) as usize],
             faults: self.paced(rng.between(16 * SECOND, 48 * SECOND)),
             task_faults: self.paced(rng.between(8 * SECOND, 32 * SECOND)),
             pause: self.paced(rng.between(2 * SECOND, 6 * SECOND)),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use tidelog_core::client::{CallId, Config, Consumed, Failure, Outcome};
-use tidelog_properties::sql::{Arrival, Case, Record};
+use tidelog_properties::sql::{Arrival, Case, Record, Topic};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
@@ -139,12 +139,12 @@ fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation>
             arrival,
         }
     };
-    let consumed = || case.inputs().iter().flat_map(|it| records_of(logs, &it.name));
+    let topics: BTreeMap<&str, &Topic> =
+        case.inputs().iter().flat_map(Topic::with_source).map(|it| (&*it.name, it)).collect();
+    let consumed = || topics.keys().flat_map(|name| records_of(logs, name));
     let inputs: Vec<Record> = consumed().map(convert).collect();
-    let is_hidden = |record: &Consumed| {
-        shared.has_hidden_partitions
-            && case.inputs().iter().any(|it| it.name == record.topic && it.is_added(record.partition as u32))
-    };
+    let is_hidden =
+        |record: &Consumed| shared.has_hidden_partitions && topics[&*record.topic].is_added(record.partition as u32);
     let number = |record| if is_hidden(record) { None } else { transaction(record) };
     let transactions: Vec<u64> = consumed().map(|record| number(record).unwrap_or(u64::MAX)).collect();
     let output: Vec<Record> = results_of(logs, &topic).map(convert).collect();
@@ -167,7 +167,9 @@ fn check(case: &Case, logs: &Logs, shared: &SharedSql) -> Vec<DetailedViolation>
 /// Returns the last value of each key that is not deleted, and whose text is selected.
 fn rows(logs: &Logs, topic: &str, is_selected: &dyn Fn(&[u8]) -> bool) -> Vec<Json> {
     let mut last: BTreeMap<_, &Consumed> = BTreeMap::new();
-    for record in results_of(logs, topic).filter(|record| record.key.is_some()) {
+    // A key keeps its row if a later record cannot be decoded.
+    let is_readable = |record: &&Consumed| record.value.is_none() || is_row(&value(record));
+    for record in results_of(logs, topic).filter(|record| record.key.is_some()).filter(is_readable) {
         let known = last.entry(&record.key).or_insert(record);
         if known.partition == record.partition || known.timestamp < record.timestamp {
             *known = record;
@@ -177,8 +179,11 @@ fn rows(logs: &Logs, topic: &str, is_selected: &dyn Fn(&[u8]) -> bool) -> Vec<Js
         // The bounds of a window follow the text, and start with a zero byte.
         key.as_deref().unwrap_or_default().split(|byte| *byte == 0).next().is_some_and(is_selected)
     });
-    // The last record of an input's key may be undecodable.
-    last.into_values().map(value).filter(|value| value.is_object() && !value["v"].is_array()).collect()
+    last.into_values().map(value).filter(is_row).collect()
+}
+
+fn is_row(value: &Json) -> bool {
+    value.is_object() && !value["v"].is_array()
 }
 
 impl Verifier {

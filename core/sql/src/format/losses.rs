@@ -1,0 +1,140 @@
+//! Finds what a declaration loses of the values that its schema allows.
+
+use tidelog_schemas::client::{Part, Query};
+use tidelog_schemas::typed::{Base, Reading, Shape, TimeKind, resolve};
+use tidelog_schemas::wire::SchemaId;
+
+use super::read::adapt;
+use super::registry::{CodecError, Registry, by_id, optional};
+use super::schema::shape_of;
+use super::shape::{sql_type, time_kind, wanted};
+use super::spec::{Format, FormatKind};
+use crate::error::excerpt;
+use crate::types::{Field, SqlType};
+use crate::value::Value;
+
+/// The most warnings for a key or a value.
+const WARNINGS_MAX: usize = 20;
+
+/// Returns a warning for each column that cannot hold every value of its field in the current schema.
+pub(crate) fn losses(
+    format: &Format,
+    fields: &[Field],
+    topic: &str,
+    part: Part,
+    registry: &mut dyn Registry,
+) -> Result<Vec<String>, CodecError> {
+    let subject = part.subject(topic);
+    if !format.kind.uses_registry() || fields.is_empty() {
+        return Ok(Vec::new());
+    }
+    let query = format.schema_id.map_or_else(|| Query::latest(&subject), |id| by_id(SchemaId::Id(id)));
+    let Some(registered) = optional(registry, &query)? else { return Ok(Vec::new()) };
+    let mut losses = Losses { is_json: format.kind == FormatKind::JsonSchema, part, warnings: Vec::new() };
+    match shape_of(&registered.schema, format, None) {
+        Ok(shape) => {
+            let ty = format.whole_type(fields);
+            let name = if format.is_unwrapped { &fields[0].name } else { "" };
+            losses.check(&resolve(&shape, &wanted(&ty), &[&shape]).0, &ty, name);
+        }
+        Err(error) => losses.warnings.push(format!("The columns do not fit the subject {subject}: {error}.")),
+    }
+    losses.warnings.truncate(WARNINGS_MAX);
+    Ok(losses.warnings.iter().map(|warning| tidelog_text::escape(warning).into_owned()).collect())
+}
+
+struct Losses {
+    /// Whether the values are JSON, whose strings and numbers are converted more freely.
+    is_json: bool,
+    part: Part,
+    warnings: Vec<String>,
+}
+
+impl Losses {
+    fn warn(&mut self, path: &str, loss: &str) {
+        let subject =
+            if path.is_empty() { format!("The {}", self.part.name()) } else { format!("The column {}", excerpt(path)) };
+        self.warnings.push(format!("{subject} {loss}."));
+    }
+
+    fn check(&mut self, reading: &Reading, ty: &SqlType, path: &str) {
+        match (reading, ty) {
+            (Reading::Value(shape), _) => self.loss(shape, ty).iter().for_each(|loss| self.warn(path, loss)),
+            (Reading::Converted(_, inner), _) => self.check(inner, ty, path),
+            (Reading::Array(item), SqlType::Array(ty)) => self.check(item, ty, path),
+            (Reading::Map(entry), SqlType::Map(_, ty)) => self.check(&entry[1], ty, path),
+            (Reading::Struct(parts), SqlType::Struct(fields)) => {
+                for (index, part) in parts.iter().enumerate() {
+                    let field = &fields[part.slot];
+                    let path = if path.is_empty() { field.name.clone() } else { format!("{path}->{}", field.name) };
+                    if parts[..index].iter().any(|earlier| fields[earlier.slot].name == field.name) {
+                        self.warn(&path, "stands for several fields, and reads one. Declare them with quoted names");
+                    }
+                    self.check(&part.reading, &field.ty, &path);
+                }
+            }
+            (Reading::Union(branches), _) => {
+                for (_, name, reading) in branches {
+                    if matches!(reading, Reading::Struct(parts) if parts.is_empty()) {
+                        self.warn(path, &format!("has no field for the type {} of its union", excerpt(name)));
+                    }
+                    self.check(reading, ty, path);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn loss(&self, shape: &Shape, ty: &SqlType) -> Option<String> {
+        let own = sql_type(shape, false).unwrap_or(SqlType::Struct(Vec::new()));
+        let keys = if self.part == Part::Key { ", so different keys can become one" } else { "" };
+        let cut =
+            |remedy: &str| Some(format!("is cut to milliseconds{keys}. To keep all digits, declare it as {remedy}"));
+        let skips = |what: &str, remedy: &dyn std::fmt::Display| {
+            Some(format!("cannot hold {what}, so queries skip such records. Declare it as {}", excerpt(remedy)))
+        };
+        let fits = |own: &SqlType| own.digits().zip(ty.digits()).is_none_or(|(own, to)| own.0 <= to.0 && own.1 <= to.1);
+        match (shape, time_kind(ty)) {
+            (Shape::Time(_) | Shape::TimeMessage(_), Some(TimeKind::Date | TimeKind::Time))
+                if own == SqlType::Timestamp =>
+            {
+                Some(format!("has only a part of its timestamp{keys}. To keep all of it, declare it as TIMESTAMP"))
+            }
+            (Shape::Time(unit), Some(kind)) if unit.kind == kind && unit.is_fine() => cut("BIGINT"),
+            (Shape::Plain(Base::String), Some(TimeKind::Time | TimeKind::Timestamp)) if self.part == Part::Key => {
+                cut("STRING")
+            }
+            (Shape::TimeMessage(TimeKind::Timestamp), _) => cut("STRUCT<seconds BIGINT, nanos INT>"),
+            (Shape::TimeMessage(TimeKind::Time), _) => cut("STRUCT<hours INT, minutes INT, seconds INT, nanos INT>"),
+            (Shape::Plain(Base::UnsignedLong), _) if !fits(&SqlType::Decimal(20, 0)) => {
+                skips("every unsigned 64-bit integer", &SqlType::Decimal(20, 0))
+            }
+            (Shape::DecimalMessage { scale: None, .. }, _) => ty.digits().map(|(_, scale)| {
+                format!("has {scale} decimal places, and the schema allows more. Queries skip records that have more")
+            }),
+            (Shape::Plain(Base::Double), _) if self.is_json && matches!(ty, SqlType::Int | SqlType::BigInt) => {
+                Some("drops the fractions of its numbers. To keep them, declare it as DOUBLE or DECIMAL".to_owned())
+            }
+            // A JSON Schema has no type for a small integer.
+            _ if self.is_json && own == SqlType::BigInt => None,
+            _ if !fits(&own) || !self.is_convertible(&own, ty) => skips(&format!("every {}", own.keyword()), &own),
+            _ => None,
+        }
+    }
+
+    fn is_convertible(&self, own: &SqlType, ty: &SqlType) -> bool {
+        let sample = match own {
+            // A STRING also stands for JSON of several types, and may hold a time or a number.
+            SqlType::String => return self.is_json || *ty == SqlType::String || ty.is_temporal(),
+            _ if self.is_json => return *ty == SqlType::String || own.is_nested() == ty.is_nested(),
+            SqlType::Boolean => Value::Boolean(true),
+            SqlType::Int | SqlType::BigInt => Value::BigInt(0),
+            SqlType::Double => Value::Double(0.5),
+            SqlType::Decimal(..) => Value::decimal(0.into()),
+            SqlType::Bytes => Value::bytes(&b""[..]),
+            _ if own.is_temporal() => return crate::cast::is_supported(own, ty) || ty.is_number(),
+            _ => return false,
+        };
+        adapt(sample, ty).is_ok() || matches!(own, SqlType::Decimal(..)) && *ty == SqlType::Bytes
+    }
+}
