@@ -201,7 +201,7 @@ def test_join_warns_of_a_table_that_has_merged_its_history(node: Node) -> None:
     """)
     node.produce("rates", [json.dumps({"pair": "eurusd", "rate": rate}).encode() for rate in range(5_000)])
 
-    def warnings_of_join(table: str, setting: str) -> list[object]:
+    def warnings_of_join(table: str, setting: str) -> object:
         earliest = "SET 'auto.offset.reset'='earliest';"
         node.sql.run(f"{earliest} {setting} CREATE TABLE {table} AS SELECT pair, MAX(rate) FROM rates GROUP BY pair;")
         node.sql.await_rows(f"SELECT * FROM {table};", [["eurusd", 4_999]])
