@@ -557,6 +557,8 @@ pub enum Mutant {
     DeafBrokerUp,
     /// A broker confirms the pins of a backup, although its partitions have changed since.
     BackupUnconfirmed,
+    /// A fetch that names an unknown topic never waits for its other topics.
+    UnknownTopicEndsWait,
 }
 
 /// Selects the planted bug, if any.

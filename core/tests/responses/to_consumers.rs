@@ -131,6 +131,91 @@ fn a_fetch_waits_for_as_many_bytes_as_it_wants_and_no_longer_than_it_wants() {
     assert_eq!(given(client.answer_after(ms(500))), [(FINE, 1); 2]);
 }
 
+#[test]
+fn unknown_partition_ends_the_wait_only_if_no_other_is_known() {
+    let mut client = Client::of_one();
+    let unknown = (ErrorCode::UnknownTopicOrPartition, 0);
+    client.send(BY_NAME, client.reading(&[(T0, 0), (("t", 2), 0), (("u", 0), 0)]));
+    assert_eq!(given(client.answer_after(ms(500))), [(FINE, 0), unknown, unknown]);
+    assert_eq!(given(client.ask(BY_NAME, client.reading(&[(("t", 2), 0), (("u", 0), 0)]))), [unknown; 2]);
+}
+
+#[test]
+fn batch_that_does_not_fit_counts_towards_min_bytes_up_to_the_partition_limit() {
+    let mut client = Client::with_old_records();
+    let mut request = FetchRequest { min_bytes: 7_000, ..client.reading(&[(T0, 0)]) };
+    request.topics[0].partitions[0].partition_max_bytes = 7_000;
+    assert_eq!(given(client.ask(BY_NAME, request.clone())), [(FINE, 2)]);
+    client.send(BY_NAME, FetchRequest { min_bytes: 7_001, ..request });
+    assert_eq!(given(client.answer_after(ms(500))), [(FINE, 2)]);
+}
+
+#[test]
+fn min_bytes_above_max_bytes_waits_for_a_full_response() {
+    let mut client = Client::with_old_records();
+    let request = |from| FetchRequest { min_bytes: 100_000, max_bytes: 7_000, ..client.reading(&[(T0, from)]) };
+    let (far_behind, last) = (request(0), request(7));
+    assert_eq!(given(client.ask(BY_NAME, far_behind)), [(FINE, 2)]);
+    client.send(BY_NAME, last);
+    assert_eq!(given(client.answer_after(ms(500))), [(FINE, 1)]);
+}
+
+#[test]
+fn fetch_from_an_older_segment_does_not_wait() {
+    let mut client = Client::new(1, 2, |settings| (settings.tail_bytes, settings.segment_bytes_max) = (0, 8_192));
+    (0..8).for_each(|time| client.write(T0, batch(None, &[&"x".repeat(3_000)], time)));
+    client.cluster.pass(ms(500));
+    let request = FetchRequest { min_bytes: 30_000, ..client.reading(&[(T0, 0)]) };
+    assert!(matches!(given(client.ask(BY_NAME, request))[..], [(FINE, 1..8)]));
+}
+
+#[test]
+fn response_from_the_disk_is_as_full_as_one_from_memory() {
+    let mut client = Client::new(1, 20, |settings| settings.tail_bytes = 0);
+    let from: Vec<_> = (0..20).map(|partition| (("t", partition), 1)).collect();
+    for (topic_partition, _) in from.repeat(2) {
+        client.write(topic_partition, batch(None, &[&"x".repeat(1_000)], 1));
+    }
+    client.cluster.pass(ms(500));
+    let one = batch(None, &[&"x".repeat(1_000)], 1).len() as i32;
+    for fitting in [20, 13, 1] {
+        let request = FetchRequest { max_bytes: fitting * one, ..client.reading(&from) };
+        let batches: usize = given(client.ask(BY_NAME, request)).iter().map(|(_, batches)| batches).sum();
+        assert_eq!(batches, fitting as usize);
+    }
+}
+
+#[test]
+fn read_from_the_disk_continues_in_memory() {
+    let mut client = Client::with_old_records();
+    client.write(T0, batch(None, &["not yet in its segment"], 8));
+    assert_eq!(given(client.ask(BY_NAME, client.reading(&[(T0, 6)]))), [(FINE, 3)]);
+}
+
+#[test]
+fn waiting_fetch_reads_a_partition_again_only_if_it_has_more() {
+    let mut client = Client::with_old_records();
+    client.send(BY_NAME, FetchRequest { min_bytes: 30_000, ..client.reading(&[(T0, 7), (T1, 0)]) });
+    let reads = |client: &Client| client.cluster.marks[&(client.node, coverage::FETCHED_FROM_DISK)];
+    let before = reads(&client);
+    (0..3).for_each(|_| client.write(T1, batch(None, &["a"], 1)));
+    assert_eq!(reads(&client), before);
+    client.write(T0, batch(None, &["a"], 8));
+    assert_eq!(given(client.answer_after(ms(500))), [(FINE, 2), (FINE, 3)]);
+}
+
+#[test]
+fn large_first_batch_from_the_disk_leaves_the_others_only_the_rest_of_max_bytes() {
+    let mut client = Client::with_old_records();
+    client.write(T1, batch(None, &[&"x".repeat(1_000)], 1));
+    for _turn in 0..2 {
+        let mut request = FetchRequest { max_bytes: 3_500, ..client.reading(&[(T0, 0), (T1, 0)]) };
+        request.topics[0].partitions[0].partition_max_bytes = 1;
+        let batches: usize = given(client.ask(BY_NAME, request)).iter().map(|(_, batches)| batches).sum();
+        assert_eq!(batches, 1);
+    }
+}
+
 /// KIP-74.
 #[test]
 fn only_the_first_batch_is_beyond_the_limits_and_partitions_take_turns_at_having_it() {
@@ -181,7 +266,8 @@ fn a_fetch_that_is_at_the_disk_is_not_begun_anew_by_a_write() {
     client.send(BY_NAME, client.reading(&[(T0, 7), (T1, 0)]));
     client.write(T1, batch(None, &["a"], 1));
     client.cluster.release_disk_commands();
-    assert_eq!(given(client.answer()), [(FINE, 1), (FINE, 0)]);
+    assert_eq!(given(client.answer()), [(FINE, 1); 2]);
+    assert_eq!(client.cluster.marks[&(client.node, coverage::FETCHED_FROM_DISK)], 1);
 }
 
 #[test]

@@ -4,8 +4,9 @@ import itertools
 import math
 from collections.abc import Iterator
 
+from harness.wire import Message
+
 from .acl_fixture import ANY_ACL, Operation, Pattern, Permission, Resource, acl
-from .wire import Message
 
 #: The API, a label that is unique for it, and the request.
 Script = Iterator[tuple[str, str, Message]]

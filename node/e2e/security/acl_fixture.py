@@ -12,8 +12,7 @@ from typing import Any
 
 from harness import TIMEOUT
 from harness.observer import wait_for
-
-from .wire import Connection, Message, batch
+from harness.wire import Connection, Message, batch
 
 Resource = enum.IntEnum("Resource", "Any Topic Group Cluster TransactionalId DelegationToken User")
 Pattern = enum.IntEnum("Pattern", "Any Match Literal Prefixed")

@@ -6,8 +6,9 @@ and restore the broker's state around it.
 
 from collections.abc import Callable, Iterator, Sequence
 
+from harness.wire import Message, batch
+
 from .acl_fixture import ANY_ACL, MEMBER, QUEUES, TIMEOUT_MS, Fixture, acl, errors, version_3_fields
-from .wire import Message, batch
 
 Requests = Iterator[tuple[str, Message]]
 Case = Callable[[Fixture, int], Requests]

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 
 from confluent_kafka import KafkaError
 from harness import Broker, Kafka, jars
+from harness.wire import Connection, Message, Protocol, versions
 
 from .acl_administration import script
 from .acl_fixture import Fixture, Operation, acl, call_settled
 from .acl_requests import CASES
 from .secure_broker import AUTHORIZER, password, plain_users
-from .wire import Connection, Message, Protocol, versions
 
 #: The facts of each response by their paths. The key holds the API, label, version and profile, separated by tabs.
 Results = dict[str, dict[str, str]]

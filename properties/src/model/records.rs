@@ -239,10 +239,16 @@ impl Model {
     /// Whether the broker should delay a fetch because it has nothing to return. Assumes that any one batch satisfies
     /// `min_bytes`.
     pub fn waits(&self, node: i32, request: &FetchRequest) -> bool {
-        let at_end =
-            |topic, wanted| matches!(self.read(node, topic, wanted), Ok(Found::Batches(all)) if all.is_empty());
-        let nothing = request.topics.iter().all(|topic| topic.partitions.iter().all(|wanted| at_end(topic, wanted)));
-        nothing && request.min_bytes > 0 && !request.topics.is_empty()
+        let wanted = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let mut has_known_partition = false;
+        for (topic, wanted) in wanted {
+            match self.read(node, topic, wanted) {
+                Ok(Found::Batches(all)) if all.is_empty() => has_known_partition = true,
+                Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {}
+                _ => return false,
+            }
+        }
+        has_known_partition && request.min_bytes > 0 && request.max_bytes > 0
     }
 
     /// A broker may return fewer batches than fit, and may choose which partition gets the first batch.

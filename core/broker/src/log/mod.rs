@@ -91,6 +91,7 @@ pub(crate) use plan::Fetch;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub(crate) use portable::{LocalFile, PortableLog};
 pub use read::Read;
+pub(crate) use read::Span;
 pub(crate) use read_committed::end_offset;
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 pub(crate) use remote::{RemoteLog, RemoteSegment, TierChange, TierOperation, WireOperation};

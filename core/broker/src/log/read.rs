@@ -13,7 +13,7 @@ use super::check::check_fetched;
 use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
 use super::segment::{Companion, Entry, Index, IndexFile, Segment, decode_index, floor, is_index_of};
-use super::{Done, Log};
+use super::{Done, Log, end_offset};
 use crate::coverage;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, Offset};
@@ -32,6 +32,27 @@ pub enum Read {
     AtEnd,
     /// The offset is below the log start offset or beyond the log end offset.
     OutOfRange,
+}
+
+/// What one read from an offset can cover.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    /// An upper bound on its size.
+    pub(crate) bytes: u64,
+    /// The end of the offset's segment. A read continues beyond it only in the tail.
+    pub(crate) segment_end: Offset,
+}
+
+impl Span {
+    pub(crate) fn of(log: &Log, from: Offset) -> Option<Self> {
+        let Some(segment) = log.segment_of(from) else {
+            return log.remote.above(from).next().map(|remote| Self { bytes: remote.bytes, segment_end: remote.end });
+        };
+        let entries = log.index_of(segment).ok().filter(|entries| !entries.is_empty());
+        let start = entries.map_or(0, |entries| entries[floor(entries, from)].position);
+        let on_disk = if from < log.tail_start() { segment.written.saturating_sub(start) } else { 0 };
+        Some(Self { bytes: on_disk + log.tail.bytes(), segment_end: segment.next })
+    }
 }
 
 /// Pending reads, and a cache of the last index file read.
@@ -245,7 +266,7 @@ impl Log {
         }
     }
 
-    /// Extracts the requested batches from bytes of a segment, and continues past an offset gap.
+    /// Extracts the requested batches from bytes of a segment, and continues past an offset gap and into the tail.
     fn take_batches(&self, fetch: &mut Fetch, need: &Need, range: BatchRange, bytes: &Bytes) -> Outcome {
         let check = if self.mutants.planted(Mutant::DamageServed) { Check::Header } else { Check::Crc };
         match collect(fetch, need, range, bytes, check) {
@@ -258,7 +279,11 @@ impl Log {
                 fetch.from = next;
                 self.plan_fetch(fetch)
             }
-            Outcome::Batches(batches) => {
+            Outcome::Batches(mut batches) => {
+                if let Some(from) = end_offset(&batches).filter(|end| *end >= self.tail_start()) {
+                    let left = fetch.max_bytes.saturating_sub(batches[0].len() as u64);
+                    batches.extend(self.tail.read(&Fetch { from, at_least_one: false, ..*fetch }, left));
+                }
                 test_check!(self.checks, check_fetched(fetch, &batches, range.gaps.is_some()));
                 Outcome::Batches(batches)
             }
@@ -397,10 +422,10 @@ fn collect(fetch: &Fetch, need: &Need, mut range: BatchRange, bytes: &Bytes, che
         at += total as u64;
         range.expect = Offset(header.last_offset().saturating_add(1));
     }
-    match start {
-        Some(start) => Outcome::Batches(vec![bytes.slice(start as usize..at as usize)]),
-        None => Outcome::Batches(Vec::new()),
-    }
+    let Some(start) = start else { return Outcome::Batches(Vec::new()) };
+    let batches = bytes.slice(start as usize..at as usize);
+    // A slice keeps its whole buffer in memory, while only its own bytes count against the fetch's budget.
+    Outcome::Batches(vec![if 2 * batches.len() < bytes.len() { Bytes::copy_from_slice(&batches) } else { batches }])
 }
 
 impl Log {

@@ -1,7 +1,10 @@
 //! Fetch: returns whole batches from memory or disk, and long-polls until `min_bytes` are available.
 //!
-//! A fetch reads its partitions in rounds. A round visits them one at a time, because each partition may use only the
-//! bytes that the earlier ones left. Ordinary reads need no Raft round trip, since applied entries are committed.
+//! A fetch reads its partitions in [rounds](round), and waits between them exactly when Kafka's would: while less than
+//! `min_bytes` are available, and briefly for downloads from the object store. A partition that is unknown or denied
+//! does not end the wait, because a consumer that keeps requesting it would never pause.
+//!
+//! Ordinary reads need no Raft round trip, since applied entries are committed.
 //! OFFSET_OUT_OF_RANGE is returned only after a read barrier, because a stale leader may have fewer records than the
 //! client has already seen (KAFKA-9835).
 //!
@@ -15,6 +18,7 @@
 //! pool runs low.
 
 mod part;
+mod round;
 pub(crate) mod sessions;
 
 use super::connections::Reply;
@@ -33,28 +37,14 @@ use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::log::{AbortedTxn, Fetched, Read, ReadError};
 use crate::mutants::Mutant;
 use crate::requests::Miss;
+use crate::tiering::DOWNLOAD_WAIT;
 use crate::time::{Duration, Instant};
 use part::{Part, Reader, State};
+use round::Round;
 use sessions::{FetchSessionMetrics, Session, Sessions};
 
 /// About the memory that a partition takes in a response, without its records.
 const LISTED_PARTITION_BYTES: u64 = 128;
-
-/// The progress of one pass over the partitions.
-#[derive(Clone, Copy, Debug)]
-struct Round {
-    visited: usize,
-    /// The maximum number of bytes for this round.
-    budget: u64,
-    /// The bytes used so far. While this is zero, the first batch is returned even if it exceeds the limits (KIP-74).
-    taken: u64,
-}
-
-impl Round {
-    fn remaining(&self) -> u64 {
-        self.budget.saturating_sub(self.taken)
-    }
-}
 
 /// A pending request. Its partitions are in the session of its connection.
 #[derive(Debug)]
@@ -63,6 +53,8 @@ struct Fetch {
     min_bytes: u64,
     max_bytes: u64,
     deadline: Instant,
+    /// The latest time until which downloads delay the response, whatever its size and its deadline.
+    download_deadline: Instant,
     /// The response lists only the partitions that have something new.
     is_incremental: bool,
     round: Round,
@@ -92,6 +84,31 @@ impl Fetch {
             }
         };
         session.live_parts().filter_map(wait).collect()
+    }
+
+    /// Returns the time until which the fetch waits after a round, or `None` if it must respond now.
+    fn wait_until(&self, cx: &Cx<'_>, session: &Session) -> Option<Instant> {
+        if cx.planted(Mutant::FetchDoesNotWait) {
+            return None;
+        }
+        let is_any_error_final = cx.planted(Mutant::UnknownTopicEndsWait);
+        let has_failed = |part: &Part| part.needs_client_action() && (part.group.is_some() || is_any_error_final);
+        if session.due_parts().any(has_failed) || !session.has_known_partition() {
+            return None;
+        }
+        let downloads = session.due_parts().filter_map(|part| part.download_due).max();
+        let downloads = downloads.map(|due| due.min(self.download_deadline)).filter(|due| *due > cx.now.mono);
+        // A response that the memory pool or `max_bytes` lets grow no further is complete.
+        let full = self.round.budget.max(1).min(self.max_bytes);
+        let wanted = if downloads.is_some() { full } else { full.min(self.min_bytes) };
+        let bytes = session.due_parts().map(Part::bytes).sum::<u64>();
+        let available = || session.due_parts().map(|part| part.available(cx)).sum::<u64>();
+        let is_behind = || downloads.is_none() && session.due_parts().any(|part| part.is_in_older_segment(cx));
+        let is_enough = bytes >= wanted || (bytes > 0 && (available() >= wanted || is_behind()));
+        if is_enough && !(self.min_bytes > 1 && cx.planted(Mutant::NeverEnough)) {
+            return None;
+        }
+        downloads.or(Some(self.deadline)).filter(|until| *until > cx.now.mono)
     }
 
     /// Takes the results out of the session.
@@ -145,8 +162,9 @@ impl Fetches {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(u64::from(FETCH_RESPONSE_BYTES_MAX)),
             deadline: cx.now.mono + Duration::from_millis(wait),
+            download_deadline: cx.now.mono + DOWNLOAD_WAIT,
             is_incremental: !session_epochs::is_full(&request),
-            round: Round { visited: 0, budget: 0, taken: 0 },
+            round: Round::default(),
             waiting: false,
             advanced: false,
             confirmed: false,
@@ -190,6 +208,7 @@ impl Fetches {
         for key in self.requests.readers_of(conn) {
             let Some(fetch) = self.requests.get_mut(key) else { continue };
             fetch.deadline = cx.now.mono;
+            fetch.download_deadline = cx.now.mono;
             if fetch.waiting {
                 self.finish(cx, key);
             }
@@ -209,67 +228,59 @@ impl Fetches {
     fn begin_round(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
         (fetch.waiting, fetch.advanced, fetch.confirmed) = (false, false, false);
-        // The records of the previous round are discarded.
         self.memory.set(fetch.caller.conn, 0);
         let budget = self.memory.budget(cx.config.settings.fetch_bytes);
-        fetch.round = Round { visited: 0, budget: fetch.max_bytes.min(budget), taken: 0 };
-        self.sessions.of_mut(fetch.caller.conn).sort_due();
+        let session = self.sessions.of_mut(fetch.caller.conn);
+        session.sort_due();
+        fetch.round = Round::new(fetch.max_bytes.min(budget), session);
         self.continue_round(cx, key);
     }
 
-    /// Visits partitions until one needs a read or the round ends.
+    /// Visits partitions until one needs a read, the round must wait for the disk, or it ends.
     fn continue_round(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
-        let Session { parts, due, isolation_level, rack, by_id, .. } = self.sessions.of_mut(fetch.caller.conn);
+        let conn = fetch.caller.conn;
+        self.memory.set(conn, fetch.round.taken);
+        let Session { parts, due, isolation_level, rack, by_id, .. } = self.sessions.of_mut(conn);
         let reader =
             Reader { isolation_level: *isolation_level, rack, by_id: *by_id, is_incremental: fetch.is_incremental };
         while let Some(&slot) = due.get(fetch.round.visited) {
-            fetch.round.visited += 1;
             let part = &mut parts[slot];
-            if let Some((group, from, below)) = part.visit(cx, reader) {
-                part.state = State::Requested;
-                cx.actions.push(Action::Read {
-                    group,
-                    below,
-                    waiter: Waiter::new(Kind::Fetch, key, slot),
-                    from,
-                    max_bytes: u64::try_from(part.request.partition_max_bytes)
-                        .unwrap_or(0)
-                        .min(fetch.round.remaining()),
-                    at_least_one: fetch.round.taken == 0,
-                    committed: reader.isolation_level == READ_COMMITTED,
-                });
-                return;
-            }
+            let Some((group, from, below)) = part.visit(cx, reader) else {
+                fetch.round.visited += 1;
+                continue;
+            };
+            let Some(limits) = fetch.round.begin_read(cx, part, below) else { break };
+            return cx.actions.push(Action::Read {
+                group,
+                below,
+                waiter: Waiter::new(Kind::Fetch, key, slot),
+                from,
+                max_bytes: limits.max_bytes,
+                at_least_one: limits.at_least_one,
+                committed: reader.isolation_level == READ_COMMITTED,
+            });
         }
         self.progress(cx, key);
     }
 
-    /// Handles the immediate result of a read. Returns the bytes used, or an estimate if the read goes to disk.
-    fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read, aborted: Vec<AbortedTxn>) -> u64 {
-        let Some(fetch) = self.requests.get_mut(waiter.key) else { return 0 };
-        let remaining = fetch.round.remaining();
+    /// Handles the immediate result of a read.
+    fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read, aborted: Vec<AbortedTxn>) {
+        let Some(fetch) = self.requests.get_mut(waiter.key) else { return };
         let part = &mut self.sessions.of_mut(fetch.caller.conn).parts[waiter.index()];
         part.state = State::Done;
         match read {
             Read::Ready(records) => {
                 part.set_records(cx, records, aborted);
-                part.bytes()
+                fetch.round.taken += part.bytes();
             }
             Read::Pending(read) => {
                 part.state = State::Reading(read);
-                part.was_first = fetch.round.taken == 0;
-                // A segment read covers at least one index interval, however few bytes were requested.
-                let minimum = cx.config.settings.index_interval_bytes;
-                u64::try_from(part.request.partition_max_bytes).unwrap_or(0).min(remaining).max(minimum)
+                fetch.round.reserve(cx, part);
             }
-            Read::AtEnd => {
-                part.reached_end(fetch.is_incremental);
-                0
-            }
+            Read::AtEnd => part.reached_end(fetch.is_incremental),
             Read::OutOfRange if part.confirmed || cx.planted(Mutant::RangeErrorBeforeBarrier) => {
                 part.error = ErrorCode::OffsetOutOfRange;
-                0
             }
             Read::OutOfRange => {
                 part.state = State::Barrier;
@@ -277,40 +288,38 @@ impl Fetches {
                 cx.actions.push(Action::Barrier { group, waiter });
                 // The barrier may take longer than the client's `max_wait_ms`.
                 self.requests.set_deadline(waiter.key, cx.now.mono + cx.config.settings.request_timeout);
-                0
             }
         }
     }
 
-    /// Responds if there are enough bytes, a partition has failed or diverged, or the deadline has passed. Otherwise
-    /// keeps waiting.
+    /// Continues the round once all its disk reads have ended.
+    fn continue_after_reads(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if self.requests.get_mut(key).is_some_and(|fetch| !fetch.round.is_reading()) {
+            self.continue_round(cx, key);
+        }
+    }
+
+    /// Responds, starts another round or waits, unless the round still needs a disk read or a barrier.
     fn progress(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
         let conn = fetch.caller.conn;
-        let session = self.sessions.of(conn);
-        if session.due_parts().any(|part| part.state != State::Done) {
-            return self.sessions.watch(conn);
+        if self.sessions.of(conn).due_parts().any(|part| part.state != State::Done) {
+            // Only partitions that the round has visited can become idle.
+            fetch.round.visited -= self.sessions.watch(conn);
+            return;
         }
         if fetch.confirmed {
             return self.begin_round(cx, key);
         }
-        let bytes: u64 = session.due_parts().map(Part::bytes).sum();
-        let failed = session.due_parts().any(Part::needs_client_action);
-        let timed_out = cx.planted(Mutant::FetchDoesNotWait) || cx.now.mono >= fetch.deadline;
-        // If the budget is below `min_bytes`, any data is enough.
-        let minimum = if fetch.round.budget < fetch.min_bytes { 1 } else { fetch.min_bytes };
-        let enough = bytes >= minimum && !(fetch.min_bytes > 1 && cx.planted(Mutant::NeverEnough));
-        if timed_out || enough || failed || session.is_empty() {
-            return self.finish(cx, key);
-        }
+        fetch.round.end(fetch.max_bytes, self.sessions.of_mut(conn));
+        self.memory.set(conn, fetch.round.taken);
+        let Some(until) = fetch.wait_until(cx, self.sessions.of(conn)) else { return self.finish(cx, key) };
         if fetch.advanced {
             return self.begin_round(cx, key);
         }
         fetch.waiting = true;
         self.sessions.watch(conn);
-        // Restore the client's deadline, which a read barrier may have replaced.
-        let deadline = fetch.deadline;
-        self.requests.set_deadline(key, deadline);
+        self.requests.set_deadline(key, until);
     }
 
     /// Makes a changed partition due, and returns the fetches that were watching it.
@@ -359,16 +368,14 @@ impl Handler for Fetches {
         let Some(part) = self.sessions.of_mut(fetch.caller.conn).parts.get_mut(waiter.index()) else { return };
         match outcome {
             Outcome::Read(read, aborted) if part.state == State::Requested => {
-                let taken = self.on_read(cx, waiter, read, aborted);
-                let Some(fetch) = self.requests.get_mut(key) else { return };
-                fetch.round.taken += taken;
-                self.memory.set(fetch.caller.conn, fetch.round.taken);
+                self.on_read(cx, waiter, read, aborted);
                 self.continue_round(cx, key);
             }
             Outcome::Remote(miss) if part.state == State::Requested => {
                 part.state = State::Done;
-                if miss == Miss::Failed {
-                    part.error = ErrorCode::KafkaStorageError;
+                match miss {
+                    Miss::Loading => part.await_download(cx),
+                    Miss::Failed => part.error = ErrorCode::KafkaStorageError,
                 }
                 self.continue_round(cx, key);
             }
@@ -386,12 +393,18 @@ impl Handler for Fetches {
                     Err(ReadError::OutOfRange) if part.is_above_log_start(cx) => fetch.advanced = true,
                     Err(error) => part.error = read_error(&error),
                 }
-                self.progress(cx, key);
+                fetch.round.end_read(cx, part);
+                self.continue_after_reads(cx, key);
             }
             Outcome::PartitionGone => {
                 cx.out.event(Event::Sometimes(coverage::FETCH_PARTITION_GONE));
-                (part.state, part.error) = (State::Done, ErrorCode::UnknownTopicOrPartition);
-                self.progress(cx, key);
+                part.error = ErrorCode::UnknownTopicOrPartition;
+                match std::mem::replace(&mut part.state, State::Done) {
+                    State::Requested => return self.continue_round(cx, key),
+                    State::Reading(_) => fetch.round.end_read(cx, part),
+                    State::Barrier | State::Done => {}
+                }
+                self.continue_after_reads(cx, key);
             }
             Outcome::Confirmed(is_leader) if part.state == State::Barrier => {
                 part.state = State::Done;
@@ -400,7 +413,7 @@ impl Handler for Fetches {
                 } else {
                     part.error = ErrorCode::NotLeaderOrFollower;
                 }
-                self.progress(cx, key);
+                self.continue_after_reads(cx, key);
             }
             _ => {}
         }
@@ -416,7 +429,9 @@ impl Handler for Fetches {
         self.requests.expired(key);
         let Some(fetch) = self.requests.get_mut(key) else { return };
         if fetch.waiting {
-            return self.finish(cx, key);
+            // A download that is overdue yields the batches that have arrived.
+            let is_loading = self.sessions.of(fetch.caller.conn).due_parts().any(|part| part.download_due.is_some());
+            return if is_loading { self.begin_round(cx, key) } else { self.finish(cx, key) };
         }
         for part in &mut self.sessions.of_mut(fetch.caller.conn).parts {
             // The barrier timed out, so another broker may be the leader.
@@ -424,7 +439,7 @@ impl Handler for Fetches {
                 (part.state, part.error) = (State::Done, ErrorCode::NotLeaderOrFollower);
             }
         }
-        self.progress(cx, key);
+        self.continue_after_reads(cx, key);
     }
 
     fn closed(&mut self, conn: ConnId) {
@@ -445,12 +460,11 @@ impl Handler for Fetches {
         );
         all.extend(shares.into_iter().filter(|conn| !active.contains_key(conn)).map(Wait::Flush));
         for (key, fetch) in self.requests.iter().filter(|(_, fetch)| fetch.waiting) {
-            assert_eq!(
-                self.requests.deadline_of(key),
-                Some(fetch.deadline),
-                "waiting fetch {key:?} must use the client's deadline"
-            );
-            let is_watching = self.sessions.of(fetch.caller.conn).due_parts().all(|part| part.is_watched);
+            let latest = fetch.deadline.max(fetch.download_deadline);
+            let has_deadline = self.requests.deadline_of(key).is_some_and(|deadline| deadline <= latest);
+            assert!(has_deadline, "waiting fetch {key:?} must respond by its deadline");
+            let session = self.sessions.of(fetch.caller.conn);
+            let is_watching = session.due_parts().all(|part| part.is_watched || part.group.is_none());
             assert!(is_watching, "waiting fetch {key:?} must watch all its partitions");
         }
     }

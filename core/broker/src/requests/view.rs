@@ -10,7 +10,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
-use crate::log::TierSizes;
+use crate::log::{Span, TierSizes};
 use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
@@ -118,6 +118,12 @@ pub(crate) trait View {
 
     /// The largest leader epoch not above `epoch`, and its end offset.
     fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)>;
+
+    /// What a read from this offset can cover.
+    fn span(&self, group: RaftGroupId, from: Offset) -> Option<Span>;
+
+    /// The time by which the downloads for a read from this offset should end.
+    fn download_due(&self, group: RaftGroupId, from: Offset) -> Option<Instant>;
 
     /// Whether this broker's journal has the disk space for a batch of this size.
     fn has_space_for(&self, bytes: usize) -> bool;

@@ -21,6 +21,9 @@ use crate::requests::Miss;
 use crate::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use crate::time::{Duration, Instant, Timestamp};
 
+/// How long a read waits for all its batches, and delays the other partitions of its fetch (Kafka:
+/// `remote.fetch.max.wait.ms`).
+pub(crate) const DOWNLOAD_WAIT: Duration = Duration::from_millis(500);
 const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u8 = 3;
 /// After so many failed downloads in a row, they are paced until one succeeds, because the store may be overloaded.
@@ -67,6 +70,8 @@ struct Claim {
     number: u64,
     keys: Vec<Key>,
     expires: Instant,
+    /// When the read stops waiting for more than its first batch. Unset until its first attempt.
+    due: Option<Instant>,
     /// The number of consecutive reads that led to this one.
     streak: u32,
     /// The reviews since the last attempt at which all entries were loaded.
@@ -126,6 +131,27 @@ impl Cache {
     pub(super) fn expect(&mut self, reader: Reader, expires: Instant, streak: u32) {
         self.attempt(reader, expires);
         self.claims.entry(reader).and_modify(|claim| claim.streak = streak);
+    }
+
+    /// Returns whether a read still waits for all its batches. The first call starts that wait.
+    pub(super) fn is_patient(&mut self, reader: Reader, now: Instant) -> bool {
+        self.claims.get_mut(&reader).is_some_and(|claim| now < *claim.due.get_or_insert(now + DOWNLOAD_WAIT))
+    }
+
+    pub(super) fn due(&self, reader: Reader) -> Option<Instant> {
+        self.claims.get(&reader)?.due
+    }
+
+    /// Returns whether a read has claimed an entry that it can do without, or may claim it now.
+    pub(super) fn may_claim(&mut self, reader: Reader, key: Key) -> bool {
+        if self.claims[&reader].keys.contains(&key) {
+            return true;
+        }
+        // Above the limit, an admission could end this very claim.
+        if self.claimed_bytes <= self.limit {
+            self.admit();
+        }
+        self.has_spare(key.len)
     }
 
     /// Adds an entry to a read's claim, and returns its content if that is loaded.

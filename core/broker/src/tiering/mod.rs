@@ -10,7 +10,8 @@
 //! - Local segments are dropped only after a second look at the store, and while a majority of the voters can use it.
 //! - Objects are deleted, and local segments dropped, only after a round of the [`counter`] has shown that the
 //!   store is neither an older copy nor in use by another copy of the cluster.
-//! - Produce requests, elections, starts and reads of local segments never wait for the store.
+//! - Produce requests, elections, starts and reads of local segments never wait for the store. A fetch that also
+//!   reads remote segments waits for at most [`DOWNLOAD_WAIT`].
 //! - A failure of the store is never reported as an offset out of range, after which a consumer would skip its history.
 
 mod audit;
@@ -48,13 +49,14 @@ use crate::controller::tiering::counter::CounterChange;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{NodeId, OpId, RaftGroupId};
+use crate::id::{NodeId, Offset, OpId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::log::{Candidate, Fetch, Fetched, TierChange, check_fetched};
 use crate::replica::Replicas;
 use crate::requests::{Miss, Search};
 use crate::store::{AuditState, StoreError, StoreHealth, StoreResult, StoreSettings, StoreStatus, Verdict};
 use crate::time::{Duration, Instant, Timestamp};
+pub(crate) use cache::DOWNLOAD_WAIT;
 pub(crate) use client::StoreTraffic;
 pub(crate) use read::Tier;
 pub(crate) use step::Done;
@@ -382,6 +384,11 @@ impl Tiering {
         result
     }
 
+    /// Returns when a read that is loading stops waiting for more than its first batch.
+    pub(crate) fn download_due(&self, group: RaftGroupId, from: Offset) -> Option<Instant> {
+        self.cache.due(Reader { group, from, time: None })
+    }
+
     /// Attempts a search that starts at such an offset.
     pub(crate) fn find(&mut self, group: RaftGroupId, search: Search, cx: &Cx<'_>) -> Result<Tier<Candidate>, Miss> {
         let (from, time) = match search {
@@ -418,7 +425,7 @@ impl Tiering {
         let expires = cx.now + settings.reviews(CLAIM_REVIEWS);
         self.cache.limit = settings.cache_bytes;
         let streak = self.cache.attempt(reader, expires);
-        read(&mut Attempt { cache: &mut self.cache, log, prefix, reader, expires }, streak)
+        read(&mut Attempt { cache: &mut self.cache, log, prefix, reader, now: cx.now, expires }, streak)
     }
 
     pub(crate) fn check(&self) {

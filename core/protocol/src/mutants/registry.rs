@@ -756,6 +756,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::LeadersNotRelayed, "leaders-not-relayed", "a broker learns of leaders only from the leaders themselves"),
     (Mutant::DeafBrokerUp, "deaf-broker-up", "a broker that sends counts as up, although it receives nothing"),
     (Mutant::BackupUnconfirmed, "backup-unconfirmed", "a broker confirms the pins of a backup that are outdated"),
+    (Mutant::UnknownTopicEndsWait, "unknown-topic-ends-wait", "a fetch that names an unknown topic never waits"),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

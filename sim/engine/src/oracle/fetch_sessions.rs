@@ -1,4 +1,5 @@
-//! Checks that a fetch session withholds nothing that a full fetch would have returned.
+//! Checks that a fetch session withholds nothing that a full fetch would have returned, and that an idle consumer
+//! needs only one fetch for each `max_wait_ms`.
 //!
 //! The oracle follows each session as its client does, and compares what the client knows after a response with the
 //! broker's replicas. The broker reads them at some time between the request and the response, so only what holds at
@@ -9,15 +10,18 @@ use std::collections::BTreeMap;
 use tidelog_core::broker::{Broker, Tiers};
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{FetchPartition, FetchRequest, FetchResponse, PartitionData};
+use tidelog_core::kafka::messages::{
+    FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
+};
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_properties::{Details, Fact, Subject};
 
 use super::hooks::{Context, Oracle, Received, Responded};
 use crate::scenario::Scenario;
-use crate::workload::session_reader::{CLIENT_ID, Partition};
+use crate::workload::session_reader::{CLIENT_ID, DELETED, DELETED_ID, Partition};
 
 const RULE: &str = "session-withholds";
+const SPIN_RULE: &str = "fetch-spins";
 
 /// Completes the sentence "The response ...".
 struct Problem(String);
@@ -86,6 +90,15 @@ fn has_records(data: &PartitionData) -> bool {
 
 fn is_served(data: &PartitionData) -> bool {
     data.error_code == 0 && data.preferred_read_replica < 0
+}
+
+/// Whether a response has nothing that justifies ending its wait: no records, no redirect, and no error other than that
+/// of the consumer's deleted topic.
+fn is_idle(response: &FetchResponse) -> bool {
+    let is_quiet = |topic: &FetchableTopicResponse, data: &PartitionData| {
+        topic.topic == DELETED || topic.topic_id == DELETED_ID || (is_served(data) && !has_records(data))
+    };
+    response.responses.iter().all(|it| it.partitions.iter().all(|data| is_quiet(it, data)))
 }
 
 impl Known {
@@ -224,9 +237,23 @@ impl Session {
     }
 }
 
+/// Checks that an idle fetch has waited. Half of its time suffices, because a broker's clock may run fast.
+fn check_wait(cx: &mut Context<'_>, sent: &Responded<'_>, request: &FetchRequest, since: u64) {
+    let waited_ms = (cx.now - since) / 1_000;
+    if waited_ms >= u64::from(request.max_wait_ms.unsigned_abs()) / 2 {
+        return;
+    }
+    let action = format!("responds to an idle consumer's Fetch after {waited_ms} ms");
+    let details = Details::new(format!("a wait of {} ms", request.max_wait_ms), format!("a wait of {waited_ms} ms"))
+        .about([Subject::Request(cx.node, sent.conn, sent.id)])
+        .fact(Fact::broker(since, cx.node, "receives a Fetch"))
+        .fact(cx.fact(&action));
+    cx.findings.invariant(SPIN_RULE, cx.node, format!("Broker {} {action}.", cx.node), details);
+}
+
 impl Oracle for FetchSessionsOracle {
     fn rules() -> &'static str {
-        RULE
+        "session-withholds fetch-spins"
     }
 
     fn new(_: &Scenario) -> Self {
@@ -256,6 +283,10 @@ impl Oracle for FetchSessionsOracle {
         let Some(session) = self.sessions.get_mut(&(cx.node, sent.conn)) else { return };
         let Some((request, since, before)) = session.pending.take() else { return };
         let checked = session.advance(&request, response).and_then(|has_results| {
+            let has_topic = session.partitions.keys().any(|(name, id, _)| name != DELETED && *id != DELETED_ID);
+            if has_results && has_topic && is_idle(response) {
+                check_wait(cx, sent, &request, since);
+            }
             // Other oracles check the fetches without a session.
             if !has_results || session.id == 0 {
                 return Ok(());

@@ -497,7 +497,7 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ("bulk-file-early", None, "A rollback to an older release could lose acknowledged records."),
     ("offsets-thin", None, "One disk failure could lose committed offsets."),
     (
-        "journal-restless busy-idle busy-task hot-loop does-not-wait not-at-rest",
+        "journal-restless busy-idle busy-task hot-loop does-not-wait fetch-spins not-at-rest",
         None,
         "The needless work would take CPU, disk or network capacity from applications.",
     ),

@@ -1,5 +1,6 @@
 //! A consumer with a fetch session (KIP-227) on each broker. It pauses and resumes partitions, seeks, reads with small
-//! limits, and sometimes gets its session wrong. The `sessions` oracle checks the responses.
+//! limits, keeps a deleted topic in its requests, and sometimes gets its session wrong. The `sessions` oracle checks
+//! the responses.
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,9 @@ const FETCH_BY_NAME: i16 = 12;
 const FETCH_BY_ID: i16 = 16;
 /// The most partitions that the consumer reads.
 const PARTITIONS_MAX: usize = 40;
+/// The name and the id of a topic that does not exist.
+pub(crate) const DELETED: &str = "session-reader-deleted";
+pub(crate) const DELETED_ID: TopicId = TopicId([0xde; 16]);
 
 /// A partition as a request names it. Either the topic's name or its id is unset.
 pub(crate) type Partition = (String, TopicId, i32);
@@ -109,6 +113,11 @@ impl SessionReader {
                 ..FetchPartition::default()
             };
             wanted.insert(key, request);
+        }
+        // Like franz-go after a deletion.
+        if session.conn.is_multiple_of(3) {
+            let key = if session.by_id { (String::new(), DELETED_ID, 0) } else { (DELETED.into(), TopicId::ZERO, 0) };
+            wanted.insert(key, FetchPartition::default());
         }
         wanted
     }

@@ -10,10 +10,11 @@ use crate::id::{NodeId, Offset, RaftGroupId, TopicId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::messages::{AbortedTransaction, EpochEndOffset, FetchPartition, NodeEndpoint, PartitionData};
 use crate::kafka::{ErrorCode, Records};
-use crate::log::{AbortedTxn, ReadId};
+use crate::log::{AbortedTxn, ReadId, Span, end_offset};
 use crate::mutants::Mutant;
 use crate::requests::view::{PartitionView, READ_COMMITTED};
 use crate::requests::{Cx, follower_fetch, leader_epoch};
+use crate::time::Instant;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {
@@ -87,6 +88,13 @@ pub(super) struct Part {
     /// Leadership was confirmed after the offset was found to be out of range.
     pub(super) confirmed: bool,
     records: Vec<Bytes>,
+    /// The end offset and the size limit of the latest read.
+    pub(super) below: Offset,
+    pub(super) limit: u64,
+    /// The bytes of the round that a disk read in progress holds.
+    pub(super) reserved: u64,
+    /// Set if the latest read waits for the object store: the time after which it delays no other partition.
+    pub(super) download_due: Option<Instant>,
     /// The latest read went to disk with the right to exceed the limits, which it used up whatever it found.
     pub(super) was_first: bool,
     /// The replica's offsets at the latest visit.
@@ -119,6 +127,10 @@ impl Part {
             error: ErrorCode::None,
             confirmed: false,
             records: Vec::new(),
+            below: Offset(0),
+            limit: 0,
+            reserved: 0,
+            download_due: None,
             was_first: false,
             visited: [Offset(0); 3],
             aborted: Vec::new(),
@@ -138,6 +150,8 @@ impl Part {
         self.group = group.ok();
         self.error = group.err().unwrap_or(ErrorCode::None);
         self.confirmed = false;
+        self.was_first = false;
+        self.is_remote = false;
         self.visited = [Offset(0); 3];
         self.diverging = None;
         self.redirect = None;
@@ -146,6 +160,54 @@ impl Part {
 
     pub(super) fn bytes(&self) -> u64 {
         self.records.iter().map(|slice| slice.len() as u64).sum()
+    }
+
+    pub(super) fn max_bytes(&self) -> u64 {
+        u64::try_from(self.request.partition_max_bytes).unwrap_or(0)
+    }
+
+    fn span(&self, cx: &Cx<'_>) -> Option<Span> {
+        cx.view.span(self.group?, Offset(self.request.fetch_offset))
+    }
+
+    /// Returns the most that a read can return, apart from a first batch above the limit.
+    pub(super) fn most_bytes(&self, cx: &Cx<'_>) -> u64 {
+        self.span(cx).map_or(u64::MAX, |span| span.bytes).min(self.max_bytes())
+    }
+
+    /// Returns the offset at which the latest read stopped.
+    fn next_offset(&self) -> Offset {
+        end_offset(&self.records).unwrap_or(Offset(self.request.fetch_offset))
+    }
+
+    /// Whether the latest read stopped at its size limit, and not at the end of the segment or of the records.
+    pub(super) fn has_reached_limit(&self, cx: &Cx<'_>) -> bool {
+        self.next_offset() < self.span(cx).map_or(self.below, |span| span.segment_end.min(self.below))
+    }
+
+    /// Returns what the partition contributes to `min_bytes`. Kafka counts the bytes that are available up to the
+    /// partition's limit, although the last batch may not fit.
+    pub(super) fn available(&self, cx: &Cx<'_>) -> u64 {
+        let is_cut = self.download_due.is_none() && self.has_reached_limit(cx);
+        self.bytes().max(if is_cut { self.max_bytes() } else { 0 })
+    }
+
+    /// Whether the offset lies in a remote segment, or later segments have records too. A read ends with its segment,
+    /// so waiting would add nothing.
+    pub(super) fn is_in_older_segment(&self, cx: &Cx<'_>) -> bool {
+        let is_followed = |span: Span| span.segment_end < self.below;
+        self.is_remote || self.span(cx).is_some_and(is_followed)
+    }
+
+    pub(super) fn await_download(&mut self, cx: &Cx<'_>) {
+        let due = self.group.and_then(|group| cx.view.download_due(group, Offset(self.request.fetch_offset)));
+        self.download_due = Some(due.unwrap_or(cx.now.mono));
+    }
+
+    pub(super) fn discard(&mut self) {
+        self.records.clear();
+        self.aborted.clear();
+        self.was_first = false;
     }
 
     pub(super) fn is_above_log_start(&self, cx: &Cx<'_>) -> bool {
@@ -157,14 +219,22 @@ impl Part {
         self.error != ErrorCode::None || self.diverging.is_some() || self.redirect.is_some()
     }
 
-    /// Discards the previous read. Returns the Raft group, the first offset and the end offset of the next one, unless
-    /// the client must act first.
+    /// Returns the Raft group, the first offset and the end offset of the next read, unless the client must act first
+    /// or the read would return nothing new.
     pub(super) fn visit(&mut self, cx: &Cx<'_>, reader: Reader<'_>) -> Option<(RaftGroupId, Offset, Offset)> {
-        self.records.clear();
-        self.aborted.clear();
         self.state = State::Done;
-        self.was_first = false;
         self.is_caught_up = false;
+        self.download_due = None;
+        let Some((group, from, below)) = self.readable(cx, reader) else {
+            self.discard();
+            self.below = Offset(i64::MIN);
+            return None;
+        };
+        let is_unchanged = || below == self.below || (below > self.below && self.next_offset() < self.below);
+        (self.records.is_empty() || !is_unchanged()).then_some((group, from, below))
+    }
+
+    fn readable(&mut self, cx: &Cx<'_>, reader: Reader<'_>) -> Option<(RaftGroupId, Offset, Offset)> {
         if self.error != ErrorCode::None {
             return None;
         }

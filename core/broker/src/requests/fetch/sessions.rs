@@ -104,8 +104,9 @@ impl Session {
         self.id != NO_ID
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.parts.len() == self.free.len()
+    /// Whether any partition exists and may be read. The others are always due.
+    pub(super) fn has_known_partition(&self) -> bool {
+        self.due_parts().filter(|part| part.group.is_none()).count() < self.parts.len() - self.free.len()
     }
 
     /// Whether the metadata is still that with which the partitions were authorized.
@@ -283,7 +284,7 @@ impl Sessions {
             self.close(conn);
             self.count = self.count.wrapping_add(1);
             let mut session = Session::new(std::mem::take(&mut request.topics), by_id, self.count);
-            let is_wanted = request.session_epoch == INITIAL_EPOCH && has_valid_names && !session.is_empty();
+            let is_wanted = request.session_epoch == INITIAL_EPOCH && has_valid_names && !session.parts.is_empty();
             if is_wanted && self.make_room(cx, session.parts.len()) && session.index() {
                 // The id only has to differ from those of the connection's earlier sessions.
                 session.id = (key.0 % i32::MAX as u64) as i32 + 1;
@@ -346,9 +347,11 @@ impl Sessions {
         self.close(conn);
     }
 
-    /// Watches the due partitions of a session, and lets those that have nothing to return become idle.
-    pub(super) fn watch(&mut self, conn: ConnId) {
-        let Some(Session { parts, due, .. }) = self.open.get_mut(&conn) else { return };
+    /// Watches the due partitions of a session, and lets those that have nothing to return become idle. Returns
+    /// their number.
+    pub(super) fn watch(&mut self, conn: ConnId) -> usize {
+        let Some(Session { parts, due, .. }) = self.open.get_mut(&conn) else { return 0 };
+        let before = due.len();
         due.retain(|slot| {
             let part = &mut parts[*slot];
             if let (false, Some(group)) = (part.is_watched, part.group) {
@@ -357,6 +360,7 @@ impl Sessions {
             part.is_due = !part.is_caught_up;
             part.is_due
         });
+        before - due.len()
     }
 
     /// Makes a changed partition due in the sessions that watch it. Returns their fetches in progress, oldest first.
@@ -381,7 +385,11 @@ impl Sessions {
         let session = self.of_mut(conn);
         session.fetch = None;
         session.last_used = now;
-        if session.is_cached() { self.watch(conn) } else { self.close(conn) }
+        if session.is_cached() {
+            self.watch(conn);
+        } else {
+            self.close(conn);
+        }
     }
 
     /// Drops the connection's session, if it has one.

@@ -9,6 +9,7 @@ use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
+use crate::log::Span;
 use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
 use crate::requests::view::{ControllerView, PartitionView, View};
@@ -80,6 +81,14 @@ impl View for FakeView {
 
     fn epoch_end(&self, _: RaftGroupId, epoch: i32) -> Option<(i32, Offset)> {
         Some((epoch, Offset(100)))
+    }
+
+    fn span(&self, _: RaftGroupId, _: Offset) -> Option<Span> {
+        Some(Span { bytes: u64::MAX, segment_end: Offset(i64::MAX) })
+    }
+
+    fn download_due(&self, _: RaftGroupId, _: Offset) -> Option<Instant> {
+        None
     }
 
     fn damage(&self, _: RaftGroupId) -> Option<crate::requests::view::Damage> {

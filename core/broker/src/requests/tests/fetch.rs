@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{CONN, Harness, Output};
+use super::{CONN, Harness, Output, WALL};
 use crate::config::Settings;
 use crate::id::{ConnId, Offset};
+use crate::kafka::batch::Builder;
 use crate::kafka::messages::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use crate::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 use crate::log::{Read, ReadId};
@@ -106,15 +107,23 @@ fn fetch_validates_offsets_after_its_budget_is_used_up() {
     };
 }
 
+fn batch_at(offset: i64) -> Vec<Bytes> {
+    let mut builder = Builder::new();
+    builder.push(WALL, None, Some(b"value"), &[]);
+    vec![[&offset.to_be_bytes(), &builder.build()[8..]].concat().into()]
+}
+
 #[test]
 fn fetch_does_not_wait_for_more_than_its_budget() {
     let mut harness = Harness::new();
     let max = i32::try_from(harness.config.settings.fetch_bytes).expect("fetch_bytes fits in an i32");
-    let Action::Read { waiter, .. } = harness.fetch_bytes(10, 500, max, max).action() else {
+    let Action::Read { waiter, max_bytes, .. } = harness.fetch_bytes(10, 500, max, max).action() else {
         panic!("expected a read")
     };
-    let records = vec![Bytes::from_static(b"records")];
-    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).fetched(), (0, 7));
+    assert!(max_bytes < max as u64);
+    let records = batch_at(10);
+    let bytes = records[0].len();
+    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).fetched(), (0, bytes));
 }
 
 /// A client that fetches by name would not understand UNKNOWN_TOPIC_ID.
@@ -129,11 +138,10 @@ fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
 #[test]
 fn fetch_from_a_replaced_replica_returns_no_records_above_the_high_watermark() {
     let mut harness = Harness::new();
-    let Action::Read { waiter, .. } = harness.fetch_bytes(50, 500, 100, 1_000).action() else {
+    let Action::Read { waiter, .. } = harness.fetch_bytes(99, 500, 100, 1_000).action() else {
         panic!("expected a read")
     };
-    let records = vec![Bytes::from_static(b"records")];
-    harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).assert_empty();
+    harness.resume(waiter, Outcome::Read(Read::Ready(batch_at(99)), Vec::new())).assert_empty();
     harness.partition().next_offset = Offset(50);
     assert_eq!(harness.advance(500).fetched(), (ErrorCode::NotLeaderOrFollower.code(), 0));
 }
@@ -163,9 +171,9 @@ fn fetch_ignores_stale_read_results() {
     let mut harness = Harness::new();
     let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("expected a read") };
     harness.resume(waiter, Outcome::Read(Read::Pending(ReadId(5)), Vec::new())).assert_empty();
-    let records = || Ok(vec![Bytes::from_static(b"records")].into());
+    let records = || Ok(batch_at(10).into());
     harness.resume(waiter, Outcome::ReadDone(ReadId(4), records())).assert_empty();
-    assert_eq!(harness.resume(waiter, Outcome::ReadDone(ReadId(5), records())).fetched(), (0, 7));
+    assert_eq!(harness.resume(waiter, Outcome::ReadDone(ReadId(5), records())).fetched(), (0, batch_at(10)[0].len()));
 }
 
 /// A request may name one partition many times. Each occurrence is read twice in total, not once per barrier.

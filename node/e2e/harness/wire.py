@@ -129,9 +129,9 @@ class Protocol:
 
 
 class Connection:
-    """A connection to a SASL_PLAINTEXT listener on this machine, logged in with PLAIN."""
+    """A connection to a listener on this machine. A user logs in with PLAIN."""
 
-    def __init__(self, protocol: Protocol, port: int, user: str, password: str) -> None:
+    def __init__(self, protocol: Protocol, port: int, user: str = "", password: str = "") -> None:
         self.protocol, self.port, self.user, self.password = protocol, port, user, password
         self.connect()
 
@@ -140,6 +140,8 @@ class Connection:
         self.socket = socket.create_connection(("127.0.0.1", self.port), timeout=120)
         self.reader = self.socket.makefile("rb")
         self.last_request = b""
+        if not self.user:
+            return
         self.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
         response = self.call("SaslAuthenticate", 2, {"AuthBytes": f"\0{self.user}\0{self.password}"})
         assert response["ErrorCode"] == 0, f"{self.user} cannot log in: {response}"
@@ -168,9 +170,10 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
-def batch(producer_id: int = -1, epoch: int = -1, transactional: bool = False) -> bytes:
+def batch(producer_id: int = -1, epoch: int = -1, transactional: bool = False, value: bytes = b"x") -> bytes:
     """Returns a batch of one record, which is the first of its producer."""
     now, sequence = int(time.time() * 1000), min(producer_id, 0)
-    record = b"\x0e\0\0\0\x01\x02x\0"
+    record = b"\0\0\0\x01" + varint(2 * len(value)) + value + b"\0"
+    record = varint(2 * len(record)) + record
     body = struct.pack(">hiqqqhii", 16 * transactional, 0, now, now, producer_id, epoch, sequence, 1) + record
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
