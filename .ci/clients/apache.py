@@ -9,7 +9,7 @@ from harness.checks import Checks, expect_equal
 RECORDS = 300
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 CONSOLE = "org.apache.kafka.tools.consumer.ConsoleConsumer"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 #: In seconds.
 PATIENCE = 60
 
@@ -87,7 +87,7 @@ class Worker(JavaWorker):
     """Connect in one process, with a file at each end."""
 
     def __init__(self, apache):
-        super().__init__(apache.cluster.bootstrap, [jars("tools.xml")], {"offset.flush.interval.ms": 1000})
+        super().__init__(apache.cluster.bootstrap, [jars("connect.xml")], {"offset.flush.interval.ms": 1000})
         self.source, self.sink = self.directory / "test.txt", self.directory / "test.sink.txt"
         self.source.touch()
         self.sink.touch()

@@ -567,7 +567,7 @@ def mistakes(checks, program, directory):
 
 
 def main():
-    program, directory, libraries = TIDELOG, scratch_directory(), jars("tools.xml")
+    program, directory, libraries = TIDELOG, scratch_directory(), jars("connect.xml")
     checks = Checks()
     mistakes(checks, program, directory)
     quick_start(checks, program, directory, libraries)

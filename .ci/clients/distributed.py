@@ -91,7 +91,7 @@ def compacted(cluster, seen):
 def main():
     checks = Checks()
     with Cluster(broker=lambda: Broker(*(f"--config={config}" for config in CONFIGS))) as cluster:
-        workers = [JavaWorker(cluster.bootstrap, [jars("tools.xml")], SETTINGS) for _ in range(WORKERS)]
+        workers = [JavaWorker(cluster.bootstrap, [jars("connect.xml")], SETTINGS) for _ in range(WORKERS)]
         what = f"distributed: {WORKERS} of Kafka's Connect workers, file to file; each node and a worker killed with -9 in turn: no line is lost"
         with checks.check(what) as seen:
             run(cluster, workers, Files(scratch_directory()), seen)

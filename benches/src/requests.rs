@@ -21,7 +21,7 @@ pub const fn version(body: &RequestBody) -> i16 {
         RequestBody::ListOffsetsV10(_) => 10,
         RequestBody::Metadata(_) => 9,
         RequestBody::ApiVersions(_) | RequestBody::ApiVersionsUnsupported => 3,
-        RequestBody::CreateTopics(_) => 5,
+        RequestBody::CreateTopics(_) | RequestBody::ApiVersionsV5(_) => 5,
         RequestBody::DeleteTopics(_) => 4,
         RequestBody::InitProducerId(_) => 2,
         RequestBody::OffsetForLeaderEpoch(_) | RequestBody::DescribeConfigs(_) | RequestBody::DescribeLogDirs(_) => 4,
@@ -61,6 +61,7 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::AlterShareGroupOffsets(_)
         | RequestBody::DeleteShareGroupOffsets(_)
         | RequestBody::DescribeClusterV2(_)
+        | RequestBody::DescribeTopicPartitions(_)
         | RequestBody::DescribeTransactions(_)
         | RequestBody::ListTransactions(_)
         | RequestBody::DescribeProducers(_) => 0,

@@ -83,7 +83,7 @@ fn topics_are_created_described_grown_and_deleted() {
     assert_eq!(id.len(), 22);
     let topic =
         format!("Topic: a1\tTopicId: {id}\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: retention.ms=9000000\n");
-    let partition = "\tTopic: a1\tPartition: 0\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: N/A\tLastKnownElr: N/A\n";
+    let partition = "\tTopic: a1\tPartition: 0\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n";
     assert_eq!(described, format!("{topic}{partition}"));
     assert_eq!(broker.run(&format!("kafka-topics.sh --describe --topic-id {id}")), described);
     assert_eq!(broker.run("kafka-topics.sh --describe --topics-with-overrides"), topic);

@@ -12,6 +12,7 @@ mod denied;
 pub mod invalid_requests;
 mod members;
 mod offsets;
+mod pages;
 mod records;
 mod topics;
 
@@ -241,6 +242,9 @@ impl Fields {
             (RequestBody::Metadata(request), ResponseBody::Metadata(response)) => {
                 self.metadata(connection, request, response, settled_before, groups)
             }
+            (RequestBody::DescribeTopicPartitions(request), ResponseBody::DescribeTopicPartitions(response)) => {
+                self.page(connection, request, response, settled_before, groups)
+            }
             (RequestBody::DescribeCluster(request), ResponseBody::DescribeCluster(response)) => {
                 self.describe_cluster(connection, request, response, settled_before)
             }
@@ -248,6 +252,9 @@ impl Fields {
                 self.quorum(connection, request, response, settled_before)
             }
             (RequestBody::ApiVersions(_), ResponseBody::ApiVersions(response)) => cluster::versions(response, true),
+            (RequestBody::ApiVersionsV5(request), ResponseBody::ApiVersions(response)) => {
+                self.cluster.versions_if_expected(node, request, response)
+            }
             (RequestBody::ApiVersionsUnsupported, ResponseBody::ApiVersions(response)) => {
                 cluster::versions(response, false)
             }

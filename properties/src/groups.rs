@@ -253,7 +253,7 @@ impl ConsumerGroups {
             }
             RequestBody::TxnOffsetCommit(commit) => {
                 for topic in &commit.topics {
-                    let target = |index| partitions(Topic::Name(&topic.name), index);
+                    let target = |index| partitions(Topic::of(&topic.name, topic.topic_id), index);
                     targets.extend(topic.partitions.iter().map(|it| (target(it.partition_index), it.committed_offset)));
                 }
                 self.committing(&commit.group_id, &targets, connection, true);

@@ -1,5 +1,6 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Kafka's Connect worker with the file connectors and a logger. This file only resolves jars. -->
+  <!-- Kafka's Connect worker with the file connectors and a logger. This file only resolves jars.
+       The connectors of 4.4.0 could not be downloaded, and those of 4.3.1 do not load in a newer worker. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>connect</artifactId>

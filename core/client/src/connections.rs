@@ -26,6 +26,10 @@ use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
 
+/// The newest ApiVersions version that the client sends. It does not use the fields of version 5, which would cost a
+/// second round trip to every older broker.
+const API_VERSIONS_VERSION: i16 = 4;
+
 /// A broker id. Negative values are placeholders for the bootstrap addresses.
 pub(super) type Node = i32;
 
@@ -274,8 +278,7 @@ impl Connections {
             return;
         }
         let mut stream = Stream::default();
-        let version = *ApiKey::ApiVersions.served().end();
-        let bytes = stream.send_api_versions(&self.client_id, version, now + self.request_timeout);
+        let bytes = stream.send_api_versions(&self.client_id, API_VERSIONS_VERSION, now + self.request_timeout);
         connection.state = State::Negotiating { conn, stream };
         out.push(Effect::Transmit { conn, bytes });
     }
@@ -545,7 +548,8 @@ impl Connection {
         for (ours, ..) in SUPPORTED {
             for entry in response.api_keys.iter().filter(|entry| entry.api_key == ours.code()) {
                 let low = entry.min_version.max(*ours.served().start());
-                let high = entry.max_version.min(*ours.served().end());
+                let newest = if *ours == ApiKey::ApiVersions { API_VERSIONS_VERSION } else { *ours.served().end() };
+                let high = entry.max_version.min(newest);
                 if low <= high {
                     versions.insert(*ours, (low, high));
                 }

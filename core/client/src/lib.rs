@@ -437,7 +437,7 @@ impl Client {
             Operation::InitTransactions { config } => self.transactions.init((mono, call), config, producer, done)?,
             Operation::BeginTransaction => done.push((call, self.transactions.begin(producer))),
             Operation::SendOffsetsToTransaction { mut offsets, group } => {
-                // TxnOffsetCommit has no topic ids, so only the client can leave out a recreated topic.
+                // The client sends TxnOffsetCommit without topic ids, so it must itself leave out a recreated topic.
                 offsets.retain(|it| {
                     it.topic_id == TopicId::ZERO || self.metadata.topic_id(&it.topic).is_none_or(|id| id == it.topic_id)
                 });

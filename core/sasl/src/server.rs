@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use bytes::Bytes;
 use tidelog_protocol::kafka::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use tidelog_protocol::kafka::{
     ApiKey, ErrorCode, RequestBody, RequestHeader, Response, ResponseBody, api_versions_response, decode_request,
@@ -140,9 +140,7 @@ impl ServerSession {
             }
             (State::AwaitingHandshake { api_versions }, body) => {
                 self.state = State::AwaitingHandshake { api_versions: api_versions + 1 };
-                let supported = matches!(body, RequestBody::ApiVersions(_));
-                let error = if supported { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
-                self.reply(Some(api_versions_response(version, error).into()), None, Outcome::Continue)
+                self.reply(Some(api_versions_before_login(version, &body).into()), None, Outcome::Continue)
             }
             _ => self.illegal("received a second SaslHandshake during the login"),
         }
@@ -341,6 +339,17 @@ impl ServerSession {
 
     fn mechanism_name(&self) -> &'static str {
         self.mechanism.map_or("SASL", Mechanism::name)
+    }
+}
+
+/// As in Kafka, the ids of version 5 are compared only after the login, so that a stranger cannot probe for them.
+fn api_versions_before_login(version: i16, request: &RequestBody) -> ApiVersionsResponse {
+    match request {
+        RequestBody::ApiVersionsUnsupported => api_versions_response(version, ErrorCode::UnsupportedVersion),
+        RequestBody::ApiVersionsV5(request) if !request.is_valid() => {
+            ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() }
+        }
+        _ => api_versions_response(version, ErrorCode::None),
     }
 }
 

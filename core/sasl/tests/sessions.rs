@@ -5,10 +5,11 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use tidelog_protocol::kafka::messages::{
-    ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    ApiVersionsRequest, ApiVersionsV5Request, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest,
 };
 use tidelog_protocol::kafka::{
-    ApiKey, RequestBody, RequestHeader, ResponseBody, SUPPORTED, decode_request, encode_request,
+    ApiKey, ErrorCode, RequestBody, RequestHeader, ResponseBody, SUPPORTED, decode_request, encode_request,
 };
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::security::{ScramMechanism, Secret};
@@ -233,6 +234,16 @@ fn other_apis_are_not_decoded_before_a_login() {
         let decoded = matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         let reply = server.clone().call(api.code().to_be_bytes().to_vec().into());
         assert_eq!(failure(&reply), Some(if decoded { FailureKind::Protocol } else { FailureKind::NoLogin }));
+    }
+}
+
+#[test]
+fn expected_ids_are_not_compared_before_a_login() {
+    for (node_id, expected) in [(7, ErrorCode::None), (-1, ErrorCode::InvalidRequest)] {
+        let mut request = ApiVersionsV5Request::default();
+        (request.cluster_id, request.node_id) = (Some("any".into()), node_id);
+        let body = Server::new().call(frame(5, request.into())).response.unwrap().body;
+        assert!(matches!(&body, ResponseBody::ApiVersions(it) if it.error_code == expected.code()), "{body:?}");
     }
 }
 

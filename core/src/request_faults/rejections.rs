@@ -86,7 +86,9 @@ pub fn rejection(request: &Request, error: ErrorCode, metadata: &dyn Fn() -> Opt
         RequestBody::EndTxn(_) => ResponseBody::EndTxn(message!(EndTxnResponse { error_code: code })),
         RequestBody::TxnOffsetCommit(request) => {
             let topic = |it: &TxnOffsetCommitRequestTopic| {
-                txn_topic(&it.name, it.partitions.iter().map(|partition| partition.partition_index), code)
+                let mut result = txn_topic(&it.name, it.partitions.iter().map(|it| it.partition_index), code);
+                result.topic_id = it.topic_id;
+                result
             };
             let results = request.topics.iter().map(topic).collect();
             ResponseBody::TxnOffsetCommit(message!(TxnOffsetCommitResponse { topics: results }))

@@ -104,6 +104,7 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::ShareGroupHeartbeat => request_through::<theirs::ShareGroupHeartbeatRequest>(bytes, version),
         ApiKey::ConsumerGroupDescribe => request_through::<theirs::ConsumerGroupDescribeRequest>(bytes, version),
         ApiKey::ListConfigResources => request_through::<theirs::ListConfigResourcesRequest>(bytes, version),
+        ApiKey::DescribeTopicPartitions => request_through::<theirs::DescribeTopicPartitionsRequest>(bytes, version),
         ApiKey::ShareGroupDescribe => request_through::<theirs::ShareGroupDescribeRequest>(bytes, version),
         ApiKey::ShareFetch => request_through::<theirs::ShareFetchRequest>(bytes, version),
         ApiKey::ShareAcknowledge => request_through::<theirs::ShareAcknowledgeRequest>(bytes, version),
@@ -183,6 +184,7 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::ShareGroupHeartbeat => answer_through::<theirs::ShareGroupHeartbeatResponse>(bytes, version),
         ApiKey::ConsumerGroupDescribe => answer_through::<theirs::ConsumerGroupDescribeResponse>(bytes, version),
         ApiKey::ListConfigResources => answer_through::<theirs::ListConfigResourcesResponse>(bytes, version),
+        ApiKey::DescribeTopicPartitions => answer_through::<theirs::DescribeTopicPartitionsResponse>(bytes, version),
         ApiKey::ShareGroupDescribe => answer_through::<theirs::ShareGroupDescribeResponse>(bytes, version),
         ApiKey::ShareFetch => answer_through::<theirs::ShareFetchResponse>(bytes, version),
         ApiKey::ShareAcknowledge => answer_through::<theirs::ShareAcknowledgeResponse>(bytes, version),
@@ -199,7 +201,9 @@ fn versions_of_both() -> impl Iterator<Item = (ApiKey, i16)> {
     every_version().filter(|(api_key, version)| match api_key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => *version < 10,
         ApiKey::ListOffsets => *version < 11,
-        ApiKey::DescribeLogDirs => *version < 5,
+        ApiKey::TxnOffsetCommit => *version < 6,
+        ApiKey::DescribeLogDirs | ApiKey::ApiVersions => *version < 5,
+        ApiKey::DeleteGroups => *version < 3,
         ApiKey::WriteTxnMarkers | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => *version < 2,
         ApiKey::DescribeShareGroupOffsets => *version < 1,
         _ => true,
@@ -238,6 +242,8 @@ fn error_codes() {
         match (ours, theirs) {
             (Some(ErrorCode::None), None) => assert_eq!(code, 0),
             (None, Some(ResponseError::Unknown(_))) => {}
+            // The other codec predates Kafka 4.4.
+            (Some(_), Some(ResponseError::Unknown(134..=136))) => {}
             (Some(ours), Some(theirs)) => {
                 assert_eq!((ours.code(), theirs.code()), (code, code));
                 assert_eq!(ours.is_retriable(), theirs.is_retriable(), "{ours}");

@@ -24,7 +24,7 @@ const GOLDEN: &str = "\
 15 DescribeGroups 0-6
 16 ListGroups 0-5
 17 SaslHandshake 0-1
-18 ApiVersions 0-4
+18 ApiVersions 0-5
 19 CreateTopics 2-7
 20 DeleteTopics 1-6
 21 DeleteRecords 0-2
@@ -34,7 +34,7 @@ const GOLDEN: &str = "\
 25 AddOffsetsToTxn 0-4
 26 EndTxn 0-5
 27 WriteTxnMarkers 1-2
-28 TxnOffsetCommit 0-5
+28 TxnOffsetCommit 0-6
 29 DescribeAcls 1-3
 30 CreateAcls 1-3
 31 DeleteAcls 1-3
@@ -44,7 +44,7 @@ const GOLDEN: &str = "\
 35 DescribeLogDirs 1-5
 36 SaslAuthenticate 0-2
 37 CreatePartitions 0-3
-42 DeleteGroups 0-2
+42 DeleteGroups 0-3
 43 ElectLeaders 0-2
 44 IncrementalAlterConfigs 0-1
 45 AlterPartitionReassignments 0-1
@@ -64,6 +64,7 @@ const GOLDEN: &str = "\
 68 ConsumerGroupHeartbeat 0-1
 69 ConsumerGroupDescribe 0-1
 74 ListConfigResources 0-1
+75 DescribeTopicPartitions 0-0
 76 ShareGroupHeartbeat 1-1
 77 ShareGroupDescribe 1-1
 78 ShareFetch 1-2
@@ -120,7 +121,7 @@ fn version_3_is_answered_in_these_bytes() {
 
 #[test]
 fn a_version_we_lack_is_answered_in_version_0_with_error_35() {
-    for version in [5, 99, i16::MAX, -1] {
+    for version in [6, 99, i16::MAX, -1] {
         let mut request = vec![0, 18];
         request.extend(version.to_be_bytes());
         request.extend([1, 2, 3, 4, 0xff, 0xff]);

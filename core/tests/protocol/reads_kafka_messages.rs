@@ -29,7 +29,9 @@ fn misread(shown: &str) -> Vec<String> {
     let wrong = fields.filter(|(name, value)| {
         let spelt = match *name {
             // Only members of groups of another kind have epochs.
-            "generation_id" if shown.starts_with("OffsetCommit") => "generationIdOrMemberEpoch".to_owned(),
+            "generation_id" if ["OffsetCommit", "TxnOffsetCommit"].iter().any(|api| shown.starts_with(api)) => {
+                "generationIdOrMemberEpoch".to_owned()
+            }
             // The transaction APIs share their structs for topics and partitions, which Kafka names differently in each.
             "error_code"
                 if shown.starts_with("AddPartitionsToTxn") && *value == number("partitionErrorCode").to_string() =>

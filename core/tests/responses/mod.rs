@@ -22,6 +22,7 @@ macro_rules! told {
     };
 }
 
+mod in_pages;
 mod in_sessions;
 mod to_consumers;
 mod to_lookups;

@@ -363,3 +363,25 @@ fn malformed_admin_requests_get_the_error_codes_of_kafka() {
         assert_eq!(error(told!(InitProducerId, client.ask(4, request)).error_code), ErrorCode::InvalidRequest);
     }
 }
+
+#[test]
+fn client_that_expects_another_broker_or_cluster_must_bootstrap_again() {
+    let mut client = Client::of_one();
+    let own = told!(Metadata, client.ask(12, MetadataRequest::default())).cluster_id;
+    let another = Some("another".to_owned());
+    for (cluster_id, node_id, expected) in [
+        (&own, 1, ErrorCode::None),
+        (&None, -1, ErrorCode::None),
+        (&own, 2, ErrorCode::RebootstrapRequired),
+        (&own, -2, ErrorCode::RebootstrapRequired),
+        (&another, 1, ErrorCode::RebootstrapRequired),
+        (&own, -1, ErrorCode::InvalidRequest),
+        (&None, 1, ErrorCode::InvalidRequest),
+    ] {
+        let mut request = ApiVersionsV5Request::default();
+        (request.cluster_id, request.node_id) = (cluster_id.clone(), node_id);
+        let response = told!(ApiVersions, client.ask(5, request));
+        assert_eq!(error(response.error_code), expected, "{cluster_id:?} {node_id}");
+        assert_eq!(response.api_keys.is_empty(), expected != ErrorCode::None);
+    }
+}

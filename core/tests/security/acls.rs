@@ -9,6 +9,7 @@ use super::*;
 use crate::support::codec::every_version;
 use crate::support::draw::Drawer;
 use crate::support::draw_messages::draw_request;
+use crate::support::pages;
 use crate::support::requests::{batch, fetch};
 use crate::support::test_cluster::Seen;
 
@@ -26,6 +27,7 @@ fn random_request(api: ApiKey, version: i16, seed: u64, id: TopicId) -> RequestB
         }
         RequestBody::Metadata(it) => it.topics.iter_mut().flatten().for_each(|topic| topic.topic_id = id),
         RequestBody::DeleteTopics(it) => it.topics.iter_mut().for_each(|topic| topic.topic_id = id),
+        RequestBody::DescribeTopicPartitions(it) => it.cursor = None,
         RequestBody::ListGroups(it) => *it = Default::default(),
         RequestBody::ListTransactions(it) => *it = Default::default(),
         _ => {}
@@ -75,6 +77,31 @@ fn partly_allowed_requests_of_every_api_get_a_response() {
             assert!(!format!("{body:?}").contains("\"hidden"), "{body:?}");
         }
     }
+}
+
+#[test]
+fn pages_neither_count_nor_name_topics_that_the_user_may_not_describe() {
+    let mut cluster = secured(1, |_| {});
+    for name in ["a", "z"] {
+        assert_eq!(cluster.create(ONE, ADMIN, (name, 2, 1), &[]), 0);
+        assert_eq!(administer(&mut cluster, allowing(AclOperation::Read, ResourceType::Topic, name)), []);
+    }
+    let mut page = |topics, limit, cursor| cluster.ask(ONE, TENANT, 0, pages::request(topics, limit, cursor));
+    for (topics, limit, cursor, expected) in [
+        (&[][..], 2, None, "a[0, 1] next z-0"),
+        (&[], 3, None, "a[0, 1] z[0] next z-1"),
+        (&[], 9, Some(("hidden", 1)), "z[0, 1]"),
+        (&[], 9, Some(("zz", 0)), ""),
+        (&["hidden", "a", "hidden"], 1, None, "a[0] hidden:TOPIC_AUTHORIZATION_FAILED next a-1"),
+        (&["hidden", "z"], 9, Some(("hidden", 1)), "z[0, 1] hidden:TOPIC_AUTHORIZATION_FAILED"),
+        (&["hidden", "z"], 9, Some(("z", 1)), "z[1]"),
+        (&["hidden"], 9, None, "hidden:TOPIC_AUTHORIZATION_FAILED"),
+        (&["hidden"], 9, Some(("z", 0)), "hidden:INVALID_REQUEST"),
+    ] {
+        assert_eq!(pages::summary(&page(topics, limit, cursor)), expected, "{topics:?} {cursor:?}");
+    }
+    let operations = expect!(DescribeTopicPartitions, page(&["a"], 1, None)).topics[0].topic_authorized_operations;
+    assert_eq!(operations, 1 << AclOperation::Read.code() | 1 << AclOperation::Describe.code());
 }
 
 #[test]

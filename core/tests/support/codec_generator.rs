@@ -167,6 +167,8 @@ impl Field {
     fn default_value(&self) -> String {
         match (self.default.as_deref(), self.nullable, self.kind.as_str()) {
             (Some("empty"), Some(_), _) => "Some(Default::default())".to_owned(),
+            // A placeholder has no declaration from which to infer the type.
+            (None, Some(_), kind) if self.is_placeholder() => format!("None::<{}>", scalar(kind)),
             (None, Some(_), _) => "None".to_owned(),
             (Some("2147483647"), _, "i32") => "i32::MAX".to_owned(),
             (Some("-2147483648"), _, "i32") => "i32::MIN".to_owned(),

@@ -65,6 +65,7 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::ConsumerGroupHeartbeat => RequestBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ConsumerGroupDescribe => RequestBody::ConsumerGroupDescribe(d.draw()),
         ApiKey::ListConfigResources => RequestBody::ListConfigResources(d.draw()),
+        ApiKey::DescribeTopicPartitions => RequestBody::DescribeTopicPartitions(d.draw()),
         ApiKey::ShareGroupHeartbeat => RequestBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupDescribe => RequestBody::ShareGroupDescribe(d.draw()),
         ApiKey::ShareFetch => RequestBody::ShareFetch(d.draw()),
@@ -134,6 +135,7 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::ConsumerGroupHeartbeat => ResponseBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ConsumerGroupDescribe => ResponseBody::ConsumerGroupDescribe(d.draw()),
         ApiKey::ListConfigResources => ResponseBody::ListConfigResources(d.draw()),
+        ApiKey::DescribeTopicPartitions => ResponseBody::DescribeTopicPartitions(d.draw()),
         ApiKey::ShareGroupHeartbeat => ResponseBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupDescribe => ResponseBody::ShareGroupDescribe(d.draw()),
         ApiKey::ShareFetch => ResponseBody::ShareFetch(d.draw()),
@@ -1020,6 +1022,18 @@ impl Draw for ApiVersionsRequest {
     }
 }
 
+impl Draw for ApiVersionsV5Request {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.client_software_name = d.draw_if(v >= 3, String::new());
+        this.client_software_version = d.draw_if(v >= 3, String::new());
+        this.cluster_id = d.draw_if(v >= 5, None);
+        this.node_id = d.draw_if(v >= 5, -1);
+        this
+    }
+}
+
 impl Draw for ApiVersionsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
@@ -1374,15 +1388,6 @@ impl Draw for AddPartitionsToTxnResult {
     }
 }
 
-impl Draw for TxnTopicResult {
-    fn draw(d: &mut Drawer) -> Self {
-        let mut this = Self::default();
-        this.name = d.draw();
-        this.partitions = d.draw();
-        this
-    }
-}
-
 impl Draw for TxnPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
         let mut this = Self::default();
@@ -1492,8 +1497,10 @@ impl Draw for TxnOffsetCommitRequest {
 
 impl Draw for TxnOffsetCommitRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
         let mut this = Self::default();
-        this.name = d.draw();
+        this.name = d.draw_if(v <= 5, String::new());
+        this.topic_id = d.draw_if(v >= 6, TopicId::ZERO);
         this.partitions = d.draw();
         this
     }
@@ -1516,6 +1523,17 @@ impl Draw for TxnOffsetCommitResponse {
         let mut this = Self::default();
         this.throttle_time_ms = d.draw();
         this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnTopicResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.name = d.draw_if(v <= 5, String::new());
+        this.topic_id = d.draw_if(v >= 6, TopicId::ZERO);
+        this.partitions = d.draw();
         this
     }
 }
@@ -1988,6 +2006,26 @@ impl Draw for DeletableGroupResult {
             group_id: d.draw(),
             error_code: d.draw(),
         }
+    }
+}
+
+impl Draw for DeleteGroupsV3Response {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.results = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteGroupsV3Result {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw_if(v >= 3, None);
+        this
     }
 }
 
@@ -3073,6 +3111,72 @@ impl Draw for ListedConfigResource {
         let mut this = Self::default();
         this.resource_name = d.draw();
         this.resource_type = d.draw_if(v >= 1, 16);
+        this
+    }
+}
+
+impl Draw for DescribeTopicPartitionsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topics = d.draw();
+        this.response_partition_limit = d.draw();
+        this.cursor = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeTopicPartitionsTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this
+    }
+}
+
+impl Draw for PartitionCursor {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.partition_index = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeTopicPartitionsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.topics = d.draw();
+        this.next_cursor = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeTopicPartitionsResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.name = d.draw();
+        this.topic_id = d.draw();
+        this.is_internal = d.draw();
+        this.partitions = d.draw();
+        this.topic_authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeTopicPartitionsPartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.partition_index = d.draw();
+        this.leader_id = d.draw();
+        this.leader_epoch = d.draw();
+        this.replica_nodes = d.draw();
+        this.isr_nodes = d.draw();
+        this.eligible_leader_replicas = d.draw();
+        this.last_known_elr = d.draw();
+        this.offline_replicas = d.draw();
         this
     }
 }

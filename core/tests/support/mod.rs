@@ -13,6 +13,7 @@ pub(crate) mod group;
 pub(crate) mod hosted;
 pub(crate) mod journal;
 pub(crate) mod members;
+pub(crate) mod pages;
 pub(crate) mod peers;
 pub(crate) mod read_committed;
 pub(crate) mod requests;

@@ -9,7 +9,7 @@ from confluent_kafka import Consumer
 from harness import TIMEOUT, Broker, attempt, http_request, jars, java, wait_until
 
 TOOLS = "org.apache.kafka.tools"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 GROUPS = f"{TOOLS}.GroupsCommand"
 CONSUMER_GROUPS = f"{TOOLS}.consumer.group.ConsumerGroupCommand"
 SHARE_GROUPS = f"{TOOLS}.consumer.group.ShareGroupCommand"

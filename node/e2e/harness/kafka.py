@@ -11,6 +11,7 @@ from .process import Server, Settings, free_address, run, scratch_directory, wri
 from .worker import Worker
 
 LOGGER = "org.slf4j:slf4j-simple:1.7.36"
+#: Version 4.4.0 could not be downloaded. This one does not load in a newer worker, so `JavaWorker` has it too.
 MIRROR_MAKER = "org.apache.kafka:connect-mirror:4.3.1"
 DEBEZIUM = "io.debezium:debezium-connector-postgres:3.7.1.Final"
 JSON_CONVERTER = "org.apache.kafka.connect.json.JsonConverter"

@@ -76,7 +76,7 @@ class Codec:
         if kind in self.structures:
             assert value.keys() <= self.names[kind], f"{kind} has no fields {value.keys() - self.names[kind]}"
             fields = (field for field in self.structures[kind] if "tag" not in field)
-            parts = (self.encode(it["type"], value.get(it["name"], default(it))) for it in fields)
+            parts = (self.encode_field(it, value.get(it["name"], default(it))) for it in fields)
             return b"".join(parts) + b"\0" * self.flexible
         value = value.encode() if isinstance(value, str) else value
         length = -1 if value is None else len(value)
@@ -84,6 +84,14 @@ class Codec:
         if kind.startswith("[]"):
             return prefix + b"".join(self.encode(kind[2:], item) for item in value or [])
         return prefix + (value or b"")
+
+    def is_nullable_structure(self, field: Message) -> bool:
+        return field["type"] in self.structures and self.version in versions(field.get("nullableVersions", "none"))
+
+    def encode_field(self, field: Message, value: Any) -> bytes:
+        if not self.is_nullable_structure(field):
+            return self.encode(field["type"], value)
+        return b"\xff" if value is None else b"\1" + self.encode(field["type"], value)
 
     def decode(self, kind: str, source: io.BytesIO) -> Any:
         if kind in FIXED:
@@ -102,8 +110,7 @@ class Codec:
         message = {}
         for field in fields:
             if "tag" not in field:
-                is_nullable = self.version in versions(field.get("nullableVersions", "none"))
-                is_null = is_nullable and field["type"] in self.structures and read_fixed(source, "int8") < 0
+                is_null = self.is_nullable_structure(field) and read_fixed(source, "int8") < 0
                 message[field["name"]] = None if is_null else self.decode(field["type"], source)
         for _ in range(read_varint(source) if self.flexible else 0):
             tag = read_varint(source)

@@ -27,6 +27,8 @@ def normalize(result: subprocess.CompletedProcess[str]) -> Result:
     lines = []
     for line in result.stdout.splitlines():
         line = re.sub(r"(?<=Configs: ).*", lambda configs: ",".join(sorted(configs[0].split(","))), line)
+        # Kafka's last APIs are among the dropped ones.
+        line = re.sub(r"(?<=\]),$", "", line)
         if "UNSUPPORTED" not in line:
             lines.append(line.rstrip(" "))
     return result.returncode, lines
@@ -79,6 +81,7 @@ READ = "kafka-console-consumer.sh --topic tides"
 
 @pytest.mark.parametrize("command", [
     "kafka-broker-api-versions.sh",
+    "kafka-cluster.sh api-versions",
     "kafka-cluster.sh cluster-id",
     "kafka-get-offsets.sh --topic-partitions tides,a-.*:1-",
     "kafka-get-offsets.sh --topic tides --time earliest-local",

@@ -82,6 +82,16 @@ def metadata(fixture: Fixture, version: int) -> Requests:
         yield "auto-creation", {"Topics": topics(names=[fixture.unused("a-new"), fixture.unused("b-new")])}
 
 
+@case("DescribeTopicPartitions")
+def describe_topic_partitions(_fixture: Fixture, _version: int) -> Requests:
+    yield "all", {}
+    yield "by name", {"Topics": topics(names=[*TOPICS, "a-topic", "a-!", "b-!"])}
+    yield "limit 0", {"Topics": topics(), "ResponsePartitionLimit": 0}
+    for name, index in (("a-topic", 1), ("b-missing", 3), ("b-topic", 0), ("a-topic", -1), ("other", 0)):
+        cursor = {"TopicName": name, "PartitionIndex": index}
+        yield f"from {name} {index}", {"Topics": topics(), "ResponsePartitionLimit": 1, "Cursor": cursor}
+
+
 @case("CreateTopics")
 def create_topics(fixture: Fixture, version: int) -> Requests:
     for validate in (True, False) if version >= 5 else (True,):
@@ -251,12 +261,15 @@ def add_offsets(fixture: Fixture, _version: int) -> Requests:
         yield from ((f"{name} {group}", {**producer, "GroupId": group}) for group in GROUPS[:2])
 
 
-@case("TxnOffsetCommit")
-def txn_offset_commit(fixture: Fixture, _version: int) -> Requests:
+@case("TxnOffsetCommit", 5)
+def txn_offset_commit(fixture: Fixture, version: int) -> Requests:
     producer = fixture.producer("a-txn")
+    items = with_ids(fixture, topics(Partitions=[{"CommittedOffset": 1}]))
     for group in GROUPS[:2]:
         fixture.admin("AddOffsetsToTxn", 3, **producer, GroupId=group)
-        yield group, {**producer, "GroupId": group, "Topics": topics(Partitions=[{"CommittedOffset": 1}])}
+        yield group, {**producer, "GroupId": group, "Topics": items}
+    if version >= 3:
+        yield "missing group", {**producer, "GroupId": "a-missing", "GenerationIdOrMemberEpoch": 1, "Topics": items}
 
 
 @case("EndTxn")
@@ -292,7 +305,17 @@ fixed("AlterClientQuotas", validate={"ValidateOnly": True, "Entries": [
 fixed("DescribeUserScramCredentials", all={"Users": []}, own={"Users": [{"Name": "alice"}]})
 fixed("AlterUserScramCredentials", own={"Deletions": [{"Name": "alice", "Mechanism": 1}]})
 
-fixed("ApiVersions", all={"ClientSoftwareName": "wire", "ClientSoftwareVersion": "1"})
+
+@case("ApiVersions")
+def api_versions(fixture: Fixture, _version: int) -> Requests:
+    cluster = fixture.admin("DescribeCluster", 0)["ClusterId"]
+    software = {"ClientSoftwareName": "wire", "ClientSoftwareVersion": "1"}
+    ids = {"any broker": (None, -1), "this broker": (cluster, 1), "another broker": (cluster, 2),
+           "another cluster": ("another", 1), "only a cluster": (cluster, -1), "only a broker": (None, 1)}
+    for label, (cluster_id, node_id) in ids.items():
+        yield label, {**software, "ClusterId": cluster_id, "NodeId": node_id}
+
+
 fixed("DescribeCluster", brokers={"IncludeClusterAuthorizedOperations": True})
 fixed("DescribeLogDirs", mixed={"Topics": topics("Topic", Partitions=[0])})
 fixed("DescribeQuorum", metadata={"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})

@@ -26,7 +26,7 @@ Results = dict[str, dict[str, str]]
 IDENTIFIERS = ("Name", "Topic", "TopicName", "TopicId", "GroupId", "Key", "TransactionalId", "ResourceType",
                "ResourceName", "PatternType", "Principal", "Host", "Operation", "PermissionType", "User", "Mechanism",
                "Partition", "PartitionIndex", "Index")
-VALUES = ("Iterations", "Value", "CommittedOffset", "NumPartitions")
+VALUES = ("Iterations", "Value", "CommittedOffset", "NumPartitions", "NextCursor", "EligibleLeaderReplicas")
 #: Fields whose content depends on the broker. Only whether they are empty is compared.
 OPAQUE = ("Records", "Configs", "Brokers", "ApiKeys", "CurrentVoters", "Nodes", "ActiveProducers")
 IGNORED = ("SupportedFeatures", "FinalizedFeatures", "NodeEndpoints", "Observers", "Entity")

@@ -6,7 +6,7 @@ from harness import attempt, jars, java, write_properties
 
 from .secure_broker import SecureNode, for_java, password
 
-ACLS, CONFIGS = "org.apache.kafka.tools.AclCommand", "kafka.admin.ConfigCommand"
+ACLS, CONFIGS = "org.apache.kafka.tools.AclCommand", "org.apache.kafka.tools.ConfigCommand"
 
 
 def test_tools_manage_users_acls_and_quotas() -> None:

@@ -105,6 +105,7 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
             let named = it.topics.iter().filter_map(|it| it.name.as_ref().or(topics.get(&it.topic_id)));
             named.chain(&it.topic_names).map(|name| deletion(name)).collect()
         }
+        Api::DescribeTopicPartitions(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::ListOffsets(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::ListOffsetsV10(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::OffsetForLeaderEpoch(it) => {
@@ -175,7 +176,8 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         ),
         Api::AddOffsetsToTxn(it) => vec![offsets(&it.transactional_id, &it.group_id)],
         Api::TxnOffsetCommit(it) => {
-            within(&offsets(&it.transactional_id, &it.group_id), it.topics.iter().map(|it| Some(topic(Read, &it.name))))
+            let named = it.topics.iter().map(|it| resolved(topics, Read, &it.name, it.topic_id));
+            within(&offsets(&it.transactional_id, &it.group_id), named)
         }
         Api::EndTxn(it) => whole(transaction(Write, &it.transactional_id)),
         Api::WriteTxnMarkers(_) => whole([cluster(Alter), cluster(ClusterAction)].concat()),
@@ -200,6 +202,7 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::RemoveRaftVoter(_)
         | Api::AddRaftVoter(_) => whole(cluster(Alter)),
         Api::ApiVersions(_)
+        | Api::ApiVersionsV5(_)
         | Api::ApiVersionsUnsupported
         | Api::SaslHandshake(_)
         | Api::SaslAuthenticate(_)

@@ -38,6 +38,13 @@ pub(super) fn rights(body: &ResponseBody) -> Vec<AnyOf> {
             });
             described.chain(claimed_on_cluster(it.cluster_authorized_operations)).collect()
         }
+        ResponseBody::DescribeTopicPartitions(it) => {
+            let described = it.topics.iter().filter(|it| it.topic_id != TopicId::ZERO).flat_map(|it| {
+                let name = it.name.as_deref().unwrap_or_default();
+                claimed(it.topic_authorized_operations, ResourceType::Topic, name).chain([topic(Describe, name)])
+            });
+            described.chain(it.next_cursor.iter().map(|it| topic(Describe, &it.topic_name))).collect()
+        }
         ResponseBody::DescribeCluster(it) => claimed_on_cluster(it.cluster_authorized_operations).collect(),
         ResponseBody::DescribeClusterV2(it) => claimed_on_cluster(it.cluster_authorized_operations).collect(),
         ResponseBody::CreateTopics(it) => {

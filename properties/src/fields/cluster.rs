@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::id::{NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::{
-    ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumPartitionState,
-    DescribeQuorumReplica, DescribeQuorumRequest, DescribeQuorumResponse, MetadataRequest, MetadataRequestTopic,
-    MetadataResponse, MetadataResponsePartition,
+    ApiVersionsResponse, ApiVersionsV5Request, DescribeClusterRequest, DescribeClusterResponse,
+    DescribeQuorumPartitionState, DescribeQuorumReplica, DescribeQuorumRequest, DescribeQuorumResponse,
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponsePartition,
 };
 use tidelog_core::kafka::{ErrorCode, SUPPORTED};
 
@@ -74,6 +74,27 @@ impl ClusterInfo {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Checks that a broker lists its versions exactly if it is the one that the client expects.
+    pub(super) fn versions_if_expected(
+        &self,
+        node: NodeId,
+        request: &ApiVersionsV5Request,
+        response: &ApiVersionsResponse,
+    ) -> Result<(), WrongField> {
+        let error = match (&request.cluster_id, request.node_id) {
+            (None, -1) => ErrorCode::None,
+            (None, _) | (Some(_), -1) => ErrorCode::InvalidRequest,
+            (Some(_), expected) if expected != node.0.cast_signed() => ErrorCode::RebootstrapRequired,
+            (Some(_), _) if self.id.is_none() => return Ok(()),
+            (expected, _) if *expected == self.id => ErrorCode::None,
+            _ => ErrorCode::RebootstrapRequired,
+        };
+        if error == ErrorCode::None {
+            return versions(response, true);
+        }
+        expect_eq("error_code", response.error_code, error.code())
     }
 
     /// Checks that the cluster id never changes. A cluster without registered brokers is exempt: it is abandoned if its
@@ -180,7 +201,7 @@ impl Fields {
         Ok(())
     }
 
-    fn partition(
+    pub(super) fn partition(
         &mut self,
         connection: Connection,
         partition: &MetadataResponsePartition,

@@ -231,3 +231,42 @@ fn of_offset_for_leader_epoch() {
         ],
     );
 }
+
+#[test]
+fn of_api_versions_for_another_broker() {
+    let mut request = ApiVersionsV5Request::default();
+    (request.cluster_id, request.node_id) = (Some("c".to_owned()), 3);
+    let right = ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
+    assert_checked(&request.into(), &right, ResponseBody::ApiVersions, &[("accepted", |it| it.error_code = 0)]);
+}
+
+#[test]
+fn of_describe_topic_partitions() {
+    fn cursor(partition_index: i32) -> Option<PartitionCursor> {
+        let mut cursor = PartitionCursor::default();
+        (cursor.topic_name, cursor.partition_index) = ("t".to_owned(), partition_index);
+        Some(cursor)
+    }
+    let mut request = DescribeTopicPartitionsRequest::default();
+    (request.cursor, request.response_partition_limit) = (cursor(1), 1);
+    let mut partition = DescribeTopicPartitionsPartition::default();
+    (partition.partition_index, partition.leader_id, partition.leader_epoch) = (1, 2, 3);
+    (partition.replica_nodes, partition.isr_nodes) = (vec![2], vec![2]);
+    let mut topic = DescribeTopicPartitionsResult::default();
+    (topic.name, topic.topic_id, topic.partitions) = (Some("t".to_owned()), TOPIC, vec![partition]);
+    let mut right = DescribeTopicPartitionsResponse::default();
+    (right.topics, right.next_cursor) = (vec![topic], cursor(2));
+    assert_checked(
+        &request.into(),
+        &right,
+        ResponseBody::DescribeTopicPartitions,
+        &[
+            ("a partition before the cursor", |it| it.topics[0].partitions[0].partition_index = 0),
+            ("a topic before the cursor", |it| it.topics[0].name = Some("s".to_owned())),
+            ("a cursor that skips a partition", |it| it.next_cursor = cursor(3)),
+            ("a cursor after an empty page", |it| it.topics[0].partitions.clear()),
+            ("an old epoch", |it| it.topics[0].partitions[0].leader_epoch = 1),
+            ("a page above the limit", |it| it.topics[0].partitions.push(Default::default())),
+        ],
+    );
+}

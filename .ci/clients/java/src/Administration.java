@@ -7,6 +7,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.Config;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.DescribeTopicsOptions;
 import org.apache.kafka.clients.admin.ListOffsetsResult.ListOffsetsResultInfo;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
@@ -16,6 +17,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicCollection;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.InvalidConfigurationException;
 import org.apache.kafka.common.errors.InvalidPartitionsException;
@@ -23,7 +25,7 @@ import org.apache.kafka.common.errors.InvalidReplicationFactorException;
 import org.apache.kafka.common.errors.InvalidTopicException;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
-import org.apache.kafka.common.utils.AppInfoParser;
+import org.apache.kafka.common.utils.internals.AppInfoParser;
 
 /** Topics are made, told about and deleted. */
 final class Administration {
@@ -50,6 +52,17 @@ final class Administration {
                 Checks.equal("many", get(admin.describeTopics(byId).allTopicIds()).get(many.topicId()).name());
                 Checks.fails(
                         UnknownTopicOrPartitionException.class, () -> get(admin.describeTopics(List.of("none")).allTopicNames()));
+                return null;
+            });
+            checks.check("AdminClient describeTopics in pages", () -> {
+                for (int limit : new int[] {2, 7}) {
+                    DescribeTopicsOptions options = new DescribeTopicsOptions().partitionSizeLimitPerResponse(limit);
+                    Map<String, TopicDescription> all = get(admin.describeTopics(List.of("one", "many"), options).allTopicNames());
+                    Checks.equal(
+                            List.of(0, 1, 2, 3, 4, 5, 6), all.get("many").partitions().stream().map(TopicPartitionInfo::partition).toList());
+                    // It is null if the client has fallen back to Metadata.
+                    Checks.equal(List.of(), all.get("one").partitions().get(0).elr());
+                }
                 return null;
             });
             checks.check("AdminClient describeConfigs of topic and broker", () -> {

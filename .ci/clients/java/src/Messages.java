@@ -119,7 +119,7 @@ public final class Messages {
             Object one = value(name, element, version);
             if (one == null) return null;
             Object collection = kind.getConstructor().newInstance();
-            kind.getMethod("add", org.apache.kafka.common.utils.ImplicitLinkedHashCollection.Element.class).invoke(collection, one);
+            kind.getMethod("add", org.apache.kafka.common.utils.internals.ImplicitLinkedHashCollection.Element.class).invoke(collection, one);
             return collection;
         }
         if (Message.class.isAssignableFrom(kind)) {

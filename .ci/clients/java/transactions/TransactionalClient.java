@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Properties;
 import java.util.concurrent.Future;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -17,7 +18,6 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
-import org.apache.kafka.common.utils.AppInfoParser;
 
 /** kafka-clients 3 or 4 for transactions.py, which defines the requests. */
 public final class TransactionalClient {
@@ -49,7 +49,10 @@ public final class TransactionalClient {
     private List<String> handle(List<String> words) throws Exception {
         switch (words.get(0)) {
             case "version" -> {
-                return List.of(AppInfoParser.getVersion());
+                // The class that reads this file is in another package from version 4.4 on.
+                Properties build = new Properties();
+                build.load(KafkaProducer.class.getResourceAsStream("/kafka/kafka-version.properties"));
+                return List.of(build.getProperty("version"));
             }
             case "read" -> {
                 return read(words.get(1), words.get(2), Integer.parseInt(words.get(3)));

@@ -60,7 +60,7 @@ pub struct Metadata {
 /// The first Metadata version that can request topics by id (KIP-516).
 const METADATA_BY_ID: i16 = 12;
 /// The bit set of all topic operations. The authorizer removes those that ACLs deny (KIP-430).
-const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
+pub(crate) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 /// The bit set of all cluster operations.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 /// The value of an authorized-operations field that the client did not request.
@@ -176,27 +176,7 @@ fn topic_error(name: String, error: ErrorCode) -> MetadataResponseTopic {
 }
 
 fn describe_topic(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> MetadataResponseTopic {
-    let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
-        // Clients have no address for an unregistered broker, so report the partition as leaderless.
-        let leader = routes.leader(partition.group).filter(|leader| image.brokers().contains_key(&leader.node));
-        // The news of a leader can arrive before the metadata of the move that gave it its replica.
-        let unlisted = leader.map(|leader| leader.node).filter(|node| image.replica_on(partition, *node).is_none());
-        let replicas = image.listed_replicas(partition).map(|(node, _)| node).chain(unlisted);
-        let mut in_sync = routes.in_sync_replicas(partition);
-        in_sync.extend(unlisted);
-        let is_down = |node: NodeId| routes.is_offline(node) || image.lost_replicas(partition).any(|lost| lost == node);
-        let offline = replicas.clone().filter(|node| !in_sync.contains(node) && is_down(*node));
-        let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
-        MetadataResponsePartition {
-            error_code: error.code(),
-            partition_index: number,
-            leader_id: leader.map_or(-1, |leader| wire(leader.node)),
-            leader_epoch: leader.map_or(-1, |leader| leader.epoch),
-            offline_replicas: offline.map(wire).collect(),
-            isr_nodes: in_sync.iter().copied().map(wire).collect(),
-            replica_nodes: replicas.map(wire).collect(),
-        }
-    });
+    let partitions = (0..).zip(&topic.partitions).map(|(number, it)| describe_partition(image, routes, number, it));
     MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.clone()),
@@ -204,6 +184,34 @@ fn describe_topic(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> Met
         is_internal: is_internal(&topic.name),
         partitions: partitions.collect(),
         topic_authorized_operations: OPERATIONS_OMITTED,
+    }
+}
+
+/// Returns the leader and the replicas of a partition.
+pub(crate) fn describe_partition(
+    image: &Image,
+    routes: &impl Routes,
+    number: i32,
+    partition: &PartitionInfo,
+) -> MetadataResponsePartition {
+    // Clients have no address for an unregistered broker, so report the partition as leaderless.
+    let leader = routes.leader(partition.group).filter(|leader| image.brokers().contains_key(&leader.node));
+    // The news of a leader can arrive before the metadata of the move that gave it its replica.
+    let unlisted = leader.map(|leader| leader.node).filter(|node| image.replica_on(partition, *node).is_none());
+    let replicas = image.listed_replicas(partition).map(|(node, _)| node).chain(unlisted);
+    let mut in_sync = routes.in_sync_replicas(partition);
+    in_sync.extend(unlisted);
+    let is_down = |node: NodeId| routes.is_offline(node) || image.lost_replicas(partition).any(|lost| lost == node);
+    let offline = replicas.clone().filter(|node| !in_sync.contains(node) && is_down(*node));
+    let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
+    MetadataResponsePartition {
+        error_code: error.code(),
+        partition_index: number,
+        leader_id: leader.map_or(-1, |leader| wire(leader.node)),
+        leader_epoch: leader.map_or(-1, |leader| leader.epoch),
+        offline_replicas: offline.map(wire).collect(),
+        isr_nodes: in_sync.iter().copied().map(wire).collect(),
+        replica_nodes: replicas.map(wire).collect(),
     }
 }
 

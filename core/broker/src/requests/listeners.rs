@@ -34,6 +34,10 @@ pub(super) fn rewrite_addresses(cx: &Cx<'_>, caller: &Caller, body: &mut Respons
         ResponseBody::ShareFetch(response) => response.node_endpoints.retain_mut(hint),
         ResponseBody::ShareAcknowledge(response) => response.node_endpoints.retain_mut(hint),
         ResponseBody::Metadata(response) => addresses.metadata(response, caller.header.api_version),
+        ResponseBody::DescribeTopicPartitions(response) => {
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.filter(|it| addresses.of(it.leader_id).is_none()).for_each(|it| it.leader_id = -1);
+        }
         ResponseBody::FindCoordinator(response) => addresses.coordinators(response),
         ResponseBody::DescribeCluster(response) => {
             response.brokers.retain_mut(|it| addresses.set(it.broker_id, &mut it.host, &mut it.port));

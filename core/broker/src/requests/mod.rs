@@ -55,6 +55,7 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 pub(crate) mod throttle;
+mod topic_partitions;
 mod topics;
 pub(crate) mod traffic;
 mod transactions;
@@ -466,7 +467,9 @@ impl Requests {
                 handlers.offsets.epoch_ends(cx, key, caller, request);
             }
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
+            RequestBody::DescribeTopicPartitions(request) => topic_partitions::describe(cx, &caller, &request),
             RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),
+            RequestBody::ApiVersionsV5(request) => metadata::api_versions_if_expected(cx, &caller, &request),
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
             RequestBody::DescribeConfigs(request) => handlers.descriptions.start(cx, caller, request),
             RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),

@@ -119,6 +119,8 @@ pub enum ApiKey {
     ConsumerGroupDescribe = 69,
     /// ListConfigResources (74).
     ListConfigResources = 74,
+    /// DescribeTopicPartitions (75).
+    DescribeTopicPartitions = 75,
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat = 76,
     /// ShareGroupDescribe (77).
@@ -155,7 +157,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DescribeGroups, 0, 6),
     (ApiKey::ListGroups, 0, 5),
     (ApiKey::SaslHandshake, 0, 1),
-    (ApiKey::ApiVersions, 0, 4),
+    (ApiKey::ApiVersions, 0, 5),
     (ApiKey::CreateTopics, 2, 7),
     (ApiKey::DeleteTopics, 1, 6),
     (ApiKey::DeleteRecords, 0, 2),
@@ -165,7 +167,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::AddOffsetsToTxn, 0, 4),
     (ApiKey::EndTxn, 0, 5),
     (ApiKey::WriteTxnMarkers, 1, 2),
-    (ApiKey::TxnOffsetCommit, 0, 5),
+    (ApiKey::TxnOffsetCommit, 0, 6),
     (ApiKey::DescribeAcls, 1, 3),
     (ApiKey::CreateAcls, 1, 3),
     (ApiKey::DeleteAcls, 1, 3),
@@ -175,7 +177,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DescribeLogDirs, 1, 5),
     (ApiKey::SaslAuthenticate, 0, 2),
     (ApiKey::CreatePartitions, 0, 3),
-    (ApiKey::DeleteGroups, 0, 2),
+    (ApiKey::DeleteGroups, 0, 3),
     (ApiKey::ElectLeaders, 0, 2),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
     (ApiKey::AlterPartitionReassignments, 0, 1),
@@ -195,6 +197,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
     (ApiKey::ConsumerGroupDescribe, 0, 1),
     (ApiKey::ListConfigResources, 0, 1),
+    (ApiKey::DescribeTopicPartitions, 0, 0),
     (ApiKey::ShareGroupHeartbeat, 1, 1),
     (ApiKey::ShareGroupDescribe, 1, 1),
     (ApiKey::ShareFetch, 1, 2),
@@ -264,6 +267,7 @@ impl ApiKey {
             68 => Some(Self::ConsumerGroupHeartbeat),
             69 => Some(Self::ConsumerGroupDescribe),
             74 => Some(Self::ListConfigResources),
+            75 => Some(Self::DescribeTopicPartitions),
             76 => Some(Self::ShareGroupHeartbeat),
             77 => Some(Self::ShareGroupDescribe),
             78 => Some(Self::ShareFetch),
@@ -294,7 +298,7 @@ impl ApiKey {
             Self::DescribeGroups => 0..=6,
             Self::ListGroups => 0..=5,
             Self::SaslHandshake => 0..=1,
-            Self::ApiVersions => 0..=4,
+            Self::ApiVersions => 0..=5,
             Self::CreateTopics => 2..=7,
             Self::DeleteTopics => 1..=6,
             Self::DeleteRecords => 0..=2,
@@ -304,7 +308,7 @@ impl ApiKey {
             Self::AddOffsetsToTxn => 0..=4,
             Self::EndTxn => 0..=5,
             Self::WriteTxnMarkers => 1..=2,
-            Self::TxnOffsetCommit => 0..=5,
+            Self::TxnOffsetCommit => 0..=6,
             Self::DescribeAcls => 1..=3,
             Self::CreateAcls => 1..=3,
             Self::DeleteAcls => 1..=3,
@@ -314,7 +318,7 @@ impl ApiKey {
             Self::DescribeLogDirs => 1..=5,
             Self::SaslAuthenticate => 0..=2,
             Self::CreatePartitions => 0..=3,
-            Self::DeleteGroups => 0..=2,
+            Self::DeleteGroups => 0..=3,
             Self::ElectLeaders => 0..=2,
             Self::IncrementalAlterConfigs => 0..=1,
             Self::AlterPartitionReassignments => 0..=1,
@@ -334,6 +338,7 @@ impl ApiKey {
             Self::ConsumerGroupHeartbeat => 0..=1,
             Self::ConsumerGroupDescribe => 0..=1,
             Self::ListConfigResources => 0..=1,
+            Self::DescribeTopicPartitions => 0..=0,
             Self::ShareGroupHeartbeat => 1..=1,
             Self::ShareGroupDescribe => 1..=1,
             Self::ShareFetch => 1..=2,
@@ -403,6 +408,7 @@ impl ApiKey {
             Self::ConsumerGroupHeartbeat => 0,
             Self::ConsumerGroupDescribe => 0,
             Self::ListConfigResources => 0,
+            Self::DescribeTopicPartitions => 0,
             Self::ShareGroupHeartbeat => 0,
             Self::ShareGroupDescribe => 0,
             Self::ShareFetch => 0,
@@ -451,6 +457,8 @@ pub enum RequestBody {
     SaslHandshake(SaslHandshakeRequest),
     /// ApiVersions (18).
     ApiVersions(ApiVersionsRequest),
+    /// ApiVersions (18) with a field that [`ApiVersionsRequest`] cannot hold.
+    ApiVersionsV5(ApiVersionsV5Request),
     /// CreateTopics (19).
     CreateTopics(CreateTopicsRequest),
     /// DeleteTopics (20).
@@ -533,6 +541,8 @@ pub enum RequestBody {
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
     /// ListConfigResources (74).
     ListConfigResources(ListConfigResourcesRequest),
+    /// DescribeTopicPartitions (75).
+    DescribeTopicPartitions(DescribeTopicPartitionsRequest),
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
     /// ShareGroupDescribe (77).
@@ -575,6 +585,7 @@ impl RequestBody {
             Self::ListGroups(_) => ApiKey::ListGroups,
             Self::SaslHandshake(_) => ApiKey::SaslHandshake,
             Self::ApiVersions(_) => ApiKey::ApiVersions,
+            Self::ApiVersionsV5(_) => ApiKey::ApiVersions,
             Self::CreateTopics(_) => ApiKey::CreateTopics,
             Self::DeleteTopics(_) => ApiKey::DeleteTopics,
             Self::DeleteRecords(_) => ApiKey::DeleteRecords,
@@ -616,6 +627,7 @@ impl RequestBody {
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
             Self::ListConfigResources(_) => ApiKey::ListConfigResources,
+            Self::DescribeTopicPartitions(_) => ApiKey::DescribeTopicPartitions,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::ShareGroupDescribe(_) => ApiKey::ShareGroupDescribe,
             Self::ShareFetch(_) => ApiKey::ShareFetch,
@@ -647,6 +659,7 @@ impl RequestBody {
             Self::ListGroups(body) => w.put(body),
             Self::SaslHandshake(body) => w.put(body),
             Self::ApiVersions(body) => w.put(body),
+            Self::ApiVersionsV5(body) => w.put(body),
             Self::CreateTopics(body) => w.put(body),
             Self::DeleteTopics(body) => w.put(body),
             Self::DeleteRecords(body) => w.put(body),
@@ -688,6 +701,7 @@ impl RequestBody {
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ConsumerGroupDescribe(body) => w.put(body),
             Self::ListConfigResources(body) => w.put(body),
+            Self::DescribeTopicPartitions(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupDescribe(body) => w.put(body),
             Self::ShareFetch(body) => w.put(body),
@@ -717,7 +731,7 @@ impl RequestBody {
             ApiKey::DescribeGroups => r.get().map(Self::DescribeGroups),
             ApiKey::ListGroups => r.get().map(Self::ListGroups),
             ApiKey::SaslHandshake => r.get().map(Self::SaslHandshake),
-            ApiKey::ApiVersions => r.get().map(Self::ApiVersions),
+            ApiKey::ApiVersions => r.get().map(Self::ApiVersionsV5),
             ApiKey::CreateTopics => r.get().map(Self::CreateTopics),
             ApiKey::DeleteTopics => r.get().map(Self::DeleteTopics),
             ApiKey::DeleteRecords => r.get().map(Self::DeleteRecords),
@@ -757,6 +771,7 @@ impl RequestBody {
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ConsumerGroupDescribe => r.get().map(Self::ConsumerGroupDescribe),
             ApiKey::ListConfigResources => r.get().map(Self::ListConfigResources),
+            ApiKey::DescribeTopicPartitions => r.get().map(Self::DescribeTopicPartitions),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::ShareGroupDescribe => r.get().map(Self::ShareGroupDescribe),
             ApiKey::ShareFetch => r.get().map(Self::ShareFetch),
@@ -863,6 +878,12 @@ impl From<SaslHandshakeRequest> for RequestBody {
 impl From<ApiVersionsRequest> for RequestBody {
     fn from(body: ApiVersionsRequest) -> Self {
         Self::ApiVersions(body)
+    }
+}
+
+impl From<ApiVersionsV5Request> for RequestBody {
+    fn from(body: ApiVersionsV5Request) -> Self {
+        Self::ApiVersionsV5(body)
     }
 }
 
@@ -1112,6 +1133,12 @@ impl From<ListConfigResourcesRequest> for RequestBody {
     }
 }
 
+impl From<DescribeTopicPartitionsRequest> for RequestBody {
+    fn from(body: DescribeTopicPartitionsRequest) -> Self {
+        Self::DescribeTopicPartitions(body)
+    }
+}
+
 impl From<ShareGroupHeartbeatRequest> for RequestBody {
     fn from(body: ShareGroupHeartbeatRequest) -> Self {
         Self::ShareGroupHeartbeat(body)
@@ -1239,6 +1266,8 @@ pub enum ResponseBody {
     CreatePartitions(CreatePartitionsResponse),
     /// DeleteGroups (42).
     DeleteGroups(DeleteGroupsResponse),
+    /// DeleteGroups (42) with a field that [`DeleteGroupsResponse`] cannot hold.
+    DeleteGroupsV3(DeleteGroupsV3Response),
     /// ElectLeaders (43).
     ElectLeaders(ElectLeadersResponse),
     /// IncrementalAlterConfigs (44).
@@ -1281,6 +1310,8 @@ pub enum ResponseBody {
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
     /// ListConfigResources (74).
     ListConfigResources(ListConfigResourcesResponse),
+    /// DescribeTopicPartitions (75).
+    DescribeTopicPartitions(DescribeTopicPartitionsResponse),
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
     /// ShareGroupDescribe (77).
@@ -1340,6 +1371,7 @@ impl ResponseBody {
             Self::SaslAuthenticate(_) => ApiKey::SaslAuthenticate,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
             Self::DeleteGroups(_) => ApiKey::DeleteGroups,
+            Self::DeleteGroupsV3(_) => ApiKey::DeleteGroups,
             Self::ElectLeaders(_) => ApiKey::ElectLeaders,
             Self::IncrementalAlterConfigs(_) => ApiKey::IncrementalAlterConfigs,
             Self::AlterPartitionReassignments(_) => ApiKey::AlterPartitionReassignments,
@@ -1361,6 +1393,7 @@ impl ResponseBody {
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
             Self::ListConfigResources(_) => ApiKey::ListConfigResources,
+            Self::DescribeTopicPartitions(_) => ApiKey::DescribeTopicPartitions,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::ShareGroupDescribe(_) => ApiKey::ShareGroupDescribe,
             Self::ShareFetch(_) => ApiKey::ShareFetch,
@@ -1410,6 +1443,7 @@ impl ResponseBody {
             Self::SaslAuthenticate(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
             Self::DeleteGroups(body) => w.put(body),
+            Self::DeleteGroupsV3(body) => w.put(body),
             Self::ElectLeaders(body) => w.put(body),
             Self::IncrementalAlterConfigs(body) => w.put(body),
             Self::AlterPartitionReassignments(body) => w.put(body),
@@ -1431,6 +1465,7 @@ impl ResponseBody {
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ConsumerGroupDescribe(body) => w.put(body),
             Self::ListConfigResources(body) => w.put(body),
+            Self::DescribeTopicPartitions(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupDescribe(body) => w.put(body),
             Self::ShareFetch(body) => w.put(body),
@@ -1479,7 +1514,7 @@ impl ResponseBody {
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
             ApiKey::SaslAuthenticate => r.get().map(Self::SaslAuthenticate),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
-            ApiKey::DeleteGroups => r.get().map(Self::DeleteGroups),
+            ApiKey::DeleteGroups => r.get().map(Self::DeleteGroupsV3),
             ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
             ApiKey::IncrementalAlterConfigs => r.get().map(Self::IncrementalAlterConfigs),
             ApiKey::AlterPartitionReassignments => r.get().map(Self::AlterPartitionReassignments),
@@ -1499,6 +1534,7 @@ impl ResponseBody {
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ConsumerGroupDescribe => r.get().map(Self::ConsumerGroupDescribe),
             ApiKey::ListConfigResources => r.get().map(Self::ListConfigResources),
+            ApiKey::DescribeTopicPartitions => r.get().map(Self::DescribeTopicPartitions),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::ShareGroupDescribe => r.get().map(Self::ShareGroupDescribe),
             ApiKey::ShareFetch => r.get().map(Self::ShareFetch),
@@ -1722,6 +1758,12 @@ impl From<DeleteGroupsResponse> for ResponseBody {
     }
 }
 
+impl From<DeleteGroupsV3Response> for ResponseBody {
+    fn from(body: DeleteGroupsV3Response) -> Self {
+        Self::DeleteGroupsV3(body)
+    }
+}
+
 impl From<ElectLeadersResponse> for ResponseBody {
     fn from(body: ElectLeadersResponse) -> Self {
         Self::ElectLeaders(body)
@@ -1845,6 +1887,12 @@ impl From<ConsumerGroupDescribeResponse> for ResponseBody {
 impl From<ListConfigResourcesResponse> for ResponseBody {
     fn from(body: ListConfigResourcesResponse) -> Self {
         Self::ListConfigResources(body)
+    }
+}
+
+impl From<DescribeTopicPartitionsResponse> for ResponseBody {
+    fn from(body: DescribeTopicPartitionsResponse) -> Self {
+        Self::DescribeTopicPartitions(body)
     }
 }
 

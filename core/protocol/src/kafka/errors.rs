@@ -183,6 +183,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", fatal;
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", fatal;
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retriable;
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", fatal;
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", fatal;
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", fatal;
 }
 
 impl ErrorCode {

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use crate::kafka::api::{ApiKey, RequestBody, ResponseBody, SUPPORTED};
 use crate::kafka::batch::{self, Batch, Compression};
 use crate::kafka::errors::ErrorCode;
-use crate::kafka::messages::{ApiVersion, ApiVersionsResponse, ProduceRequest};
+use crate::kafka::messages::{ApiVersion, ApiVersionsResponse, ApiVersionsV5Request, ProduceRequest};
 use crate::kafka::narrow;
 use crate::kafka::wire::{Flaw, Reader, Records, Writer};
 use crate::limits;
@@ -116,7 +116,7 @@ const fn missing_feature(api_key: i16) -> Option<&'static str> {
         69 => "the consumer group protocol of KIP-848",
         71 | 72 => "client telemetry",
         77..=79 | 83..=87 | 90..=92 => "share groups",
-        88 | 89 => "the Streams group protocol",
+        88 | 89 | 93 => "the Streams group protocol",
         _ => return None,
     })
 }
@@ -287,6 +287,14 @@ pub fn api_versions_response(_version: i16, error: ErrorCode) -> ApiVersionsResp
         max_version,
     });
     ApiVersionsResponse { error_code: error.code(), api_keys: api_keys.collect(), ..ApiVersionsResponse::default() }
+}
+
+impl ApiVersionsV5Request {
+    /// Whether the request names both the cluster and the broker, or neither.
+    #[doc(hidden)]
+    pub fn is_valid(&self) -> bool {
+        self.cluster_id.is_some() == (self.node_id != -1)
+    }
 }
 
 /// A frame whose length is negative or above [`limits::REQUEST_BYTES_MAX`].

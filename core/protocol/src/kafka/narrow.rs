@@ -5,6 +5,7 @@
 
 use crate::kafka::api::{RequestBody, ResponseBody};
 use crate::kafka::messages::{
+    ApiVersionsRequest, ApiVersionsV5Request, DeletableGroupResult, DeleteGroupsResponse, DeleteGroupsV3Result,
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, DescribeClusterV2Broker,
     DescribeMovesPartition, DescribeMovesResponse, DescribeMovesTopic, ListOffsetsRequest, ListOffsetsV10Request,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
@@ -29,6 +30,12 @@ pub(super) fn request(body: RequestBody) -> RequestBody {
         RequestBody::ListOffsetsV10(ListOffsetsV10Request { replica_id, isolation_level, topics, timeout_ms: 0 }) => {
             ListOffsetsRequest { replica_id, isolation_level, topics }.into()
         }
+        RequestBody::ApiVersionsV5(ApiVersionsV5Request {
+            client_software_name,
+            client_software_version,
+            cluster_id: None,
+            node_id: -1,
+        }) => ApiVersionsRequest { client_software_name, client_software_version }.into(),
         RequestBody::DescribeMoves(request) if !request.include_progress => {
             ListPartitionReassignmentsRequest { timeout_ms: request.timeout_ms, topics: request.topics }.into()
         }
@@ -62,6 +69,12 @@ pub(super) fn response(body: ResponseBody) -> ResponseBody {
                 cluster_authorized_operations: response.cluster_authorized_operations,
             }
             .into()
+        }
+        ResponseBody::DeleteGroupsV3(response) if response.results.iter().all(|it| it.error_message.is_none()) => {
+            let result =
+                |DeleteGroupsV3Result { group_id, error_code, .. }| DeletableGroupResult { group_id, error_code };
+            let results = response.results.into_iter().map(result).collect();
+            DeleteGroupsResponse { throttle_time_ms: response.throttle_time_ms, results }.into()
         }
         ResponseBody::DescribeMoves(response) if response.balancer.is_none() => reassignments(response).into(),
         body => body,

@@ -45,6 +45,7 @@ impl Response {
             ResponseBody::SaslAuthenticate(body) => sasl_authenticate_response(body, self.api_version, &mut visit),
             ResponseBody::CreatePartitions(body) => create_partitions_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteGroups(body) => delete_groups_response(body, self.api_version, &mut visit),
+            ResponseBody::DeleteGroupsV3(body) => delete_groups_v3_response(body, self.api_version, &mut visit),
             ResponseBody::ElectLeaders(body) => elect_leaders_response(body, self.api_version, &mut visit),
             ResponseBody::IncrementalAlterConfigs(body) => incremental_alter_configs_response(body, self.api_version, &mut visit),
             ResponseBody::AlterPartitionReassignments(body) => alter_partition_reassignments_response(body, self.api_version, &mut visit),
@@ -66,6 +67,7 @@ impl Response {
             ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::ConsumerGroupDescribe(body) => consumer_group_describe_response(body, self.api_version, &mut visit),
             ResponseBody::ListConfigResources(body) => list_config_resources_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeTopicPartitions(body) => describe_topic_partitions_response(body, self.api_version, &mut visit),
             ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::ShareGroupDescribe(body) => share_group_describe_response(body, self.api_version, &mut visit),
             ResponseBody::ShareFetch(body) => share_fetch_response(body, self.api_version, &mut visit),
@@ -314,10 +316,6 @@ fn add_partitions_to_txn_result(this: &AddPartitionsToTxnResult, v: i16, visit: 
     this.topic_results.iter().for_each(|it| txn_topic_result(it, v, visit));
 }
 
-fn txn_topic_result(this: &TxnTopicResult, v: i16, visit: &mut impl FnMut(i16)) {
-    this.partitions.iter().for_each(|it| txn_partition_result(it, v, visit));
-}
-
 fn txn_partition_result(this: &TxnPartitionResult, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
@@ -340,6 +338,10 @@ fn writable_txn_marker_result(this: &WritableTxnMarkerResult, v: i16, visit: &mu
 
 fn txn_offset_commit_response(this: &TxnOffsetCommitResponse, v: i16, visit: &mut impl FnMut(i16)) {
     this.topics.iter().for_each(|it| txn_topic_result(it, v, visit));
+}
+
+fn txn_topic_result(this: &TxnTopicResult, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| txn_partition_result(it, v, visit));
 }
 
 fn describe_acls_response(this: &DescribeAclsResponse, _: i16, visit: &mut impl FnMut(i16)) {
@@ -423,6 +425,14 @@ fn delete_groups_response(this: &DeleteGroupsResponse, v: i16, visit: &mut impl 
 }
 
 fn deletable_group_result(this: &DeletableGroupResult, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn delete_groups_v3_response(this: &DeleteGroupsV3Response, v: i16, visit: &mut impl FnMut(i16)) {
+    this.results.iter().for_each(|it| delete_groups_v3_result(it, v, visit));
+}
+
+fn delete_groups_v3_result(this: &DeleteGroupsV3Result, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 
@@ -581,6 +591,19 @@ fn described_consumer_group(this: &DescribedConsumerGroup, _: i16, visit: &mut i
 }
 
 fn list_config_resources_response(this: &ListConfigResourcesResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn describe_topic_partitions_response(this: &DescribeTopicPartitionsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.topics.iter().for_each(|it| describe_topic_partitions_result(it, v, visit));
+}
+
+fn describe_topic_partitions_result(this: &DescribeTopicPartitionsResult, v: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    this.partitions.iter().for_each(|it| describe_topic_partitions_partition(it, v, visit));
+}
+
+fn describe_topic_partitions_partition(this: &DescribeTopicPartitionsPartition, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 

@@ -1,6 +1,6 @@
 //! Consumer offsets in transactions.
 
-use tidelog_core::id::NodeId;
+use tidelog_core::id::{NodeId, TopicId};
 use tidelog_core::kafka::ErrorCode::{self, *};
 use tidelog_core::kafka::messages::*;
 
@@ -16,7 +16,17 @@ pub(super) fn commit_request(producer: Producer, offset: i64) -> TxnOffsetCommit
     })
 }
 
+fn commit_by_id(producer: Producer, offset: i64, id: TopicId) -> TxnOffsetCommitRequest {
+    let mut request = commit_request(producer, offset);
+    request.topics[0].topic_id = id;
+    request
+}
+
 impl Fixture {
+    fn topic_id(&self) -> TopicId {
+        self.cluster.nodes[&NodeId(1)].broker.inspect().topic("t").unwrap().0
+    }
+
     pub(super) fn add_offsets(&mut self, producer: Producer) {
         let request = build::<AddOffsetsToTxnRequest>(|it| {
             (it.transactional_id, it.group_id) = (producer.name.into(), "g".into());
@@ -67,6 +77,29 @@ fn only_version_5_adds_the_partition_by_itself() {
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.send_offsets(5, commit_request(producer, 4)), InvalidProducerEpoch);
     assert_eq!(fixture.committed(true), Ok(3));
+}
+
+#[test]
+fn version_6_commits_by_topic_id_and_reports_a_missing_group() {
+    let mut fixture = Fixture::single();
+    let other = fixture.init("b", false);
+    fixture.add_offsets(other);
+    let producer = fixture.init("a", true);
+    let id = fixture.topic_id();
+    let mut of_member = commit_by_id(producer, 1, id);
+    (of_member.member_id, of_member.generation_id) = ("m".into(), 1);
+    assert_eq!(fixture.send_offsets(5, of_member.clone()), IllegalGeneration);
+    assert_eq!(fixture.send_offsets(6, of_member), GroupIdNotFound);
+    let response = unwrap!(TxnOffsetCommit, fixture.request(OFFSETS, 6, commit_by_id(producer, 2, id)));
+    assert_eq!((response.topics[0].topic_id, response.topics[0].partitions[0].error_code), (id, 0));
+    let mut without_group = commit_by_id(producer, 3, id);
+    without_group.group_id.clear();
+    assert_eq!(fixture.send_offsets(6, without_group), InvalidGroupId);
+    for unknown in [TopicId::ZERO, TopicId([7; 16])] {
+        assert_eq!(fixture.send_offsets(6, commit_by_id(producer, 3, unknown)), UnknownTopicId);
+    }
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.committed(true), Ok(2));
 }
 
 #[test]
@@ -135,6 +168,9 @@ fn pending_offset_survives_a_change_of_group_type_and_member_epochs_fence_produc
         request.generation_id = epoch;
         assert_eq!(fixture.send_offsets(3, request), expected);
     }
+    let mut stale = commit_by_id(producer, 10, fixture.topic_id());
+    (stale.member_id, stale.generation_id) = ("m".into(), 1);
+    assert_eq!(fixture.send_offsets(6, stale), StaleMemberEpoch);
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.committed(true), Ok(9));
 }

@@ -24,7 +24,11 @@ struct Flags {
 
 pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
     let flags: Flags = script.parse("cluster status", &[])?;
-    let mut connection = flags.connection.admin()?;
+    show(&flags.connection)
+}
+
+pub(super) fn show(flags: &ConnectionFlags) -> Result<(), CommandError> {
+    let mut connection = flags.admin()?;
     // Kafka's tool does not wait for a broker to start either.
     connection.start_timeout = Duration::ZERO;
     connection.run(async |mut driver| list(&mut driver).await)

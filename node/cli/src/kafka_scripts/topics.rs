@@ -242,10 +242,10 @@ fn topic_line(topic: &Topic, configs: &[ConfigEntry]) -> String {
     )
 }
 
-/// tidelog has no eligible leader replicas (KIP-966), which Kafka's tool shows as `N/A`.
+/// tidelog has no eligible leader replicas (KIP-966), so the last two lists are empty.
 fn partition_line(topic: &str, partition: &Partition) -> String {
     format!(
-        "\tTopic: {topic}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}\tElr: N/A\tLastKnownElr: N/A",
+        "\tTopic: {topic}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}\tElr: \tLastKnownElr: ",
         partition.partition,
         partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
         numbers(&partition.replicas),

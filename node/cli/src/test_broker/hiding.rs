@@ -48,6 +48,7 @@ impl Hiding {
         match request {
             RequestBody::FindCoordinator(_) => self.has_used_coordinator.store(true, Ordering::Relaxed),
             RequestBody::Metadata(it) => amendment.lists_all_topics = it.topics.as_ref().is_none_or(Vec::is_empty),
+            RequestBody::DescribeTopicPartitions(it) => amendment.lists_all_topics = it.topics.is_empty(),
             RequestBody::DeleteTopics(it) => {
                 let mut may_delete = |name: &str| {
                     let is_hidden = self.is_hidden(name);
@@ -70,6 +71,9 @@ impl Hiding {
     pub(super) fn on_response(&self, amendment: Amendment, response: &mut ResponseBody) {
         match response {
             ResponseBody::Metadata(it) if amendment.lists_all_topics => {
+                it.topics.retain(|topic| !self.is_hidden(topic.name.as_deref().unwrap_or_default()));
+            }
+            ResponseBody::DescribeTopicPartitions(it) if amendment.lists_all_topics => {
                 it.topics.retain(|topic| !self.is_hidden(topic.name.as_deref().unwrap_or_default()));
             }
             ResponseBody::DeleteTopics(it) => it.responses.extend(amendment.undeleted),

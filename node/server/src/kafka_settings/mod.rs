@@ -141,6 +141,9 @@ impl KafkaSettings {
             if let Some(rejection) = REJECTIONS.iter().find(|rejection| (rejection.applies)(key, value)) {
                 let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
                 errors.push(ConfigError::new(key, format!("cannot start with {setting}: {}", rejection.reason)));
+            } else if key == table::PARTITION_SIZE_LIMIT && integer(value, 1, i32::MAX.into()).is_err() {
+                // Release 0.4.0 ignored every value, so an invalid one must not stop the broker.
+                unused.push(key.clone());
             } else if let Some(setting) = setting(key) {
                 errors.ok(self.apply(setting, value, &mut options).map_err(invalid));
             } else if let Some((config, factor)) = topic_config(key) {
@@ -336,6 +339,14 @@ log.retention.hours=168
         let times = [options.broker_session_timeout, options.replica_lag_time_max].map(|time| time.as_millis());
         assert_eq!((times, options.offsets_segment_bytes), ([3_000, 4_000], 2_000_000));
         assert_eq!(parse(text).map(|parsed| parsed.unused), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn invalid_partition_size_limit_is_reported_as_ignored() {
+        for (value, ignored) in [("7", 0), ("0", 1), ("many", 1)] {
+            let parsed = parse(&format!("max.request.partition.size.limit={value}")).expect(value);
+            assert_eq!(parsed.unused.len(), ignored);
+        }
     }
 
     #[test]

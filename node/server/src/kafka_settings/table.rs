@@ -43,6 +43,7 @@ pub enum Parser {
 }
 
 pub(super) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
+pub(super) const PARTITION_SIZE_LIMIT: &str = "max.request.partition.size.limit";
 pub(super) const REMOTE_ENABLE: &str = "remote.log.storage.system.enable";
 pub(super) const REMOTE_CACHE_BYTES: &str = "tidelog.remote.cache.bytes";
 pub(super) const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
@@ -157,6 +158,12 @@ pub const SETTINGS: &[Setting] = &[
             max: INT_MAX,
             set: |options, n| options.fetch_session_slots = Some(n as u32),
         },
+    },
+    Setting {
+        name: PARTITION_SIZE_LIMIT,
+        default: Literal("2000"),
+        doc: "The most partitions in one DescribeTopicPartitions response. Clients request the rest in further pages.",
+        parser: Parser::None,
     },
     Setting {
         name: "broker.session.timeout.ms",

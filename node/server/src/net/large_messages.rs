@@ -20,6 +20,7 @@ pub(super) fn is_large_request(frame: &[u8]) -> bool {
 pub(super) fn is_large_response(body: &ResponseBody) -> bool {
     match body {
         ResponseBody::Metadata(it) => has_many(&it.topics, |topic| topic.partitions.len()),
+        ResponseBody::DescribeTopicPartitions(it) => has_many(&it.topics, |topic| topic.partitions.len()),
         ResponseBody::CreateTopics(it) => has_many(&it.topics, |topic| topic.configs.as_ref().map_or(0, Vec::len)),
         ResponseBody::DescribeConfigs(it) => has_many(&it.results, |result| result.configs.len()),
         ResponseBody::ListGroups(it) => it.groups.len() > RESPONSE_ITEMS,

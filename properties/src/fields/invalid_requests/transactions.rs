@@ -1,9 +1,10 @@
 //! Malformed transactional requests, and requests for unknown transactional ids or partitions.
 
+use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
-use super::{Case, MISSING, with};
+use super::{Case, MISSING, UNKNOWN_ID, with};
 
 pub(super) fn cases() -> Vec<Case> {
     let init = |id: &str, transaction_timeout_ms, producer_id| {
@@ -26,6 +27,12 @@ pub(super) fn cases() -> Vec<Case> {
     };
     let describe = |id: &str| with::<DescribeTransactionsRequest>(|it| it.transactional_ids = vec![id.into()]).into();
     let list = with::<ListTransactionsRequest>(|it| it.transactional_id_pattern = Some("(".into()));
+    let commit = |topic_id| {
+        let topic = with::<TxnOffsetCommitRequestTopic>(|it| {
+            (it.topic_id, it.partitions) = (topic_id, vec![Default::default()])
+        });
+        with::<TxnOffsetCommitRequest>(|it| (it.group_id, it.topics) = (MISSING.into(), vec![topic])).into()
+    };
     vec![
         (init("", 1_000, -1), ErrorCode::InvalidRequest),
         (init(MISSING, 1_000, 5), ErrorCode::InvalidRequest),
@@ -41,6 +48,8 @@ pub(super) fn cases() -> Vec<Case> {
         (describe(""), ErrorCode::InvalidRequest),
         (describe(MISSING), ErrorCode::TransactionalIdNotFound),
         (list.into(), ErrorCode::InvalidRegularExpression),
+        (commit(UNKNOWN_ID), ErrorCode::UnknownTopicId),
+        (commit(TopicId::ZERO), ErrorCode::UnknownTopicId),
     ]
 }
 

@@ -125,7 +125,9 @@ pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u6
         RequestBody::DescribeClusterV2(request) if !request.backup.is_empty() => BACKUP_WAIT,
         RequestBody::Metadata(_)
         | RequestBody::ApiVersions(_)
+        | RequestBody::ApiVersionsV5(_)
         | RequestBody::ApiVersionsUnsupported
+        | RequestBody::DescribeTopicPartitions(_)
         | RequestBody::DescribeConfigs(_)
         | RequestBody::DescribeCluster(_)
         | RequestBody::DescribeAcls(_)

@@ -1,15 +1,16 @@
 //! Sends requests that no other workload sends, in every supported version.
 //!
-//! The workload uses responses only to choose the next broker. [`tidelog_properties::fields`] checks their fields, and
+//! The workload uses responses only to choose the next request. [`tidelog_properties::fields`] checks their fields, and
 //! the oracles check that every request gets a response.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
 use tidelog_core::kafka::messages::{
-    ApiVersionsRequest, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeQuorumPartition, DescribeQuorumRequest,
-    DescribeQuorumTopic, MetadataRequest, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+    ApiVersionsRequest, ApiVersionsV5Request, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeQuorumPartition,
+    DescribeQuorumRequest, DescribeQuorumTopic, DescribeTopicPartitionsRequest, DescribeTopicPartitionsTopic,
+    MetadataRequest, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic, PartitionCursor,
 };
 use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
@@ -43,19 +44,32 @@ pub(super) struct RareRequests {
     connections: RawConnections<()>,
     /// The leader of each partition, and its epoch.
     leaders: BTreeMap<(String, i32), (i32, i32)>,
+    cluster_id: Option<String>,
+    /// Where the last DescribeTopicPartitions response ended.
+    cursor: Option<PartitionCursor>,
 }
 
 impl RareRequests {
     pub(super) fn new(pause: u64, brokers: u32, config: Config, (rng, mut floods): (Rng, Rng)) -> Self {
         let floods = floods.per_mille(FLOODING_RUNS_PER_MILLE).then_some(floods);
-        Self { pause, brokers, config, rng, floods, connections: RawConnections::new(), leaders: BTreeMap::new() }
+        Self {
+            pause,
+            brokers,
+            config,
+            rng,
+            floods,
+            connections: RawConnections::new(),
+            leaders: BTreeMap::new(),
+            cluster_id: None,
+            cursor: None,
+        }
     }
 
     /// Draws the next request and the broker to send it to.
     fn next_request(&mut self, topics: &[(String, i32)]) -> (i32, RequestBody) {
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
         let topic = self.rng.pick(topics).map(|(name, _)| name.clone()).unwrap_or_default();
-        let body = match self.rng.below(12) {
+        let body = match self.rng.below(15) {
             0 | 1 => DescribeClusterRequest {
                 include_cluster_authorized_operations: self.rng.per_mille(500),
                 endpoint_type: BROKERS,
@@ -72,6 +86,8 @@ impl RareRequests {
                 ..MetadataRequest::default()
             }
             .into(),
+            12 => self.expect_broker(node).into(),
+            13 | 14 => self.next_page(topics).into(),
             _ => return self.epoch_end(node),
         };
         (node, body)
@@ -94,6 +110,36 @@ impl RareRequests {
         self.connections.send(conn, served(&first).1, &first, (), out);
         let then = RequestBody::from(ApiVersionsRequest::default());
         (0..FLOOD_REQUESTS).for_each(|_| self.connections.send(conn, 0, &then, (), out));
+    }
+
+    /// Builds an ApiVersions request that names this broker, another one, another cluster, or only one of the two ids.
+    fn expect_broker(&mut self, node: i32) -> ApiVersionsV5Request {
+        let mut request = ApiVersionsV5Request::default();
+        request.cluster_id = self.cluster_id.clone();
+        request.node_id = node;
+        match self.rng.below(6) {
+            0 => request.cluster_id = Some("another".to_owned()),
+            1 => request.node_id += 1,
+            2 => request.node_id = -1,
+            _ => {}
+        }
+        request
+    }
+
+    /// Builds a request for a small page of all topics or of some, which continues the last page.
+    fn next_page(&mut self, topics: &[(String, i32)]) -> DescribeTopicPartitionsRequest {
+        let mut request = DescribeTopicPartitionsRequest::default();
+        request.response_partition_limit = self.rng.below(5) as i32;
+        request.cursor = self.cursor.take();
+        if self.rng.per_mille(500) {
+            let names = topics.iter().map(|(name, _)| name.as_str()).chain(["rehearsed"]);
+            for name in names.chain(request.cursor.as_ref().map(|it| it.topic_name.as_str())) {
+                let mut topic = DescribeTopicPartitionsTopic::default();
+                name.clone_into(&mut topic.name);
+                request.topics.push(topic);
+            }
+        }
+        request
     }
 
     fn configs(&mut self, node: i32, topic: String) -> DescribeConfigsRequest {
@@ -174,6 +220,7 @@ impl Program for RareRequests {
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         let (node, body) = self.next_request(&cx.shared.partitions());
         let (low, high) = served(&body);
+        let low = if matches!(body, RequestBody::ApiVersionsV5(_)) { high } else { low };
         let version = self.rng.between(low as u64, high as u64) as i16;
         let out: &mut Vec<Effect> = &mut cx.net_effects;
         let conn = self.connections.get_or_open(node, out);
@@ -185,7 +232,11 @@ impl Program for RareRequests {
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         for ((), body) in self.connections.handle(input, &mut cx.net_effects) {
             cx.shared.count_work("rare_request_answered", 1);
+            if let ResponseBody::DescribeTopicPartitions(page) = &body {
+                self.cursor.clone_from(&page.next_cursor);
+            }
             let ResponseBody::Metadata(metadata) = body else { continue };
+            self.cluster_id = metadata.cluster_id;
             for topic in metadata.topics {
                 let Some(name) = topic.name else { continue };
                 for partition in topic.partitions {

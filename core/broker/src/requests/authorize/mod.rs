@@ -135,6 +135,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
 
         // These need no rights, or only their responses are filtered.
         Api::ApiVersions(_)
+        | Api::ApiVersionsV5(_)
         | Api::ApiVersionsUnsupported
         | Api::SaslHandshake(_)
         | Api::SaslAuthenticate(_)
@@ -153,6 +154,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
             denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareAcknowledgeResponse)
         }
         Api::Metadata(it) => topics::metadata(check, it),
+        Api::DescribeTopicPartitions(it) => topics::describe_partitions(check, it),
         Api::ListOffsets(it) => topics::list_offsets(check, &mut it.topics),
         Api::ListOffsetsV10(it) => topics::list_offsets(check, &mut it.topics),
         Api::OffsetForLeaderEpoch(it) => topics::epoch_offsets(check, it),

@@ -62,6 +62,11 @@ pub(super) fn filter(cx: &Cx<'_>, caller: &Caller, authorizer: Authorizer<'_>, b
                 sees(Topic, name)
             });
         }
+        Api::DescribeTopicPartitions(response) => {
+            for topic in &mut response.topics {
+                narrow(&mut topic.topic_authorized_operations, Topic, topic.name.as_deref().unwrap_or_default());
+            }
+        }
         Api::DescribeCluster(it) => narrow(&mut it.cluster_authorized_operations, Cluster, CLUSTER_RESOURCE),
         Api::DescribeClusterV2(it) => narrow(&mut it.cluster_authorized_operations, Cluster, CLUSTER_RESOURCE),
         Api::DescribeGroups(response) => {
@@ -135,6 +140,7 @@ pub(super) fn filter(cx: &Cx<'_>, caller: &Caller, authorizer: Authorizer<'_>, b
         | Api::DescribeLogDirs(_)
         | Api::CreatePartitions(_)
         | Api::DeleteGroups(_)
+        | Api::DeleteGroupsV3(_)
         | Api::ElectLeaders(_)
         | Api::IncrementalAlterConfigs(_)
         | Api::AlterPartitionReassignments(_)
@@ -196,6 +202,7 @@ pub(super) fn append(body: &mut ResponseBody, denied: ResponseBody) {
     append_lists!(
         Fetch.responses,
         Metadata.topics,
+        DescribeTopicPartitions.topics,
         ListOffsets.topics,
         OffsetForLeaderEpoch.topics,
         DescribeProducers.topics,

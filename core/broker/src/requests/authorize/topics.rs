@@ -9,6 +9,8 @@ use crate::id::TopicId;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, Records};
 use crate::mutants::Mutant;
+use crate::requests::topic_partitions;
+use crate::requests::unsupported::build;
 
 /// The first versions that identify topics by id.
 const PRODUCE_IDS_FROM: i16 = 13;
@@ -74,6 +76,33 @@ pub(super) fn metadata(check: &mut Check<'_>, request: &mut MetadataRequest) -> 
         })
     };
     Decision::per_item(topics, |it: &mut MetadataResponse| &mut it.topics, denial).always_handled()
+}
+
+/// Leaves a request that names only allowed topics, even if it was for all topics. If the response were filtered
+/// instead, its cursor and the size of its page would reveal the others.
+pub(super) fn describe_partitions(check: &mut Check<'_>, request: &mut DescribeTopicPartitionsRequest) -> Decision {
+    if !topic_partitions::has_valid_cursor(request) {
+        // The handler rejects it without looking at any topic.
+        return Decision::Allowed;
+    }
+    let mut names = topic_partitions::remaining_topics(check.image, request);
+    if request.topics.is_empty() {
+        names.retain(|name| check.authorizer.allows(Describe, ResourceType::Topic, name));
+    }
+    if names.is_empty() {
+        // The handler would take an empty list for all topics.
+        return Decision::Denied(DescribeTopicPartitionsResponse::default().into());
+    }
+    let topic = |name: &str| build::<DescribeTopicPartitionsTopic>(|it| name.clone_into(&mut it.name));
+    request.topics = names.into_iter().map(topic).collect();
+    let denial = |topic: &DescribeTopicPartitionsTopic| {
+        Some(topic_partitions::failed(&topic.name, check.topic(Describe, &topic.name).err()?))
+    };
+    let decision =
+        Decision::per_item(&mut request.topics, |it: &mut DescribeTopicPartitionsResponse| &mut it.topics, denial);
+    // If the cursor's topic is gone, the page starts with the next one.
+    request.cursor.take_if(|cursor| request.topics.first().is_none_or(|first| first.name != cursor.topic_name));
+    decision
 }
 
 pub(super) fn list_offsets(check: &mut Check<'_>, topics: &mut Vec<ListOffsetsTopic>) -> Decision {

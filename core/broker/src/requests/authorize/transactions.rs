@@ -7,6 +7,7 @@ use super::check::{Access, Check, Decision, denied};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
 use crate::mutants::Mutant;
+use crate::requests::groups::txn_offsets::IDS_FROM;
 use crate::requests::unsupported::build;
 
 /// From this version on, Kafka reserves AddPartitionsToTxn for brokers.
@@ -65,8 +66,10 @@ pub(super) fn commit_offsets(check: &mut Check<'_>, request: &mut TxnOffsetCommi
         return Decision::whole(access, |_| TxnOffsetCommitResponse::default());
     }
     let denial = |topic: &TxnOffsetCommitRequestTopic| {
-        let code = access.and_then(|()| check.topic(Read, &topic.name)).err()?.code();
-        Some(topic_result(&topic.name, topic.partitions.iter().map(|it| (it.partition_index, code))))
+        let code = access.and_then(|()| check.topic_or_id(Read, &topic.name, topic.topic_id, IDS_FROM)).err()?.code();
+        let mut result = topic_result(&topic.name, topic.partitions.iter().map(|it| (it.partition_index, code)));
+        result.topic_id = topic.topic_id;
+        Some(result)
     };
     Decision::per_item(&mut request.topics, |it: &mut TxnOffsetCommitResponse| &mut it.topics, denial)
 }

@@ -22,7 +22,7 @@ mod share;
 mod share_work;
 mod slices;
 mod topic_names;
-mod txn_offsets;
+pub(super) mod txn_offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -243,14 +243,15 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         let shard = self.shards.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
         let table = cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?;
+        let is_transactional = caller.header.api_key == ApiKey::TxnOffsetCommit;
         let loaded = shard.modern.get(group).map(|loaded| loaded.state());
         if let Some(state) = loaded.or_else(|| shard.stored_modern(table, group)) {
-            let knows_epochs =
-                caller.header.api_key == ApiKey::TxnOffsetCommit || caller.header.api_version >= KIP_848_FROM;
+            let knows_epochs = is_transactional || caller.header.api_version >= KIP_848_FROM;
             let has_epoch = state.kind() == GroupType::Consumer
                 && state.members().get(&identity.member).is_some_and(|member| member.classic.is_none());
             return if has_epoch && !knows_epochs { Err(ErrorCode::UnsupportedVersion) } else { Ok(()) };
         }
+        let not_found_from = if is_transactional { txn_offsets::IDS_FROM } else { KIP_848_FROM };
         match shard.groups.get(group) {
             Some(loaded) if !loaded.is_empty() => {
                 loaded.validate_member(identity)?;
@@ -259,7 +260,7 @@ impl GroupCoordinator {
             _ if generation < 0 || shard.has_members(table, group) => Ok(()),
             Some(_) => Err(ErrorCode::UnknownMemberId),
             None if table.contains(group) => Err(ErrorCode::UnknownMemberId),
-            None if caller.header.api_version >= KIP_848_FROM => Err(ErrorCode::GroupIdNotFound),
+            None if caller.header.api_version >= not_found_from => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }
     }

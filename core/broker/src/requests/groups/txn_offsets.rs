@@ -5,7 +5,7 @@ use super::{Caller, Cx, GroupCoordinator, Key, served};
 use crate::controller::command::TopicKind;
 use crate::coordinator::groups::write::TxnWriter;
 use crate::coordinator::sequence::TxnSequence;
-use crate::id::{ProducerId, RaftGroupId};
+use crate::id::{ProducerId, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -21,6 +21,9 @@ use crate::requests::verification::{Claim, Verified};
 const ABORTABLE_FROM: i16 = 4;
 /// The first version that adds the partition to the transaction by itself (KIP-890).
 const ADDS_FROM: i16 = 5;
+/// The first version that identifies topics by id, and may return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH in place of
+/// ILLEGAL_GENERATION (KIP-1319).
+pub(in crate::requests) const IDS_FROM: i16 = 6;
 
 /// A request that awaits verification.
 #[derive(Debug)]
@@ -40,6 +43,10 @@ impl GroupCoordinator {
     ) {
         let (producer, epoch) = (ProducerId(request.producer_id), request.producer_epoch);
         let partition = validate_id(&request.transactional_id).and_then(|()| {
+            // Kafka rejects it in every version, but release 0.4.0 accepted it in the older ones.
+            if request.group_id.is_empty() && caller.header.api_version >= IDS_FROM {
+                return Err(ErrorCode::InvalidGroupId);
+            }
             self.validate_name(cx, &request.group_id)?;
             served(cx.view, TopicKind::Offsets, &request.group_id)
         });
@@ -98,8 +105,8 @@ fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     };
     let topic = |topic: TxnOffsetCommitRequestTopic| OffsetCommitRequestTopic {
         name: topic.name,
+        topic_id: topic.topic_id,
         partitions: topic.partitions.into_iter().map(partition).collect(),
-        ..OffsetCommitRequestTopic::default()
     };
     OffsetCommitRequest {
         group_id: request.group_id,
@@ -113,15 +120,24 @@ fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
 
 /// Converts the result of a commit into a TxnOffsetCommit response of this version.
 pub(super) fn response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResponse {
-    let error = |code| match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+    let error = |code, topic_id| match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+        ErrorCode::StaleMemberEpoch if version < IDS_FROM => ErrorCode::IllegalGeneration,
+        // Without an id, the topic was looked up by its empty name.
+        ErrorCode::UnknownTopicOrPartition if version >= IDS_FROM && topic_id == TopicId::ZERO => {
+            ErrorCode::UnknownTopicId
+        }
         // Every client retries this one without looking up the coordinator again.
         ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
         error => error,
     };
     let topics = response.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|it| partition_result(it.partition_index, error(it.error_code)));
-        topic_result(topic.name, partitions)
+        let partitions = topic.partitions.iter();
+        let partitions =
+            partitions.map(|it| partition_result(it.partition_index, error(it.error_code, topic.topic_id)));
+        let mut result = topic_result(topic.name, partitions);
+        result.topic_id = topic.topic_id;
+        result
     });
     build::<TxnOffsetCommitResponse>(|it| it.topics = topics.collect())
 }

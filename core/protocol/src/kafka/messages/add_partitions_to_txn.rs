@@ -2,6 +2,7 @@
 //!
 //! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
+use crate::kafka::messages::TxnTopicResult;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// Adds partitions to a transaction, and begins the transaction if necessary (KIP-98).
@@ -185,33 +186,6 @@ impl Wire for AddPartitionsToTxnResult {
         let this = Self {
             transactional_id: r.get()?,
             topic_results: r.get()?,
-        };
-        r.no_tags()?;
-        Ok(this)
-    }
-}
-
-/// The results for the partitions of one topic, in several transaction APIs.
-#[derive(Clone, Debug, PartialEq, Default)]
-#[non_exhaustive]
-pub struct TxnTopicResult {
-    /// The topic name.
-    pub name: String,
-    /// The results, by partition.
-    pub partitions: Vec<TxnPartitionResult>,
-}
-
-impl Wire for TxnTopicResult {
-    fn write(&self, w: &mut Writer) {
-        w.put(&self.name);
-        w.put(&self.partitions);
-        w.no_tags();
-    }
-
-    fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self {
-            name: r.get()?,
-            partitions: r.get()?,
         };
         r.no_tags()?;
         Ok(this)

@@ -5,12 +5,21 @@
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// Lists the API versions and features that a broker supports.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsRequest {
     /// The client's name. From version 3.
     pub client_software_name: String,
     /// The client's version. From version 3.
     pub client_software_version: String,
+}
+
+impl Default for ApiVersionsRequest {
+    fn default() -> Self {
+        Self {
+            client_software_name: String::new(),
+            client_software_version: String::new(),
+        }
+    }
 }
 
 impl Wire for ApiVersionsRequest {
@@ -22,6 +31,12 @@ impl Wire for ApiVersionsRequest {
         if v >= 3 {
             w.put(&self.client_software_version);
         }
+        if v >= 5 {
+            w.put(&None::<String>);
+        }
+        if v >= 5 {
+            w.put(&-1);
+        }
         w.no_tags();
     }
 
@@ -30,6 +45,64 @@ impl Wire for ApiVersionsRequest {
         let this = Self {
             client_software_name: r.get_if(v >= 3, String::new())?,
             client_software_version: r.get_if(v >= 3, String::new())?,
+        };
+        r.get_if(v >= 5, None::<String>)?;
+        r.get_if(v >= 5, -1)?;
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// An [`ApiVersionsRequest`] that names the broker that the client expects (KIP-1242).
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ApiVersionsV5Request {
+    /// The client's name. From version 3.
+    pub client_software_name: String,
+    /// The client's version. From version 3.
+    pub client_software_version: String,
+    /// The cluster id, or null. It needs `node_id`. From version 5.
+    pub cluster_id: Option<String>,
+    /// The broker id, or -1. It needs `cluster_id`. From version 5.
+    pub node_id: i32,
+}
+
+impl Default for ApiVersionsV5Request {
+    fn default() -> Self {
+        Self {
+            client_software_name: String::new(),
+            client_software_version: String::new(),
+            cluster_id: None,
+            node_id: -1,
+        }
+    }
+}
+
+impl Wire for ApiVersionsV5Request {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        if v >= 3 {
+            w.put(&self.client_software_name);
+        }
+        if v >= 3 {
+            w.put(&self.client_software_version);
+        }
+        if v >= 5 {
+            w.put(&self.cluster_id);
+        }
+        if v >= 5 {
+            w.put(&self.node_id);
+        }
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            client_software_name: r.get_if(v >= 3, String::new())?,
+            client_software_version: r.get_if(v >= 3, String::new())?,
+            cluster_id: r.get_if(v >= 5, None)?,
+            node_id: r.get_if(v >= 5, -1)?,
         };
         r.no_tags()?;
         Ok(this)

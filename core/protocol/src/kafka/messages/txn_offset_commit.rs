@@ -2,7 +2,8 @@
 //!
 //! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
-use crate::kafka::messages::TxnTopicResult;
+use crate::id::TopicId;
+use crate::kafka::messages::TxnPartitionResult;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// Commits a consumer group's offsets as part of a transaction.
@@ -17,7 +18,7 @@ pub struct TxnOffsetCommitRequest {
     pub producer_id: i64,
     /// The producer epoch.
     pub producer_epoch: i16,
-    /// The consumer's generation, or -1 (KIP-447). From version 3.
+    /// The consumer's generation or member epoch, or -1 (KIP-447). From version 3.
     pub generation_id: i32,
     /// The consumer's member id, or empty. From version 3.
     pub member_id: String,
@@ -83,22 +84,32 @@ impl Wire for TxnOffsetCommitRequest {
 #[derive(Clone, Debug, PartialEq, Default)]
 #[non_exhaustive]
 pub struct TxnOffsetCommitRequestTopic {
-    /// The topic name.
+    /// The topic name. Up to version 5.
     pub name: String,
+    /// The topic id (KIP-1319). From version 6.
+    pub topic_id: TopicId,
     /// The offsets, by partition.
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
 }
 
 impl Wire for TxnOffsetCommitRequestTopic {
     fn write(&self, w: &mut Writer) {
-        w.put(&self.name);
+        let v = w.version();
+        if v <= 5 {
+            w.put(&self.name);
+        }
+        if v >= 6 {
+            w.put(&self.topic_id);
+        }
         w.put(&self.partitions);
         w.no_tags();
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
         let this = Self {
-            name: r.get()?,
+            name: r.get_if(v <= 5, String::new())?,
+            topic_id: r.get_if(v >= 6, TopicId::ZERO)?,
             partitions: r.get()?,
         };
         r.no_tags()?;
@@ -177,6 +188,43 @@ impl Wire for TxnOffsetCommitResponse {
         let this = Self {
             throttle_time_ms: r.get()?,
             topics: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The results for the partitions of one topic, in several transaction APIs.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct TxnTopicResult {
+    /// The topic name. Up to version 5.
+    pub name: String,
+    /// The topic id. From version 6.
+    pub topic_id: TopicId,
+    /// The results, by partition.
+    pub partitions: Vec<TxnPartitionResult>,
+}
+
+impl Wire for TxnTopicResult {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        if v <= 5 {
+            w.put(&self.name);
+        }
+        if v >= 6 {
+            w.put(&self.topic_id);
+        }
+        w.put(&self.partitions);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            name: r.get_if(v <= 5, String::new())?,
+            topic_id: r.get_if(v >= 6, TopicId::ZERO)?,
+            partitions: r.get()?,
         };
         r.no_tags()?;
         Ok(this)

@@ -24,9 +24,13 @@ impl Describer<'_> {
         let api = request.header.api_key;
         match (fields, &request.body) {
             (Some(fields), _) => fields.map(|fields| format!("{api:?} [{fields}]")),
-            (None, RequestBody::ApiVersions(_) | RequestBody::Metadata(_) | RequestBody::FindCoordinator(_)) => {
-                Description::new(format!("{api:?}")).weight(Weight::Routine)
-            }
+            (
+                None,
+                RequestBody::ApiVersions(_)
+                | RequestBody::ApiVersionsV5(_)
+                | RequestBody::Metadata(_)
+                | RequestBody::FindCoordinator(_),
+            ) => Description::new(format!("{api:?}")).weight(Weight::Routine),
             (None, _) => Description::new(format!("{api:?}")),
         }
     }

@@ -27,7 +27,7 @@ impl Describer<'_> {
             }
             RequestBody::TxnOffsetCommit(it) => {
                 let offsets = self.list(it.topics.iter().flat_map(|topic| {
-                    let name = (topic.name.as_str(), TopicId::ZERO);
+                    let name = (topic.name.as_str(), topic.topic_id);
                     topic.partitions.iter().map(move |it| self.committed(name, it.partition_index, it.committed_offset))
                 }));
                 let fields = offsets.map(|offsets| format!("{}, {offsets}", it.group_id));

@@ -101,6 +101,13 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
         ApiKey::Produce => produce(on, rng),
         ApiKey::Fetch => fetch(on, rng),
         ApiKey::Metadata => metadata(version, on, rng),
+        ApiKey::DescribeTopicPartitions => build::<DescribeTopicPartitionsRequest>(|it| {
+            it.response_partition_limit = one(rng, &[1, 2, 2_000]);
+            if rng.per_mille(500) {
+                it.topics = on.topics(|name, _| build::<DescribeTopicPartitionsTopic>(|it| it.name = name));
+            }
+        })
+        .into(),
         ApiKey::ListOffsets => {
             let topics = on.topics(|name, _| ListOffsetsTopic { name, partitions: vec![Default::default()] });
             ListOffsetsRequest { topics, ..Default::default() }.into()
@@ -387,8 +394,11 @@ fn add_partitions(on: &Targets) -> RequestBody {
 
 fn txn_offset_commit(on: &Targets) -> RequestBody {
     let offset = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = FORBIDDEN_NUMBER);
-    let topic =
-        |name, _| build::<TxnOffsetCommitRequestTopic>(|it| (it.name, it.partitions) = (name, vec![offset.clone()]));
+    let topic = |name, id| {
+        build::<TxnOffsetCommitRequestTopic>(|it| {
+            (it.name, it.topic_id, it.partitions) = (name, id, vec![offset.clone()])
+        })
+    };
     build::<TxnOffsetCommitRequest>(|it| {
         (it.transactional_id, it.producer_id) = on.transaction();
         (it.generation_id, it.member_id) = on.member();

@@ -175,7 +175,7 @@ impl RequestLog {
             RequestBody::TxnOffsetCommit(request) => {
                 for topic in &request.topics {
                     for it in &topic.partitions {
-                        let partition = Subject::Partition(topic.name.clone(), it.partition_index);
+                        let partition = partition(rt, &topic.name, topic.topic_id, it.partition_index);
                         let commit = commit(&request.group_id, partition, it.committed_offset);
                         self.staged.push((request.transactional_id.clone(), commit));
                     }

@@ -1,0 +1,117 @@
+//! DescribeTopicPartitions (KIP-966): what Metadata reports of topics, in pages of a bounded number of partitions.
+//!
+//! Pages list topics by name. Each page shows the metadata image of its own time, and no topic is created.
+
+use super::unsupported::build;
+use super::view::ViewRoutes;
+use super::{Caller, Cx};
+use crate::collections::sorted_distinct;
+use crate::config::Options;
+use crate::controller::image::{Image, TopicInfo};
+use crate::controller::names;
+use crate::controller::responses::{self, Routes, TOPIC_OPERATIONS};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::{
+    DescribeTopicPartitionsPartition, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    DescribeTopicPartitionsResult, MetadataResponsePartition, PartitionCursor,
+};
+
+pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeTopicPartitionsRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    if !has_valid_cursor(request) {
+        let topics = request.topics.iter().map(|topic| failed(&topic.name, ErrorCode::InvalidRequest)).collect();
+        return cx.respond(caller, build::<DescribeTopicPartitionsResponse>(|it| it.topics = topics));
+    }
+    // Without at least one partition, a client would request the same page forever.
+    let limit = request.response_partition_limit.min(broker_limit(cx.options)).max(1);
+    let response = page(image, &ViewRoutes(cx.view), request, limit);
+    cx.respond(caller, response);
+}
+
+/// The most partitions in a response. Release 0.4.0 accepted any value for the setting, so an invalid one is ignored.
+fn broker_limit(options: &Options) -> i32 {
+    let setting = options.startup_settings.get("max.request.partition.size.limit");
+    let limit = setting.and_then(|setting| setting.value.as_ref()?.trim().parse().ok());
+    limit.filter(|limit| *limit >= 1).unwrap_or(2_000)
+}
+
+/// Whether the cursor, if there is one, can be a partition of a requested topic.
+pub(super) fn has_valid_cursor(request: &DescribeTopicPartitionsRequest) -> bool {
+    request.cursor.as_ref().is_none_or(|cursor| {
+        let is_requested = request.topics.is_empty() || request.topics.iter().any(|it| it.name == cursor.topic_name);
+        is_requested && cursor.partition_index >= 0
+    })
+}
+
+/// Returns the distinct requested topics from the cursor on, in order.
+pub(super) fn remaining_topics<'a>(image: &'a Image, request: &'a DescribeTopicPartitionsRequest) -> Vec<&'a str> {
+    let first = request.cursor.as_ref().map_or("", |cursor| &cursor.topic_name);
+    if request.topics.is_empty() {
+        return image.topics_by_name().map(|topic| topic.name.as_str()).filter(|name| *name >= first).collect();
+    }
+    sorted_distinct(request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first))
+}
+
+pub(super) fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResult {
+    build::<DescribeTopicPartitionsResult>(|it| (it.name, it.error_code) = (Some(name.to_owned()), error.code()))
+}
+
+fn page(
+    image: &Image,
+    routes: &impl Routes,
+    request: &DescribeTopicPartitionsRequest,
+    mut limit: i32,
+) -> DescribeTopicPartitionsResponse {
+    let cursor = |name: &str, index| {
+        Some(build::<PartitionCursor>(|it| (it.topic_name, it.partition_index) = (name.to_owned(), index)))
+    };
+    let mut response = DescribeTopicPartitionsResponse::default();
+    for name in remaining_topics(image, request) {
+        if limit == 0 {
+            response.next_cursor = cursor(name, 0);
+            break;
+        }
+        let topic = image.topic_named(name);
+        let count = topic.map_or(0, TopicInfo::partition_count);
+        let first = request.cursor.as_ref().filter(|it| it.topic_name == name).map_or(0, |it| it.partition_index);
+        let first = first.min(count);
+        let end = first + limit.min(count - first);
+        limit -= end - first;
+        let mut result = match topic {
+            Some(topic) => build::<DescribeTopicPartitionsResult>(|it| {
+                let partitions = (0..end).zip(&topic.partitions).skip(first.unsigned_abs() as usize);
+                let describe = |(index, info)| partition(responses::describe_partition(image, routes, index, info));
+                it.name = Some(name.to_owned());
+                it.topic_id = topic.id;
+                it.partitions = partitions.map(describe).collect();
+            }),
+            None if names::validate(name).is_err() => failed(name, ErrorCode::InvalidTopicException),
+            None => failed(name, ErrorCode::UnknownTopicOrPartition),
+        };
+        result.is_internal = responses::is_internal(name);
+        result.topic_authorized_operations = TOPIC_OPERATIONS;
+        response.topics.push(result);
+        if end < count {
+            response.next_cursor = cursor(name, end);
+            break;
+        }
+    }
+    response
+}
+
+/// Unlike Metadata, this API has no error for a partition without a leader.
+fn partition(described: MetadataResponsePartition) -> DescribeTopicPartitionsPartition {
+    build::<DescribeTopicPartitionsPartition>(|it| {
+        it.partition_index = described.partition_index;
+        it.leader_id = described.leader_id;
+        it.leader_epoch = described.leader_epoch;
+        it.replica_nodes = described.replica_nodes;
+        it.isr_nodes = described.isr_nodes;
+        it.offline_replicas = described.offline_replicas;
+        // The lists are nullable, but Java's admin client fails on null.
+        it.eligible_leader_replicas = Some(Vec::new());
+        it.last_known_elr = Some(Vec::new());
+    })
+}
