@@ -105,6 +105,8 @@ pub use responses::Responses;
 pub use retention::Retention;
 pub use rows::Rows;
 pub use sequences::Sequences;
+#[doc(hidden)]
+pub use share_groups::DeadLetterLogs;
 pub use share_groups::ShareGroups;
 pub use tables::Tables;
 pub use timestamps::Timestamps;

@@ -8,10 +8,13 @@
 //! | `redelivered` | No record is delivered after a successful accept or reject. |
 //! | `share-skip` | Every record below the start offset was accepted, rejected or delivered as often as the limit allows. |
 //! | `share-late` | Without faults, a fetch receives an unfinished record at most 2 s after its lock has expired. |
+//! | `dead-letter-lost` | With a dead letter topic, every record below the start offset was accepted or has a dead letter. |
+//! | `dead-letter-wrong` | A dead letter names a record that was rejected or reached the limit, and has Kafka's headers and the configured copy. |
 //!
 //! Call it with every request that reaches a broker and every response that leaves one. A request takes effect at some
 //! moment between the two, or at any later time if its result is unknown.
 
+mod dead_letters;
 mod partition;
 mod requests;
 
@@ -25,6 +28,8 @@ use crate::fields::{Groups as Partitions, Topic};
 use crate::ownership::RequestKey;
 use crate::violation::Violations;
 use crate::{DetailedViolation, Stamp};
+#[doc(hidden)]
+pub use dead_letters::DeadLetterLogs;
 use partition::{Delivery, Moment, Partition, Problem};
 use requests::{ResetRequest, ResetResult, SessionRequest};
 

@@ -126,6 +126,7 @@ impl Whitebox {
             | Event::MembershipChanged(_)
             | Event::Audit(_)
             | Event::Placement(_)
+            | Event::DeadLetterWarning { .. }
             | Event::DeliveryLimitReached { .. }
             | Event::Progress(_) => return,
         };

@@ -1,6 +1,6 @@
 //! Pure computations that are too slow for the thread that drives the broker: timestamp lookups, which decompress
-//! batches, compaction, the recompression of produced batches, the assignments and patterns of groups, and the
-//! hashes of uploads.
+//! batches, compaction, the recompression of produced batches, the assignments and patterns of groups, the
+//! hashes of uploads, and dead letters.
 
 use bytes::Bytes;
 
@@ -8,6 +8,7 @@ pub use crate::coordinator::groups::jobs::{GroupJob, GroupJobOutput};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
+pub use crate::requests::share_partitions::{DeadLetterJob, DeadLetterJobOutput};
 use crate::store::ChunkDigest;
 use crate::time::Timestamp;
 
@@ -62,6 +63,8 @@ pub enum Job {
         /// The size of the blocks that get a checksum each.
         block_bytes: u32,
     },
+    /// Builds a batch of dead letters for a share group.
+    DeadLetters(DeadLetterJob),
 }
 
 /// The result of a [`Job`].
@@ -79,6 +82,8 @@ pub enum Output {
     Group(GroupJobOutput),
     /// The chunk and its digest.
     Digest(Bytes, ChunkDigest),
+    /// The batch of dead letters.
+    DeadLetters(DeadLetterJobOutput),
 }
 
 impl Job {
@@ -94,6 +99,7 @@ impl Job {
             Job::Recompress { batch, compressor, bytes_max } => {
                 Output::Recompressed(batch.recompressed(compressor, bytes_max))
             }
+            Job::DeadLetters(job) => Output::DeadLetters(job.run()),
             Job::Group(job) => Output::Group(job.run()),
             Job::Digest { bytes, block_bytes } => Output::Digest(bytes.clone(), ChunkDigest::of(&bytes, block_bytes)),
         }

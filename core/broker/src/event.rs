@@ -319,6 +319,15 @@ pub enum Event {
         /// The offsets of the records, in ascending order.
         offsets: Vec<RangeInclusive<Offset>>,
     },
+    /// A partition's leader has delayed or dropped dead letters of a share group, or left out their records.
+    DeadLetterWarning {
+        /// The share group.
+        group: String,
+        /// The Raft group of the partition that has the records.
+        partition: RaftGroupId,
+        /// What has happened, and what the operator can do.
+        message: String,
+    },
 }
 
 /// A step in a move or a forced recovery of a partition.

@@ -60,7 +60,7 @@ pub struct Envelope {
     /// The sender's status, which accompanies `leading` and is sent periodically. Requires feature level 5.
     pub status: Option<Box<BrokerStatus>>,
     /// The messages between coordinators and partition leaders: verifications and marker requests of transactions (from
-    /// feature level 6), share state requests (from level 11), and their responses.
+    /// feature level 6), share state requests (from level 11), dead letters (from level 16), and their responses.
     pub transactions: Vec<TxnMessage>,
 }
 

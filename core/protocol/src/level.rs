@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(15);
+    pub const NEWEST: Self = Self(16);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -104,6 +104,9 @@ impl FeatureLevel {
     /// The first level at which a cluster can be paused, and so the lowest of one that was restored from a backup.
     #[doc(hidden)]
     pub const RESTORES: Self = Self(15);
+    /// The first level with dead letter topics for share groups (KIP-1191).
+    #[doc(hidden)]
+    pub const DEAD_LETTERS: Self = Self(16);
 
     /// Returns the formats written at this level.
     ///
@@ -163,6 +166,7 @@ impl FeatureLevel {
             13 => Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.formats() },
             14 => Formats { envelope: 16, image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.formats() },
             15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.formats() },
+            16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -527,6 +527,8 @@ pub enum Mutant {
     RedeliverAfterAccept,
     /// A share partition moves its start offset past a record that is still available.
     ShareSkipsRecord,
+    /// A leader archives records although the write of their dead letters has failed or timed out.
+    DeadLetterUnconfirmed,
     /// A share session acquires records of a topic that its principal may no longer read.
     ShareSessionUnauthorized,
     /// A leader lists a remote segment before the store has its summary.

@@ -163,6 +163,13 @@ groups:
         annotations:
           summary: A share group of cluster {{ $labels.job }} has given up on records.
 
+      - alert: TidelogDeadLettersStuck
+        expr: tidelog_share_dead_letters_pending > 0 and rate(tidelog_share_dead_letter_errors_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot write the dead letters of a share group.
+
   - name: tidelog-security
     rules:
       - alert: TidelogCertificateExpiresSoon

@@ -275,6 +275,25 @@ tests:
             exp_annotations: { summary: A share group of cluster tidelog has given up on records. }
       - { alertname: TidelogDeliveryLimitReached, eval_time: 25m }
 
+  - name: broker a cannot write its dead letters, and broker b is only busy
+    interval: 1m
+    input_series:
+      - series: tidelog_share_dead_letters_pending{job="tidelog",instance="a"}
+        values: 3x20
+      - series: tidelog_share_dead_letter_errors_total{job="tidelog",instance="a"}
+        values: 0+30x20
+      - series: tidelog_share_dead_letters_pending{job="tidelog",instance="b"}
+        values: 3x20
+      - series: tidelog_share_dead_letter_errors_total{job="tidelog",instance="b"}
+        values: 0x20
+    alert_rule_test:
+      - { alertname: TidelogDeadLettersStuck, eval_time: 5m }
+      - alertname: TidelogDeadLettersStuck
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Broker a cannot write the dead letters of a share group. }
+
   - name: two certificates expire after 30 minutes, and broker b renews its own in time
     interval: 1m
     input_series:

@@ -10,12 +10,17 @@ use super::{
     is_legal, message_for, operations,
 };
 
-/// Kafka's features, each with its version and the first level that has it.
-const KAFKA_FEATURES: [(&str, i16, i16); 3] =
-    [("transaction.version", 2, TRANSACTIONS_FROM), ("group.version", 1, 10), ("share.version", 1, 11)];
 const METADATA_VERSION: (&str, i16) = ("metadata.version", 25);
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
+
+/// Returns the features of Kafka that a level has, each with its version.
+fn kafka_features(level: i16) -> impl Iterator<Item = (&'static str, i16)> {
+    let share_version = if level >= 16 { 2 } else { 1 };
+    let all =
+        [("transaction.version", 2, TRANSACTIONS_FROM), ("group.version", 1, 10), ("share.version", share_version, 11)];
+    all.into_iter().filter(move |(.., first)| level >= *first).map(|(name, version, _)| (name, version))
+}
 
 impl Cluster {
     pub(super) fn metadata(&self, cx: &Context<'_>, request: &MetadataRequest) -> MetadataResponse {
@@ -172,16 +177,14 @@ impl Cluster {
             let (name, max_version_level, min_version_level) = (FEATURE.into(), self.level, self.level);
             response.finalized_features.push(FinalizedFeatureKey { name, max_version_level, min_version_level });
         }
-        for (name, version, first_level) in KAFKA_FEATURES {
-            if self.newest_level >= first_level {
-                let supported = SupportedFeatureKey { name: name.into(), min_version: 1, max_version: version };
-                response.supported_features.push(supported);
-            }
-            if self.level >= first_level {
-                let finalized =
-                    FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
-                response.finalized_features.push(finalized);
-            }
+        for (name, version) in kafka_features(self.newest_level) {
+            let supported = SupportedFeatureKey { name: name.into(), min_version: 1, max_version: version };
+            response.supported_features.push(supported);
+        }
+        for (name, version) in kafka_features(self.level) {
+            let finalized =
+                FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
+            response.finalized_features.push(finalized);
         }
         if self.newest_level > 0 {
             let (name, version) = METADATA_VERSION;
@@ -206,9 +209,7 @@ impl Cluster {
         };
         let is_valid = |update: &FeatureUpdateKey| {
             let requested = (update.feature.as_str(), update.max_version_level);
-            let is_active =
-                |&(name, version, level): &(&str, i16, i16)| requested == (name, version) && self.level >= level;
-            raises(update) || requested == METADATA_VERSION || KAFKA_FEATURES.iter().any(is_active)
+            raises(update) || requested == METADATA_VERSION || kafka_features(self.level).any(|it| it == requested)
         };
         let result = fail_if(cx.node != self.controller.leader, ErrorCode::NotController)
             .and(fail_if(request.feature_updates.len() != 1, ErrorCode::InvalidRequest))

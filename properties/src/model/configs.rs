@@ -89,6 +89,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("compression.type", Word(CODECS), "producer", 5, "compression.type"),
     setting("compression.zstd.level", Int(-131_072, 22), "3", 4, "compression.zstd.level"),
     setting("delete.retention.ms", Long(0), "86400000", 4, "log.cleaner.delete.retention.ms"),
+    setting("errors.deadletterqueue.group.enable", Boolean, "false", 16, ""),
     setting("file.delete.delay.ms", Long(0), "60000", 4, "log.segment.delete.delay.ms"),
     setting("flush.messages", Long(1), FOREVER, 0, "log.flush.interval.messages"),
     setting("flush.ms", Long(0), FOREVER, 0, "log.flush.interval.ms"),
@@ -214,7 +215,9 @@ pub(super) fn allowed(set: Set, level: i16) -> Result<Set, ErrorCode> {
         let fixed =
             level < setting.settable_from && normalized != setting.values.normalize(setting.default_at(level), level);
         let bytes_max = if name.ends_with(".throttled.replicas") && level >= DYNAMIC_FROM { 32_767 } else { 1_024 };
-        fail_if(normalized.is_none() || fixed || value.len() > bytes_max, ErrorCode::InvalidConfig)?;
+        // Older versions do not know the configs of level 16, so not even their defaults are accepted below it.
+        let is_unknown = setting.settable_from >= 16 && level < setting.settable_from;
+        fail_if(is_unknown || normalized.is_none() || fixed || value.len() > bytes_max, ErrorCode::InvalidConfig)?;
     }
     fail_if(number(&set, "min.compaction.lag.ms") > number(&set, "max.compaction.lag.ms"), ErrorCode::InvalidConfig)?;
     Ok(set)
@@ -457,8 +460,10 @@ impl Model {
             let synonyms = [(set, FROM_FILE), (default, FROM_DEFAULT)].into_iter();
             entry(name, values, synonyms.filter_map(|(value, source)| Some(synonym(name, value?, source))).collect())
         });
-        let fixed =
-            actual.iter().cloned().chain(fixed).map(|it| DescribeConfigsResourceResult { read_only: true, ..it });
+        let fixed = actual.iter().cloned().chain(fixed).map(|it| DescribeConfigsResourceResult {
+            read_only: !it.name.starts_with("errors.deadletterqueue."),
+            ..it
+        });
         let dynamic = SETTINGS.iter().filter(|it| !it.synonym.is_empty());
         let dynamic = dynamic.map(|it| self.described(node, it.synonym, it, &Set::new()));
         let by_name: BTreeMap<String, _> = fixed.chain(dynamic).map(|it| (it.name.clone(), it)).collect();

@@ -66,6 +66,8 @@ struct Record {
     releases: BTreeMap<String, u64>,
     /// Whether a member has tried to accept or reject it, or its history is incomplete because of a reset.
     may_be_finished: bool,
+    /// The same, without the rejections.
+    may_be_accepted: bool,
     /// The members that have sent any acknowledgement other than a renewal.
     acknowledgers: BTreeSet<String>,
     finish: Option<Finish>,
@@ -108,6 +110,11 @@ pub(super) struct Problem {
 }
 
 impl Problem {
+    pub(super) fn with(mut self, fact: Fact) -> Self {
+        self.facts.push(fact);
+        self
+    }
+
     pub(super) fn report(self, group: &str, partition: RaftGroupId, violations: &mut Violations) {
         let Self { rule, offset, observed, expected, facts } = self;
         violations.add(rule, format!("{group} {partition}"), || {
@@ -135,6 +142,9 @@ pub(super) struct Partition {
     reset_at: u64,
     /// An overdue offset with the sequence number at which it was last touched, and the first fetch that missed it.
     overdue: Option<((i64, u64), Moment)>,
+    /// The offsets that a member has tried to reject, and the offset and count of each delivery. Resets keep them.
+    rejected: BTreeSet<i64>,
+    counts: BTreeSet<(i64, i16)>,
 }
 
 impl Partition {
@@ -154,7 +164,8 @@ impl Partition {
         self.open_resets.retain(|other| *other > requested.sequence);
         self.records.retain(|_, record| record.touched.sequence > requested.sequence);
         for record in self.records.values_mut() {
-            *record = Record { may_be_finished: true, touched: record.touched, ..Record::default() };
+            *record =
+                Record { may_be_finished: true, may_be_accepted: true, touched: record.touched, ..Record::default() };
         }
         self.start = start;
         self.reset_at = responded.sequence;
@@ -164,6 +175,10 @@ impl Partition {
         let record = self.records.entry(offset).or_default();
         record.touched = now;
         record.may_be_finished |= matches!(kind, AcknowledgeType::Accept | AcknowledgeType::Reject);
+        record.may_be_accepted |= kind == AcknowledgeType::Accept;
+        if kind == AcknowledgeType::Reject {
+            self.rejected.insert(offset);
+        }
         if kind != AcknowledgeType::Renew {
             record.acknowledgers.insert(member.to_owned());
         }
@@ -230,8 +245,10 @@ impl Partition {
     ) -> Result<(), Problem> {
         let record = self.records.entry(offset).or_default();
         record.touched = delivery.responded;
+        self.counts.insert((offset, delivery.count));
         if delivery.requested.sequence < self.reset_at {
             record.may_be_finished = true;
+            record.may_be_accepted = true;
             return Ok(());
         }
         let result = check_delivery(offset, record, &delivery, limit, session_ends);
@@ -270,6 +287,45 @@ impl Partition {
         })
     }
 
+    /// Returns an offset from which the group has had to finish every record since its latest reset.
+    fn known_start(&self, from_earliest: bool) -> Option<i64> {
+        if !self.open_resets.is_empty() {
+            return None;
+        }
+        let first_delivered = self.records.iter().find(|(_, record)| !record.deliveries.is_empty()).map(|it| *it.0);
+        self.start.or(from_earliest.then_some(0)).or(first_delivered)
+    }
+
+    /// Returns whether a finished record can only have been rejected or have reached the delivery limit.
+    pub(super) fn needs_dead_letter(&self, from_earliest: bool) -> impl Fn(i64) -> bool {
+        let start = self.known_start(from_earliest);
+        move |offset| {
+            start.is_some_and(|start| start <= offset) && self.records.get(&offset).is_none_or(|it| !it.may_be_accepted)
+        }
+    }
+
+    /// Returns whether a member may have rejected the record after the delivery with this count.
+    pub(super) fn may_be_rejected(&self, offset: i64, count: i16) -> bool {
+        // A late rejection also applies to a later delivery whose response was lost.
+        self.rejected.contains(&offset) && self.counts.range((offset, 1)..=(offset, count.max(1))).next().is_some()
+    }
+
+    /// Returns whether the record may have reached the delivery limit without being accepted.
+    pub(super) fn may_have_reached_limit(&self, offset: i64, limits: (i16, &[u64])) -> bool {
+        self.reset_at > 0
+            || !self.open_resets.is_empty()
+            || self.records.get(&offset).unwrap_or(&Record::default()).may_be_exhausted(0, limits)
+    }
+
+    /// Describes a violation that concerns the record's dead letter.
+    pub(super) fn letter_problem(&self, rule: &'static str, offset: i64, [observed, expected]: [String; 2]) -> Problem {
+        let record = self.records.get(&offset);
+        let delivery = record.and_then(Record::last_delivery).map(|it| it.fact(offset));
+        let finish = record.and_then(|it| it.finish.as_ref());
+        let finish = finish.map(|it| it.responded.stamp.fact(format!("The leader confirms that {offset} is finished")));
+        Problem { rule, offset, observed, expected, facts: delivery.into_iter().chain(finish).collect() }
+    }
+
     /// Checks that each of the offsets, which the start offset has passed, had a reason to be finished.
     pub(super) fn check_finished(
         &self,
@@ -278,9 +334,7 @@ impl Partition {
         limits: (i16, &[u64]),
         now: Moment,
     ) -> Result<(), Problem> {
-        let first_delivered = self.records.iter().find(|(_, record)| !record.deliveries.is_empty()).map(|it| *it.0);
-        let start = self.start.or(from_earliest.then_some(0)).or(first_delivered);
-        let (Some(start), true) = (start, self.open_resets.is_empty()) else { return Ok(()) };
+        let Some(start) = self.known_start(from_earliest) else { return Ok(()) };
         let unseen = Record::default();
         // Records are first acquired in the order of their offsets.
         let mut floor = 0;

@@ -226,6 +226,7 @@ impl Group {
             | Event::MembershipChanged(_)
             | Event::Audit(_)
             | Event::Placement(_)
+            | Event::DeadLetterWarning { .. }
             | Event::DeliveryLimitReached { .. }
             | Event::Progress(_) => {}
             Event::Appended { index, term, digest, .. } => self.appended(at, id, (*index, *term), *digest, findings),

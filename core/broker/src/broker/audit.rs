@@ -219,7 +219,8 @@ impl<'a> Inspection<'a> {
         if self.entry_kind(group, index) != Some(EntryKind::Share) {
             return false;
         }
-        let operations = self.entry(group, index).and_then(|entry| Operation::decode(entry.data.clone()).ok());
+        let newest = crate::level::FeatureLevel::NEWEST;
+        let operations = self.entry(group, index).and_then(|entry| Operation::decode(entry.data.clone(), newest).ok());
         operations.iter().flatten().any(|operation| matches!(operation.kind, OperationKind::Acquire { .. }))
     }
 

@@ -2,6 +2,7 @@
 
 use super::command::AlterGroupConfigs;
 use super::configs::Overrides;
+use super::dead_letters;
 use super::group_configs::{self, GroupConfig, GroupProtocolSettings};
 use super::image::{Applied, Image, Rejection};
 use crate::kafka::ErrorCode;
@@ -24,6 +25,7 @@ impl Image {
         let before = self.group_configs.get(&alter.group);
         let kept = if alter.replaces { Overrides::new() } else { before.cloned().unwrap_or_default() };
         let configs = group_configs::changed(kept, &alter.changes)?;
+        dead_letters::validate_level(self.level, &configs)?;
         if before.is_none() && !configs.is_empty() && self.group_configs.len() >= CONFIGURED_GROUPS_MAX {
             let message = format!(
                 "At most {CONFIGURED_GROUPS_MAX} groups can have configs. Delete the configs of unused groups first."
@@ -46,6 +48,7 @@ impl Image {
     /// Returns whether applying commands could have given a group these configs.
     pub(super) fn may_have_group_configs(&self, group: &str, configs: &Overrides) -> bool {
         self.validate_configured_group(group).is_ok()
+            && dead_letters::validate_level(self.level, configs).is_ok()
             && !configs.is_empty()
             && configs.iter().all(|(name, value)| group_configs::validate(name, value).is_ok())
     }

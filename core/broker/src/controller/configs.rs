@@ -25,6 +25,7 @@ use values::{fixed_point, items, syntax, trim};
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
+use super::dead_letters;
 use crate::collections::CollectTree;
 use crate::level::{FeatureLevel, UPGRADE_HINT};
 
@@ -193,6 +194,8 @@ definitions! {
     "delete.retention.ms", Long, Rule::Long(0), "86400000", Effective, Some("log.cleaner.delete.retention.ms"),
         "The minimum time, in milliseconds, to retain tombstones in a compacted topic. The time starts when \
              all replicas have removed the records that the tombstone deletes.";
+    "errors.deadletterqueue.group.enable", Boolean, Rule::Boolean, "false", Effective, None,
+        "Whether share groups may write their dead letters to this topic.";
     "file.delete.delay.ms", Long, Rule::Long(0), "60000", Effective, Some("log.segment.delete.delay.ms"),
         "The longest time, in milliseconds, that a broker's files hold removed records. The lowest value of the \
              broker and of any topic applies, but at least 10 seconds.";
@@ -343,6 +346,11 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.binary_search_by(|definition| definition.name.cmp(name)).ok().map(|at| &DEFINITIONS[at])
 }
 
+/// Like [`definition`], but knows only the configs that all versions know which can run at `level`.
+fn definition_at(name: &str, level: FeatureLevel) -> Option<&'static Definition> {
+    if name == dead_letters::TOPIC_ENABLE && level < FeatureLevel::DEAD_LETTERS { None } else { definition(name) }
+}
+
 /// Config values set on a topic, or on a broker as topic defaults, keyed by topic config name.
 pub type Overrides = BTreeMap<String, String>;
 
@@ -394,7 +402,7 @@ pub fn changed(
 ) -> Result<Overrides, ConfigError> {
     let mut configs = configs.clone();
     for (name, change) in changes {
-        let list = |operation| match definition(name) {
+        let list = |operation| match definition_at(name, level) {
             Some(config) if config.kind == ConfigType::List => {
                 let value = configs.get(name).map_or(config.default, String::as_str);
                 Ok(items(value, level).collect::<Vec<_>>())
@@ -438,7 +446,7 @@ pub(super) fn truncated(text: &str) -> String {
 ///
 /// If the name is unknown, or the value is invalid or unsupported.
 pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), ConfigError> {
-    let definition = definition(name).ok_or_else(|| ConfigError::Unknown(truncated(name)))?;
+    let definition = definition_at(name, level).ok_or_else(|| ConfigError::Unknown(truncated(name)))?;
     let invalid = |why: String| ConfigError::Invalid { name: definition.name, value: truncated(value), why };
     let is_legacy = level < FeatureLevel::BROKER_STATE;
     let bytes_max =
@@ -455,7 +463,7 @@ pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), Conf
 }
 
 /// Returns a message that names the upgrade, if one of these configs is invalid only because `level` is below
-/// [`FeatureLevel::BROKER_STATE`] or [`FeatureLevel::TIERED_STORAGE`].
+/// the one that added it or its value.
 ///
 /// Requests are checked with this before they become commands. The error from applying a command keeps the wording of
 /// older versions, because it is part of the image's digest.
@@ -464,7 +472,11 @@ pub(super) fn upgrade_needed<'a>(
     level: FeatureLevel,
 ) -> Option<String> {
     configs.find_map(|(name, value)| {
-        let needed = if name == tiered::ENABLE { FeatureLevel::TIERED_STORAGE } else { FeatureLevel::BROKER_STATE };
+        let needed = match name.as_str() {
+            tiered::ENABLE => FeatureLevel::TIERED_STORAGE,
+            dead_letters::TOPIC_ENABLE => FeatureLevel::DEAD_LETTERS,
+            _ => FeatureLevel::BROKER_STATE,
+        };
         let is_needed = level < needed
             && validate(name, value, level.max(FeatureLevel::RETENTION)).is_err()
             && validate(name, value, needed).is_ok();

@@ -10,7 +10,7 @@ fn text(name: &str, value: &str) -> String {
 
 #[test]
 fn the_table_is_sorted_and_every_default_is_accepted() {
-    assert_eq!(DEFINITIONS.len(), 33, "the topic configs of Kafka 4.3");
+    assert_eq!(DEFINITIONS.len(), 34, "the topic configs of Kafka 4.3, and that for dead letters");
     assert!(DEFINITIONS.windows(2).all(|pair| pair[0].name < pair[1].name));
     for definition in DEFINITIONS {
         assert_eq!(validate(definition.name, definition.default, NEWEST), Ok(()), "{}", definition.name);

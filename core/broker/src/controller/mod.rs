@@ -31,6 +31,7 @@ pub(crate) mod balance;
 mod broker_configs;
 pub mod command;
 pub mod configs;
+pub(crate) mod dead_letters;
 pub mod describe;
 mod digest;
 pub(crate) mod group_configs;

@@ -169,7 +169,7 @@ impl Content {
             EntryKind::ExpireProducers if newest < FeatureLevel::BROKER_STATE || !entry.data.is_empty() => return None,
             EntryKind::ExpireProducers => Self::ExpireProducers(stamp),
             EntryKind::Share if newest < FeatureLevel::SHARE_GROUPS => return None,
-            EntryKind::Share => Self::Share(Operation::decode(entry.data.clone()).ok()?),
+            EntryKind::Share => Self::Share(Operation::decode(entry.data.clone(), newest).ok()?),
             EntryKind::Tier(_) if newest < FeatureLevel::TIERED_STORAGE || !entry.data.is_empty() => return None,
             EntryKind::Tier(operation) => Self::Tier(operation),
             _ if !has_transactions => return None,

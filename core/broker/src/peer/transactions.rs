@@ -1,7 +1,9 @@
 //! The messages between a transaction coordinator and the leaders of the partitions in its transactions.
-//! [Share state requests](super::share) travel as such messages too.
+//! [Share state requests](super::share) and the dead letters of share groups travel as such messages too.
 //!
 //! Any of them may be lost, delayed or duplicated. A sender repeats its request until it has a response.
+
+use bytes::Bytes;
 
 use super::BadEnvelope;
 use super::share::{self, CallId, ShareBody, ShareMessage};
@@ -37,6 +39,10 @@ pub(crate) enum TxnBody {
     Abort { sequence: Index },
     /// The rest of a [`ShareMessage`]. The producer is unused.
     Share { group: String, body: ShareBody },
+    /// Asks the partition's leader to append a batch of dead letters. The coordinator is the partition of their records.
+    DeadLetters { call: CallId, batch: Bytes },
+    /// The response to `DeadLetters`. After an error, the batch may still have been appended.
+    DeadLettersWritten { call: CallId, result: Result<(), ErrorCode> },
 }
 
 impl From<ShareMessage> for TxnMessage {
@@ -47,7 +53,7 @@ impl From<ShareMessage> for TxnMessage {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Wire {
-    /// 1 verify, 2 verified, 3 marker, 4 marker applied, 5 abort, 6 share.
+    /// 1 verify, 2 verified, 3 marker, 4 marker applied, 5 abort, 6 share, 7 dead letters, 8 dead letters written.
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(uint64, tag = "2")]
@@ -81,6 +87,9 @@ pub(super) struct Wire {
     /// Empty, or two node ids. Since envelope version 16.
     #[prost(uint32, repeated, tag = "16")]
     route: Vec<u32>,
+    /// Since envelope version 18.
+    #[prost(bytes = "bytes", tag = "17")]
+    batch: Bytes,
 }
 
 impl TxnMessage {
@@ -90,16 +99,24 @@ impl TxnMessage {
 
     /// Returns whether the message is about a share group instead of a transaction.
     pub fn is_about_share_group(&self) -> bool {
-        matches!(self.body, TxnBody::Share { .. })
+        matches!(self.body, TxnBody::Share { .. } | TxnBody::DeadLetters { .. } | TxnBody::DeadLettersWritten { .. })
     }
 
     /// Returns the lowest feature level whose envelopes can carry the message.
     pub(crate) fn level(&self) -> FeatureLevel {
+        if matches!(self.body, TxnBody::DeadLetters { .. } | TxnBody::DeadLettersWritten { .. }) {
+            return FeatureLevel::DEAD_LETTERS;
+        }
         match self.route {
             Some(_) => FeatureLevel::LINKS,
             None if self.is_about_share_group() => FeatureLevel::SHARE_GROUPS,
             None => FeatureLevel::TRANSACTIONS,
         }
+    }
+
+    /// Returns the call and the batch if the message carries dead letters.
+    pub(crate) fn dead_letters(&self) -> Option<(CallId, &Bytes)> {
+        if let TxnBody::DeadLetters { call, batch } = &self.body { Some((*call, batch)) } else { None }
     }
 
     /// Returns whether the message asks a partition's leader to end a transaction.
@@ -142,6 +159,10 @@ impl TxnMessage {
             TxnBody::MarkerApplied { sequence } => Wire { sequence: sequence.0, ..of(4) },
             TxnBody::Abort { sequence } => Wire { sequence: sequence.0, ..of(5) },
             TxnBody::Share { group, body } => Wire { share: Some(share::Wire::new(group, body)), ..of(6) },
+            TxnBody::DeadLetters { call: (boot, call), batch } => Wire { boot, call, batch, ..of(7) },
+            TxnBody::DeadLettersWritten { call: (boot, call), result } => {
+                Wire { boot, call, error: result.err().map_or(0, |error| error.code().into()), ..of(8) }
+            }
         }
     }
 
@@ -150,15 +171,17 @@ impl TxnMessage {
         let Wire { committed, coordinator_epoch, transactional_id, .. } = wire;
         let (call, sequence) = ((wire.boot, wire.call), Index(wire.sequence));
         let epoch = i16::try_from(wire.epoch).map_err(|_| invalid())?;
+        let result = || match i16::try_from(wire.error).ok().and_then(ErrorCode::from_code) {
+            Some(ErrorCode::None) => Ok(Ok(())),
+            Some(error) => Ok(Err(error)),
+            None => Err(invalid()),
+        };
         let body = match wire.kind {
             1 => {
                 let add = wire.topic.map(|topic| (topic, wire.partition_index));
                 TxnBody::Verify { call, transactional_id, epoch, add }
             }
-            2 => match i16::try_from(wire.error).ok().and_then(ErrorCode::from_code).ok_or_else(invalid)? {
-                ErrorCode::None => TxnBody::Verified { call, result: Ok(sequence) },
-                error => TxnBody::Verified { call, result: Err(error) },
-            },
+            2 => TxnBody::Verified { call, result: result()?.map(|()| sequence) },
             3 if wire.producer >= 0 && epoch >= 0 => TxnBody::Marker { sequence, epoch, committed, coordinator_epoch },
             4 => TxnBody::MarkerApplied { sequence },
             5 => TxnBody::Abort { sequence },
@@ -166,6 +189,8 @@ impl TxnMessage {
                 let (group, body) = wire.share.and_then(share::Wire::parse).ok_or_else(invalid)?;
                 TxnBody::Share { group, body }
             }
+            7 => TxnBody::DeadLetters { call, batch: wire.batch },
+            8 => TxnBody::DeadLettersWritten { call, result: result()? },
             _ => return Err(invalid()),
         };
         let (coordinator, partition) = (RaftGroupId(wire.coordinator), RaftGroupId(wire.partition));
@@ -194,6 +219,9 @@ mod tests {
             TxnBody::MarkerApplied { sequence },
             TxnBody::Abort { sequence },
             TxnBody::Share { group: "g".into(), body: ShareBody::Describe { call } },
+            TxnBody::DeadLetters { call, batch: Bytes::from_static(b"batch") },
+            TxnBody::DeadLettersWritten { call, result: Ok(()) },
+            TxnBody::DeadLettersWritten { call, result: Err(ErrorCode::MessageTooLarge) },
         ] {
             let (coordinator, partition) = (RaftGroupId(1), RaftGroupId(2));
             let message = TxnMessage::new(coordinator, partition, ProducerId(3), body);

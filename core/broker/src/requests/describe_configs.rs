@@ -12,6 +12,7 @@ use super::{Caller, Cx, Outcome, Waiter};
 use crate::config::{GroupSettings, Options, Settings, TransactionSettings};
 use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
 use crate::controller::configs::Source;
+use crate::controller::dead_letters;
 use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
@@ -234,6 +235,18 @@ fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
             Int,
             &|it| it.share.sessions_max.to_string(),
             "The most share sessions on this broker.",
+        ),
+        config(
+            dead_letters::AUTO_CREATE,
+            ConfigType::Boolean,
+            &|it| it.share.creates_dead_letter_topics.to_string(),
+            dead_letters::AUTO_CREATE_DOC,
+        ),
+        config(
+            dead_letters::PREFIX,
+            ConfigType::String,
+            &|it| it.share.dead_letter_topic_prefix.clone(),
+            dead_letters::PREFIX_DOC,
         ),
     ];
     for bounded in BOUNDED_CONFIGS {

@@ -27,12 +27,19 @@ const RESULTS_MAX: usize = 32;
 const METADATA_VERSION: i16 = 25;
 /// Kafka's features, each with its supported versions and the level that provides the highest. Clients learn from them
 /// that they may use KIP-890, KIP-848 and share groups. They cannot be changed on their own.
-const KAFKA_FEATURES: [(&str, (i16, i16), FeatureLevel); 4] = [
+const KAFKA_FEATURES: [(&str, (i16, i16), FeatureLevel); 5] = [
     ("transaction.version", (1, 2), FeatureLevel::TRANSACTIONS),
     ("group.version", (1, 1), FeatureLevel::CONSUMER_GROUPS),
     ("share.version", (1, 1), FeatureLevel::SHARE_GROUPS),
+    ("share.version", (1, 2), FeatureLevel::DEAD_LETTERS),
     ("metadata.version", (METADATA_VERSION, METADATA_VERSION), FeatureLevel::FIRST),
 ];
+
+/// Returns the last row of each of Kafka's features that `level` provides.
+fn provided_at(level: FeatureLevel) -> impl Iterator<Item = (&'static str, (i16, i16), FeatureLevel)> {
+    let rows = move || KAFKA_FEATURES.into_iter().filter(move |(.., first)| level >= *first);
+    rows().filter(move |(name, _, first)| rows().all(|(other, _, since)| other != *name || since <= *first))
+}
 
 /// Adds the cluster's finalized level and this broker's highest supported level to an ApiVersions response.
 pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
@@ -44,7 +51,6 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     // Kafka's clients treat level 0 as an absent feature, so the range starts at 1.
     let supported = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: wire(newest) };
     response.supported_features.push(supported);
-    let provided_at = |level: FeatureLevel| KAFKA_FEATURES.into_iter().filter(move |(_, _, first)| level >= *first);
     for (name, (min_version, max_version), _) in provided_at(newest) {
         response.supported_features.push(SupportedFeatureKey { name: name.into(), min_version, max_version });
     }
@@ -131,8 +137,8 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     };
     let FeatureUpdateKey { feature, max_version_level, upgrade_type, allow_downgrade } = update;
-    if let Some((_, (_, version), first)) = KAFKA_FEATURES.into_iter().find(|(name, ..)| name == feature) {
-        if *max_version_level == version && image.level() >= first {
+    if KAFKA_FEATURES.iter().any(|(name, ..)| name == feature) {
+        if provided_at(image.level()).any(|(name, (_, version), _)| name == feature && version == *max_version_level) {
             return Ok(image.level());
         }
         return reject(format!(

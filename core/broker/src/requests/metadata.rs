@@ -51,21 +51,26 @@ impl AutoCreates {
         if self.0.contains_key(&name) {
             return;
         }
-        let command = Command::CreateTopic(CreateTopic {
-            origin: cx.ids.next_origin(),
-            name: name.clone(),
-            partitions: -1,
-            replication_factor: -1,
-            assignment: Vec::new(),
-            configs: BTreeMap::new(),
-            defaults: cx.config.settings.defaults,
-            heirs: true,
-            kind: cx.view.image().and_then(|image| image.encodable_kind(TopicKind::Records)),
-        });
-        let deadline = cx.now.mono + cx.config.settings.request_timeout;
-        cx.actions.push(Action::Command { waiter, command, deadline });
+        create_topic(cx, waiter, name.clone(), BTreeMap::new());
         self.0.insert(name, waiter);
     }
+}
+
+/// Submits the command that creates a topic with the default number of partitions and replicas.
+pub(super) fn create_topic(cx: &mut Cx<'_>, waiter: Waiter, name: String, configs: BTreeMap<String, String>) {
+    let command = Command::CreateTopic(CreateTopic {
+        origin: cx.ids.next_origin(),
+        name,
+        partitions: -1,
+        replication_factor: -1,
+        assignment: Vec::new(),
+        configs,
+        defaults: cx.config.settings.defaults,
+        heirs: true,
+        kind: cx.view.image().and_then(|image| image.encodable_kind(TopicKind::Records)),
+    });
+    let deadline = cx.now.mono + cx.config.settings.request_timeout;
+    cx.actions.push(Action::Command { waiter, command, deadline });
 }
 
 impl Handler for AutoCreates {

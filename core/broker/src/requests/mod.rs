@@ -122,7 +122,7 @@ register_handlers! {
     members: members::MemberChanges => Members = 30;
     reassignments: reassignments::Reassignments => Reassignments = 19;
     elections: elections::Elections => Elections = 20;
-    shares: share_partitions::SharePartitions => ShareEntry = 50, ShareRead = 51, ShareState = 52;
+    shares: share_partitions::SharePartitions => ShareEntry = 50, ShareRead = 51, ShareState = 52, DeadLetters = 53;
     share_offsets: share_offsets::ShareOffsetQueries => ShareOffsets = 43;
     descriptions: describe_configs::Descriptions => DescribeConfigs = 60;
     backups: backup::Backups => Backup = 61;
@@ -590,6 +590,8 @@ impl Requests {
             TxnBody::Verify { .. } | TxnBody::MarkerApplied { .. } | TxnBody::Abort { .. } => {
                 handlers.transactions.receive(cx, from, message);
             }
+            TxnBody::DeadLetters { .. } => handlers.produces.append_dead_letters(cx, key, from, &message),
+            TxnBody::DeadLettersWritten { call, result } => handlers.shares.dead_letters_written(cx, call, result),
             TxnBody::Share { group, body } => {
                 let message =
                     ShareMessage { coordinator: message.coordinator, partition: message.partition, group, body };

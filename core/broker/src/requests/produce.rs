@@ -7,6 +7,8 @@
 //!
 //! A batch whose codec differs from the topic's `compression.type` first passes through [`Recompressions`]. When it
 //! comes out, it is handled as if it had just arrived. A transactional batch then passes through [`Verifications`].
+//!
+//! The dead letters that a broker sends for a share group take the same path, with `acks=all`.
 
 use std::collections::BTreeSet;
 
@@ -24,14 +26,14 @@ use crate::compute::Output;
 use crate::controller::command::TopicKind;
 use crate::controller::names;
 use crate::coordinator::sequence::TxnSequence;
-use crate::id::{Index, Offset, ProducerId, RaftGroupId, TopicId};
+use crate::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
-use crate::kafka::batch::{Batch, Compressor};
+use crate::kafka::batch::{self, Batch, Compressor};
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
-use crate::peer::TxnMessage;
+use crate::peer::{TxnBody, TxnMessage};
 use crate::time::{Instant, Timestamp};
 
 const ACKS_NONE: i16 = 0;
@@ -77,6 +79,14 @@ impl Slot {
         match self {
             Self::Queued | Self::Verifying(_) | Self::Proposed { .. } | Self::AwaitingReplicas { .. } => true,
             Self::Done(_) | Self::Rejected(_) => false,
+        }
+    }
+
+    fn error(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Done(result) => result.err(),
+            Self::Rejected(rejected) => Some(rejected.error),
+            _ => None,
         }
     }
 
@@ -180,10 +190,29 @@ impl Part {
     }
 }
 
+/// The sender of a request.
+#[derive(Debug)]
+enum Sender {
+    Client(Caller),
+    /// A broker with dead letters, and the response to it without its result.
+    Broker(NodeId, TxnMessage),
+}
+
+impl Sender {
+    /// Returns the connection for whose idempotent batches errors are tracked. Dead letters are not idempotent.
+    fn conn(&self) -> Option<ConnId> {
+        if let Self::Client(caller) = self { Some(caller.conn) } else { None }
+    }
+
+    fn version(&self) -> i16 {
+        if let Self::Client(caller) = self { caller.header.api_version } else { IDS_FROM }
+    }
+}
+
 /// A pending request.
 #[derive(Debug)]
 struct Produce {
-    caller: Caller,
+    sender: Sender,
     acks: i16,
     transactional_id: Option<String>,
     /// In request order.
@@ -235,10 +264,11 @@ impl Produces {
             rejected = Some(ErrorCode::TransactionalIdAuthorizationFailed);
         }
         let mut batches = batches.into_iter();
-        let mut produce = Produce { caller, acks, transactional_id, parts: Vec::new(), open: 0 };
+        let mut produce =
+            Produce { sender: Sender::Client(caller), acks, transactional_id, parts: Vec::new(), open: 0 };
         for mut topic in request.topic_data {
             let mut rejected = rejected;
-            if produce.caller.header.api_version >= IDS_FROM {
+            if produce.sender.version() >= IDS_FROM {
                 let known = cx.view.image().and_then(|image| image.topic(topic.topic_id));
                 topic.name = known.map(|topic| topic.name.clone()).unwrap_or_default();
                 rejected = rejected.or(known.is_none().then_some(ErrorCode::UnknownTopicId));
@@ -257,6 +287,27 @@ impl Produces {
         }
         let deadline = cx.deadline(request.timeout_ms);
         self.requests.insert(key, produce, deadline);
+        self.finish_if_complete(cx, key);
+    }
+
+    /// Starts to append the dead letters in another broker's message, or in one of this broker.
+    pub(super) fn append_dead_letters(&mut self, cx: &mut Cx<'_>, key: Key, from: NodeId, message: &TxnMessage) {
+        let Some((call, letters)) = message.dead_letters() else { return };
+        let response = message.with(TxnBody::DeadLettersWritten { call, result: Err(ErrorCode::UnknownTopicId) });
+        let Some((topic, partition, _)) = cx.view.image().and_then(|image| image.partition_of(message.partition))
+        else {
+            return cx.actions.push(Action::Send { to: from, message: response });
+        };
+        let sender = Sender::Broker(from, response);
+        let mut produce = Produce { sender, acks: ACKS_ALL, transactional_id: None, parts: Vec::new(), open: 0 };
+        let waiter = Waiter::new(Kind::Produce, key, 0);
+        let slot = match batch::validate(Some(letters.clone())) {
+            Ok(batch) => self.admit(cx, &produce, waiter, (&topic.name, partition), batch, None),
+            Err(error) => Slot::Done(Err(error)),
+        };
+        produce.open = usize::from(slot.is_open());
+        produce.parts.push(Part { id: topic.id, topic: topic.name.clone(), partition, slot });
+        self.requests.insert(key, produce, cx.now.mono + cx.config.settings.request_timeout);
         self.finish_if_complete(cx, key);
     }
 
@@ -369,7 +420,7 @@ impl Handler for Produces {
         };
         self.recompressions.release(waiter, cx.actions);
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
-        let (conn, result) = (produce.caller.conn, result.map_err(|error| produce.transaction_error(error)));
+        let (conn, result) = (produce.sender.conn(), result.map_err(|error| produce.transaction_error(error)));
         let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
         let Slot::Proposed { group, sequence, gap_error, needed, transaction } = *slot else { return };
         let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
@@ -377,10 +428,10 @@ impl Handler for Produces {
             Err(ErrorCode::OutOfOrderSequenceNumber) => Err(gap_error.unwrap_or(ErrorCode::OutOfOrderSequenceNumber)),
             result => result,
         };
-        if let (Err(error), Some(sequence)) = (&result, sequence) {
+        if let (Err(error), Some(sequence), Some(conn)) = (&result, sequence, conn) {
             cx.connections.rejected(conn, (topic.as_str(), *partition), sequence, *error);
         }
-        if let (Ok(AppendInfo { duplicate: false, .. }), Some(transaction)) = (result, transaction) {
+        if let (Ok(AppendInfo { duplicate: false, .. }), Some(transaction), Some(conn)) = (result, transaction, conn) {
             cx.connections.appended_to(conn, transaction);
         }
         *slot = match result {
@@ -408,12 +459,12 @@ impl Handler for Produces {
         if produce.parts.iter().any(|part| matches!(part.slot, Slot::Queued)) {
             return self.requests.set_deadline(key, cx.now.mono + cx.config.settings.tick);
         }
-        let conn = produce.caller.conn;
+        let conn = produce.sender.conn();
         for (at, Part { topic, partition, slot, .. }) in produce.parts.iter_mut().enumerate() {
             self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
             match slot {
                 Slot::Proposed { sequence, .. } | Slot::Verifying(sequence) => {
-                    if let Some(sequence) = *sequence {
+                    if let Some((sequence, conn)) = sequence.zip(conn) {
                         let topic_partition = (topic.as_str(), *partition);
                         cx.connections.rejected(conn, topic_partition, sequence, ErrorCode::RequestTimedOut);
                     }
@@ -465,11 +516,7 @@ impl Produce {
                 None => target = Err(ErrorCode::TransactionalIdAuthorizationFailed),
                 Some(_) if valid.transaction.is_some() => {}
                 Some(id) => {
-                    let claim = Claim {
-                        transactional_id: id.clone(),
-                        epoch,
-                        adds: self.caller.header.api_version >= ADDS_FROM,
-                    };
+                    let claim = Claim { transactional_id: id.clone(), epoch, adds: self.sender.version() >= ADDS_FROM };
                     let slot = Slot::Verifying(Sequence::of(waiter.key, &batch));
                     verifications.push(cx, writer, claim, (waiter, batch));
                     return slot;
@@ -481,7 +528,7 @@ impl Produce {
 
     /// Replaces an error about a transaction with one that the request's version has, and that clients retry if needed.
     fn transaction_error(&self, error: ErrorCode) -> ErrorCode {
-        let version = self.caller.header.api_version;
+        let version = self.sender.version();
         match error {
             ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
             ErrorCode::ConcurrentTransactions if version < ADDS_FROM => ErrorCode::NotEnoughReplicas,
@@ -499,12 +546,12 @@ impl Produce {
         batch: Batch,
         target: Result<Target, ErrorCode>,
     ) -> Slot {
-        let conn = self.caller.conn;
         let sequence = Sequence::of(waiter.key, &batch);
-        let behind = sequence.and_then(|sequence| cx.connections.on_batch(conn, name, sequence));
+        let tracked = sequence.zip(self.sender.conn());
+        let behind = tracked.and_then(|(sequence, conn)| cx.connections.on_batch(conn, name, sequence));
         let target = target.and_then(|target| {
-            let early = sequence.filter(|_| behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch));
-            early.and_then(|sequence| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
+            let early = tracked.filter(|_| behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch));
+            early.and_then(|(sequence, conn)| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
         });
         match target {
             Ok(Target { group, partition, needed, transaction, .. }) => {
@@ -520,7 +567,7 @@ impl Produce {
                 }
             }
             Err(error) => {
-                if let Some(sequence) = sequence.filter(|_| names::validate(name.0).is_ok()) {
+                if let Some((sequence, conn)) = tracked.filter(|_| names::validate(name.0).is_ok()) {
                     cx.connections.rejected(conn, name, sequence, error);
                 }
                 Slot::Done(Err(error))
@@ -529,14 +576,19 @@ impl Produce {
     }
 
     fn respond(self, cx: &mut Cx<'_>) {
-        let Self { caller, acks, parts, .. } = self;
+        let Self { sender, acks, parts, .. } = self;
+        let caller = match sender {
+            Sender::Client(caller) => caller,
+            Sender::Broker(to, mut message) => {
+                if let TxnBody::DeadLettersWritten { result, .. } = &mut message.body {
+                    *result = parts.iter().find_map(|part| part.slot.error()).map_or(Ok(()), Err);
+                }
+                return cx.actions.push(Action::Send { to, message });
+            }
+        };
         if acks == ACKS_NONE {
             let failed = parts.iter().find_map(|Part { topic, partition, slot, .. }| {
-                let error = match slot {
-                    Slot::Done(Err(error)) => error,
-                    Slot::Rejected(rejected) => &rejected.error,
-                    _ => return None,
-                };
+                let error = slot.error()?;
                 Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });
             let reply = failed.map_or(Reply::NoResponse, Reply::Close);

@@ -702,6 +702,11 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "a share partition moves its start offset past a record that is still available",
     ),
     (
+        Mutant::DeadLetterUnconfirmed,
+        "dead-letter-unconfirmed",
+        "a leader archives records although the write of their dead letters has failed or timed out",
+    ),
+    (
         Mutant::ShareSessionUnauthorized,
         "share-session-unauthorized",
         "a share session acquires records of a topic that its principal may no longer read",

@@ -176,3 +176,13 @@ fn envelope_of_version_17_is_written_and_read() {
     let text = format!("{envelope:?}");
     assert!(text.contains("health: Outdated, last_error: None, verdict: Behind, audit: Lacking"), "{text}");
 }
+
+#[test]
+fn envelope_of_version_18_is_written_and_read() {
+    let frame = samples(include_str!("../../golden/envelopes_v18.hex")).remove(0);
+    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::STORE_COUNTER), Err(BadEnvelope::Version(18)));
+    let envelope = Envelope::decode(frame.clone(), FeatureLevel::DEAD_LETTERS).unwrap();
+    assert_eq!(envelope.encode().concat()[4..], frame);
+    let text = format!("{envelope:?}");
+    assert!(text.contains("call: (2, 9), batch: b\"batch\"") && text.contains("Err(MessageTooLarge)"), "{text}");
+}

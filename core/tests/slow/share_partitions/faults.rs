@@ -30,14 +30,18 @@ fn assert_state_survived(queue: &mut Queue) {
 }
 
 /// Writes so much that the replicas take a checkpoint, and that a new one needs a snapshot.
-fn fill(queue: &mut Queue) {
+pub(super) fn fill(queue: &mut Queue) {
     (0..100).for_each(|_| queue.append_values("t", &[&"x".repeat(1_000)], 1));
     queue.pass(200);
 }
 
 fn move_to(queue: &mut Queue, brokers: &[i32]) {
+    move_topic(queue, "t", brokers);
+}
+
+pub(super) fn move_topic(queue: &mut Queue, name: &str, brokers: &[i32]) {
     let partition = build::<ReassignablePartition>(|it| it.replicas = Some(brokers.to_vec()));
-    let topic = build::<ReassignableTopic>(|it| (it.name, it.partitions) = ("t".into(), vec![partition]));
+    let topic = build::<ReassignableTopic>(|it| (it.name, it.partitions) = (name.into(), vec![partition]));
     queue.request("t", 1, build::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(topic)));
     queue.pass(2_000);
 }

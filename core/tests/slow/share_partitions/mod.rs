@@ -3,6 +3,7 @@
 mod access;
 mod acknowledgements;
 mod acquisitions;
+mod dead_letters;
 mod faults;
 mod sessions;
 mod support;

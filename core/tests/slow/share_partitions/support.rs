@@ -186,13 +186,24 @@ impl Queue {
         self.alter_config((32, "g"), name, value);
     }
 
-    pub(super) fn alter_config(&mut self, (resource_type, resource): (i8, &str), name: &str, value: &str) {
+    pub(super) fn alter_config(&mut self, resource: (i8, &str), name: &str, value: &str) {
+        assert_eq!(self.try_alter_config(resource, name, value), None);
+    }
+
+    /// Returns the message of an error.
+    pub(super) fn try_alter_config(
+        &mut self,
+        (resource_type, resource): (i8, &str),
+        name: &str,
+        value: &str,
+    ) -> Option<String> {
         let configs =
             vec![IncrementalAlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
         let resources =
             vec![IncrementalAlterConfigsResource { resource_type, resource_name: resource.into(), configs }];
         let response = self.request("t", 1, IncrementalAlterConfigsRequest { resources, validate_only: false });
-        assert_eq!(unwrap!(IncrementalAlterConfigs, response).responses[0].error_code, 0);
+        let result = unwrap!(IncrementalAlterConfigs, response).responses.remove(0);
+        (result.error_code != 0).then(|| result.error_message.unwrap_or_default())
     }
 
     /// Writes batches of these sizes to `t`.

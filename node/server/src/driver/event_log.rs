@@ -113,6 +113,9 @@ impl EventLog {
                 offsets = %offset_list(&offsets),
                 "archived records that reached the delivery limit of a share group"
             ),
+            Event::DeadLetterWarning { group, partition, message } => {
+                warn!(group = %escape(&group), partition = %group_name(partition, machine), "{}", escape(&message))
+            }
             Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
                 info!(%cluster, feature_level = %level, "joined the cluster")
             }

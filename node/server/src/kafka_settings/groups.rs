@@ -5,12 +5,14 @@ use tidelog_core::broker::{GroupProtocolSettings, MigrationPolicy, ServerAssigno
 
 use super::table::DefaultValue::Literal;
 use super::table::{Parser, Setting};
-use super::values::{INT_MAX, KafkaSettings, items};
+use super::values::{INT_MAX, KafkaSettings, boolean, items};
 
 const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const MIGRATION_POLICY: &str = "group.consumer.migration.policy";
 const SHARE_ASSIGNORS: &str = "group.share.assignors";
+const CREATES_DEAD_LETTER_TOPICS: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 macro_rules! integer {
     ($name:literal, $default:literal, $($field:ident).+, $min:expr, $max:expr, $doc:literal) => {
@@ -113,6 +115,18 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "The lowest `share.partition.max.record.locks` that a group may have."),
     integer!("group.share.max.partition.max.record.locks", "4000", share.record_locks_max.max, 2000, 10_000,
         "The highest `share.partition.max.record.locks` that a group may have."),
+    Setting {
+        name: CREATES_DEAD_LETTER_TOPICS,
+        default: Literal("false"),
+        doc: "Whether a missing [dead letter topic](../use/share-groups.md#dead-letter-topics) is created.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: DEAD_LETTER_PREFIX,
+        default: Literal("dlq."),
+        doc: "How the name of a dead letter topic must start. It may be empty.",
+        parser: Parser::None,
+    },
 ];
 
 impl KafkaSettings {
@@ -135,6 +149,12 @@ impl KafkaSettings {
             "simple" => Ok(()),
             _ => Err("must be simple, because tidelog cannot load Java classes".to_owned()),
         }));
+        if let Some(Some(creates)) = errors.ok(self.parsed(CREATES_DEAD_LETTER_TOPICS, boolean)) {
+            groups.share.creates_dead_letter_topics = creates;
+        }
+        if let Some(Some(prefix)) = errors.ok(self.parsed(DEAD_LETTER_PREFIX, |value| Ok(value.to_owned()))) {
+            groups.share.dead_letter_topic_prefix = prefix;
+        }
         for (key, message) in groups.conflicts() {
             if errors.get(key).is_none() {
                 errors.push(ConfigError::new(key, message));
@@ -181,8 +201,11 @@ mod tests {
     fn settings_of_kafka_brokers_are_applied() {
         let text = "group.coordinator.rebalance.protocols=classic, consumer,share\n\
                     group.consumer.assignors=org.apache.kafka.coordinator.group.assignor.RangeAssignor\n\
-                    group.consumer.migration.policy=UPGRADE\ngroup.share.record.lock.duration.ms=15000";
+                    group.consumer.migration.policy=UPGRADE\ngroup.share.record.lock.duration.ms=15000\n\
+                    errors.deadletterqueue.auto.create.topics.enable=TRUE\nerrors.deadletterqueue.topic.name.prefix=";
         let mut expected = GroupProtocolSettings::default();
+        expected.share.creates_dead_letter_topics = true;
+        expected.share.dead_letter_topic_prefix.clear();
         expected.consumer.assignors = vec![ServerAssignor::Range];
         expected.consumer.migration_policy = MigrationPolicy::Upgrade;
         expected.share.record_lock_duration_ms.default = 15_000;

@@ -604,6 +604,33 @@ const SHARE_GROUPS: &[Metric<Source>] = &[
         Source::Broker(|it| it.share_partitions.delivery_limit_reached),
     ),
     metric(
+        "tidelog_share_dead_letters_pending",
+        Gauge,
+        "Records that wait for their dead letters.",
+        Source::Broker(|it| it.share_partitions.dead_letters_pending),
+    ),
+    metric(
+        "tidelog_share_dead_letters_total",
+        Counter,
+        "Dead letters. The result label is written, incomplete (without the configured copy) or dropped.",
+        Source::BrokerSeries(|it| {
+            let it = &it.share_partitions;
+            let counts = [
+                ("written", it.dead_letters_written),
+                ("incomplete", it.dead_letters_incomplete),
+                ("dropped", it.dead_letters_dropped),
+            ];
+            counts.into_iter().map(|(result, count)| number([result.into()], count)).collect()
+        }),
+    )
+    .by(&["result"]),
+    metric(
+        "tidelog_share_dead_letter_errors_total",
+        Counter,
+        "Failed attempts to write dead letters. Each is repeated.",
+        Source::Broker(|it| it.share_partitions.dead_letter_errors),
+    ),
+    metric(
         "tidelog_share_acknowledgements_total",
         Counter,
         "Records acknowledged by members of share groups. The type label is accept, release, reject or renew.",

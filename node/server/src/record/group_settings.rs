@@ -28,6 +28,8 @@ pub(super) fn put(out: &mut Vec<u8>, settings: &GroupProtocolSettings) {
     put_bytes(out, consumer.migration_policy.name().as_bytes());
     out.put_u64_le(consumer.assignors.len() as u64);
     consumer.assignors.iter().for_each(|assignor| put_bytes(out, assignor.name().as_bytes()));
+    out.put_u8(settings.share.creates_dead_letter_topics.into());
+    put_bytes(out, settings.share.dead_letter_topic_prefix.as_bytes());
 }
 
 pub(super) fn take(r: &mut Reader) -> Result<GroupProtocolSettings, Malformed> {
@@ -39,5 +41,7 @@ pub(super) fn take(r: &mut Reader) -> Result<GroupProtocolSettings, Malformed> {
     consumer.enabled = r.bool()?;
     consumer.migration_policy = MigrationPolicy::from_name(&r.string()?).ok_or(Malformed)?;
     consumer.assignors = r.list(|r| ServerAssignor::from_name(&r.string()?).ok_or(Malformed))?;
+    settings.share.creates_dead_letter_topics = r.bool()?;
+    settings.share.dead_letter_topic_prefix = r.string()?;
     Ok(settings)
 }

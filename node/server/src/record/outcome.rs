@@ -133,6 +133,7 @@ fn effect(digest: &mut Digest, effect: &Effect) {
                     digest.words(&[4, compressor.codec() as u64, compressor.level() as u64, *bytes_max as u64]);
                     digest.bytes(&batch.bytes());
                 }
+                Job::DeadLetters(_) => digest.words(&[7]),
                 Job::Group(_) => digest.words(&[5]),
                 Job::Digest { bytes, block_bytes } => digest.words(&[6, bytes.len() as u64, (*block_bytes).into()]),
             }

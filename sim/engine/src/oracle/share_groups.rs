@@ -1,11 +1,11 @@
 //! Checks the locks, delivery counts and acknowledgements of share groups, and finally that the group of the share group
-//! workload has skipped no record.
+//! workload has skipped no record, and has written the right dead letters.
 
 use tidelog_core::broker::Broker;
 use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, Index, RaftGroupId};
 use tidelog_core::kafka::{ApiKey, ResponseBody};
-use tidelog_properties::{DetailedViolation, ShareGroups};
+use tidelog_properties::{DeadLetterLogs, DetailedViolation, ShareGroups};
 
 use super::fastest_clock::FastestClock;
 use super::findings::Findings;
@@ -24,6 +24,8 @@ pub(super) struct ShareGroupsOracle {
     configured_at: Option<Index>,
     /// Whether a broker may have served that group without its configs.
     may_lack_configs: bool,
+    /// Whether a broker without them has received a request for records or with acknowledgements.
+    has_served_without_configs: bool,
     is_finished: bool,
 }
 
@@ -53,11 +55,26 @@ impl ShareGroupsOracle {
     fn check_logs(&mut self, run: &Run<'_>, spec: ShareGroupSpec, broker: &Broker) {
         let Some(logs) = &run.shared.share_group.passed else { return };
         self.is_finished = true;
+        let letter_logs = &run.shared.share_group.dead_letters;
+        let letters: Vec<_> = letter_logs.iter().flat_map(|log| log.records.iter().cloned()).collect();
         for ((topic, index), log) in logs {
             let partitions = broker.inspect().topic(topic).map(|(_, partitions)| partitions).unwrap_or_default();
             let Some(&partition) = partitions.get(*index as usize) else { continue };
             let from_earliest = !spec.from_latest && !self.may_lack_configs;
             self.checker.finished(ShareGroupSpec::GROUP, partition, &log.offsets, from_earliest);
+            if let Some(dead_letters) = run.scenario.dead_letters() {
+                let logs = DeadLetterLogs {
+                    source: (topic, *index),
+                    records: &log.records,
+                    lasting: &log.offsets,
+                    from_earliest,
+                    letters: &letters,
+                    is_complete: !self.has_served_without_configs && letter_logs.iter().all(|it| it.range.start == 0),
+                    partitions: letter_logs.len() as i32,
+                    copies: dead_letters.copies,
+                };
+                self.checker.check_dead_letters(ShareGroupSpec::GROUP, partition, logs);
+            }
             // Compaction may have removed a committed record since its delivery.
             if spec.read_committed && !self.may_lack_configs && !is_compacted(topic) {
                 self.checker.check_isolation(ShareGroupSpec::GROUP, partition, log.range.clone(), &log.offsets);
@@ -69,7 +86,8 @@ impl ShareGroupsOracle {
 impl Oracle for ShareGroupsOracle {
     fn rules() -> &'static str {
         // The checker also reports `aborted-read`, which is a rule of `transactions`.
-        "lock-broken foreign-acknowledgement delivery-count redelivered share-skip share-late"
+        "lock-broken foreign-acknowledgement delivery-count redelivered share-skip share-late \
+         dead-letter-lost dead-letter-wrong"
     }
 
     fn new(scenario: &Scenario) -> Self {
@@ -81,6 +99,7 @@ impl Oracle for ShareGroupsOracle {
             is_active: false,
             configured_at: None,
             may_lack_configs: false,
+            has_served_without_configs: false,
             is_finished: false,
         }
     }
@@ -120,6 +139,9 @@ impl Oracle for ShareGroupsOracle {
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
         self.is_active |= received.request.header.api_key == ApiKey::ShareGroupHeartbeat;
         if self.is_active && !received.is_model_check() && !received.may_lose_state() {
+            self.has_served_without_configs |=
+                matches!(received.request.header.api_key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
+                    && self.configured_at.is_none_or(|index| applied(received.broker) < index);
             self.tick(cx);
             self.checker.requested((cx.node, received.conn, received.id), &received.request.body, received.raft_groups);
         }

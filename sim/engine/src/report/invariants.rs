@@ -458,6 +458,8 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ("pause-blamed static-missed", None, "The group would stop consuming for a needless rebalance."),
     ("redelivered", None, "The application would process a record again that it has finished."),
     ("delivery-count", None, "A record could be retried more or less often than the delivery limit allows."),
+    ("dead-letter-lost", None, "A record that could not be processed would go unnoticed."),
+    ("dead-letter-wrong", None, "An application would handle a failure that did not happen, or the wrong record."),
     ("share-late", None, "A record would wait although members of its share group are idle."),
     ("stale-subscription not-converged stale-assignment", None, "The group could leave a subscribed topic unread."),
     (

@@ -36,7 +36,7 @@ const SITUATIONS: &str = "replica_rebuilt command_of_former_disk disk_drilled ex
     move_finished moved_replica_deleted copy_throttled partition_recovered members_changed node_removed \
     controller_recovered former_disk_started records_set_aside metadata_forgotten reported_loss_checked \
     consumer_protocol_records share_records_acquired share_record_released share_record_rejected share_lock_renewed \
-    share_record_redelivered share_last_delivery share_offsets_reset \
+    share_record_redelivered share_last_delivery share_offsets_reset dead_letter_rejected dead_letter_limit \
     tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::broker::{Bounded, GroupProtocolSettings, MemberSettings};
 use tidelog_core::client::GroupProtocol;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 
 use super::features::Feature;
@@ -96,6 +97,21 @@ pub struct ShareGroupSpec {
     pub resets: u64,
     /// How often a leader crashes, stops or is cut off as it replicates an acquisition.
     pub acquisition_faults: u64,
+    /// The group's dead letter topic. A run that starts below feature level 16 has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) dead_letters: Option<DeadLetterSpec>,
+}
+
+/// The dead letter topic of the share group (KIP-1191).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DeadLetterSpec {
+    /// The number of partitions. With 0, the brokers create the topic when they need it.
+    pub(crate) partitions: u8,
+    /// How long the group is configured before the administrator creates the topic.
+    pub(crate) delay: u64,
+    /// The group's `errors.deadletterqueue.copy.record.enable`.
+    pub(crate) copies: bool,
 }
 
 impl Default for ShareGroupSpec {
@@ -118,6 +134,7 @@ impl Default for ShareGroupSpec {
             leaves: 0,
             resets: 0,
             acquisition_faults: 0,
+            dead_letters: None,
         }
     }
 }
@@ -125,6 +142,7 @@ impl Default for ShareGroupSpec {
 impl ShareGroupSpec {
     /// The group id.
     pub(crate) const GROUP: &str = "queue";
+    pub(crate) const DEAD_LETTER_TOPIC: &str = "dlq.queue";
 }
 
 fn fixed(value: u32) -> Bounded {
@@ -154,7 +172,12 @@ impl Scenario {
             settings.share.delivery_count_limit = fixed(spec.delivery_limit.into());
             settings.share.record_locks_max = fixed(spec.record_locks);
         }
+        settings.share.creates_dead_letter_topics = self.dead_letters().is_some_and(|spec| spec.partitions == 0);
         settings
+    }
+
+    pub(crate) fn dead_letters(&self) -> Option<DeadLetterSpec> {
+        if self.starts_with(FeatureLevel::DEAD_LETTERS) { self.variations.share_group?.dead_letters } else { None }
     }
 
     /// Lets the consumer groups of some runs use KIP-848. They and the transactions must have been drawn before.
@@ -202,6 +225,11 @@ impl Scenario {
             from_latest: rng.per_mille(200),
             pause: rng.between(20_000, 200_000),
             stalls: [0, 50, 150][rng.below(3) as usize],
+            dead_letters: rng.per_mille(500).then(|| DeadLetterSpec {
+                partitions: rng.below(4) as u8,
+                delay: [0, 0, 4 * SECOND][rng.below(3) as usize],
+                copies: rng.per_mille(700),
+            }),
             ..behaviour
         });
     }

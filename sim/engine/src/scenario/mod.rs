@@ -46,6 +46,7 @@ pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;
 pub use connect_cluster::{ConnectClusterSpec, TransactionBoundary};
 pub use features::Feature;
+pub(crate) use group_protocols::DeadLetterSpec;
 pub use group_protocols::{ConsumerProtocolSpec, ShareGroupSpec};
 pub use groups::GroupSpec;
 pub use liveness::{LivenessCheck, Target};

@@ -148,6 +148,8 @@ pub(crate) struct CommittedOffsets {
     /// From the log start offset to the last stable offset.
     pub(crate) range: Range<i64>,
     pub(crate) offsets: Vec<i64>,
+    /// The records, if they are needed to check dead letters.
+    pub(crate) records: Vec<tidelog_core::client::Consumed>,
 }
 
 /// The state that the clients of the share group share with each other and with its oracle.
@@ -157,6 +159,8 @@ pub(crate) struct SharedShareGroup {
     pub(super) admits_from: Option<u64>,
     /// The logs after the faults, once the group's start offsets have reached their ends.
     pub(crate) passed: Option<BTreeMap<Partition, CommittedOffsets>>,
+    /// The partitions of its dead letter topic after that.
+    pub(crate) dead_letters: Vec<CommittedOffsets>,
 }
 
 /// The members of a KIP-848 consumer group stay in it after the faults, until they have all partitions.

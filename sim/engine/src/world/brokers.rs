@@ -233,7 +233,7 @@ impl World {
                 machines.learn_partition_names(rt, broker_index);
                 network.delayed.redeliver(rt, Kind::Command, Some(broker_index));
             }
-            Event::Applied { .. } | Event::DeliveryLimitReached { .. } => {}
+            Event::Applied { .. } | Event::DeliveryLimitReached { .. } | Event::DeadLetterWarning { .. } => {}
             Event::Configured { group, outgoing, .. } => {
                 network.delayed.on_configured(rt, broker_index, *group, !outgoing.is_empty())
             }

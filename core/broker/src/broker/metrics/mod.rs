@@ -208,9 +208,13 @@ impl Broker {
         metrics.is_disk_full = self.storage.full.is_some() || self.storage.alarm.is_on();
         metrics.traffic = self.traffic.total;
         metrics.consumer_groups = self.requests.consumer_groups(&self.view());
-        let SharePartitionMetrics { partitions, acquired_records, .. } = metrics.share_partitions;
-        metrics.share_partitions =
-            SharePartitionMetrics { partitions, acquired_records, ..self.requests.share_partitions() };
+        let SharePartitionMetrics { partitions, acquired_records, dead_letters_pending, .. } = metrics.share_partitions;
+        metrics.share_partitions = SharePartitionMetrics {
+            partitions,
+            acquired_records,
+            dead_letters_pending,
+            ..self.requests.share_partitions()
+        };
         metrics.fetch_sessions = self.requests.fetch_sessions();
         metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
         let StoreTraffic { puts, gets, lists, deletes, errors, uploaded_bytes, downloaded_bytes, .. } =
@@ -301,6 +305,7 @@ impl Broker {
             for (group, records) in machine.shares().into_iter().flat_map(|shares| shares.groups()) {
                 *lags.entry(group).or_default() += records.lag(machine.log.next_offset());
                 metrics.partitions += 1;
+                metrics.dead_letters_pending += records.archiving();
                 metrics.acquired_records += records.locks().map(|(range, _)| range.len()).sum::<u64>();
                 items += 1 + records.ranges().len();
             }

@@ -8,6 +8,7 @@ use tidelog_config::rule::{Rule, Syntax};
 use super::ConfigType::{self, Boolean, Double, Int, Long};
 use super::truncated;
 use crate::controller::command::Change;
+use crate::controller::dead_letters;
 use crate::level::FeatureLevel;
 
 pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -71,6 +72,8 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
         "How long a broker is fenced before its replicas are rebuilt elsewhere.",
     ),
     effective(RESTORE_PAUSED, Boolean, Rule::Boolean, "Whether retention, expiry and connectors wait after a restore."),
+    effective(dead_letters::AUTO_CREATE, Boolean, Rule::Boolean, dead_letters::AUTO_CREATE_DOC),
+    DynamicConfig { name: dead_letters::PREFIX, kind: ConfigType::String, rule: None, doc: dead_letters::PREFIX_DOC },
     ignored("background.threads", Int, POSITIVE_INT),
     ignored("log.cleaner.backoff.ms", Long, Some(Rule::Long(0))),
     ignored("log.cleaner.dedupe.buffer.size", Long, POSITIVE_LONG),
@@ -106,6 +109,7 @@ impl DynamicConfig {
     /// Returns the first feature level that has this config.
     pub(crate) fn level(&self) -> FeatureLevel {
         match self.name {
+            dead_letters::AUTO_CREATE | dead_letters::PREFIX => FeatureLevel::DEAD_LETTERS,
             RESTORE_PAUSED => FeatureLevel::RESTORES,
             HEAL_ENABLE | HEAL_DELAY => FeatureLevel::LINKS,
             _ => FeatureLevel::SCALING,

@@ -7,6 +7,7 @@ use super::{BrokerSettings, Described, Synonym, default_synonyms, other_dynamic_
 use crate::collections::VecMap;
 use crate::controller::command::Defaults;
 use crate::controller::configs::{ConfigType, DEFINITIONS, Definition, Source};
+use crate::controller::dead_letters;
 use crate::controller::group_configs::GroupProtocolSettings;
 use crate::controller::image::{BrokerInfo, Image};
 use crate::level::FeatureLevel;
@@ -64,7 +65,8 @@ impl StaticConfig {
         let is_set = startup.contains_key(name) || value != default;
         let set = is_set.then(|| Synonym::new(name, value, Source::Startup));
         let default = default.map(|default| Synonym::new(name, Some(default), Source::Default));
-        Described::new(name, type_code, doc, set.into_iter().chain(default)).read_only()
+        let described = Described::new(name, type_code, doc, set.into_iter().chain(default));
+        if matches!(name, dead_letters::AUTO_CREATE | dead_letters::PREFIX) { described } else { described.read_only() }
     }
 }
 

@@ -20,6 +20,7 @@ use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
 use super::configs::{ConfigType, Overrides, truncated};
 use super::rejection::Rejection;
+use super::{dead_letters, names};
 use crate::kafka::ErrorCode;
 use crate::time::Duration;
 
@@ -162,10 +163,29 @@ const RENEW_ENABLE: PlainConfig = PlainConfig {
     validate: |value| Rule::Boolean.validate(value, Syntax::Java),
     doc: "Whether members may renew the locks of their records.",
 };
+const DEAD_LETTER_TOPIC: PlainConfig = PlainConfig {
+    name: dead_letters::GROUP_TOPIC,
+    kind: ConfigType::String,
+    default: "",
+    validate: |value| match rule::trim(value, Syntax::Java) {
+        "" => Ok(()),
+        name if name.starts_with("__") => Err("The name of a dead letter topic must not start with '__'".to_owned()),
+        name => names::validate(name).map_err(|error| error.to_string()),
+    },
+    doc: "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.",
+};
+const DEAD_LETTER_COPY: PlainConfig = PlainConfig {
+    name: dead_letters::GROUP_COPY,
+    kind: ConfigType::Boolean,
+    default: "false",
+    validate: |value| Rule::Boolean.validate(value, Syntax::Java),
+    doc: "Whether a dead letter has the key and the value of its record.",
+};
 
-pub(super) const PLAIN_CONFIGS: [PlainConfig; 3] = [OFFSET_RESET, ISOLATION_LEVEL, RENEW_ENABLE];
+pub(super) const PLAIN_CONFIGS: [PlainConfig; 5] =
+    [OFFSET_RESET, ISOLATION_LEVEL, RENEW_ENABLE, DEAD_LETTER_TOPIC, DEAD_LETTER_COPY];
 
-fn own_value<'a>(configs: Option<&'a Overrides>, name: &str) -> Option<&'a str> {
+pub(super) fn own_value<'a>(configs: Option<&'a Overrides>, name: &str) -> Option<&'a str> {
     Some(rule::trim(configs?.get(name)?, Syntax::Java))
 }
 

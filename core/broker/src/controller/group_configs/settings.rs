@@ -162,6 +162,10 @@ pub struct ShareGroupSettings {
     pub record_locks_max: Bounded,
     /// The maximum number of share sessions on this broker (Kafka: `group.share.max.share.sessions`).
     pub sessions_max: u32,
+    /// Whether missing dead letter topics are created (Kafka: `errors.deadletterqueue.auto.create.topics.enable`).
+    pub creates_dead_letter_topics: bool,
+    /// How the names of dead letter topics must start (Kafka: `errors.deadletterqueue.topic.name.prefix`).
+    pub dead_letter_topic_prefix: String,
 }
 
 impl Default for ShareGroupSettings {
@@ -172,6 +176,8 @@ impl Default for ShareGroupSettings {
             delivery_count_limit: Bounded::new(5, 2, 10),
             record_locks_max: Bounded::new(2_000, 100, 4_000),
             sessions_max: 2_000,
+            creates_dead_letter_topics: false,
+            dead_letter_topic_prefix: "dlq.".to_owned(),
         }
     }
 }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::ShareState;
-use super::operation::{Lock, LockId, StateEpoch, WireEpoch, decode_ranges, encode_ranges};
+use super::operation::{
+    DEAD_LETTERS_VERSION, Lock, LockId, PLAIN_VERSION, StateEpoch, WireEpoch, decode_ranges, decode_state,
+    encode_ranges, encode_state,
+};
 use super::records::{ShareRecords, Unfinished};
 use crate::collections::CollectTree;
 use crate::halt::{Unreadable, decode_exact};
-use crate::id::Offset;
-
-/// The version of this part of a checkpoint.
-pub(crate) const VERSION: u32 = 1;
+use crate::id::{Index, Offset};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct WireState {
@@ -34,7 +34,7 @@ struct WireGroup {
     epoch: Option<WireEpoch>,
     #[prost(int64, tag = "3")]
     end: i64,
-    /// The unfinished ranges, each with its delivery count.
+    /// The unfinished ranges, each with its delivery count and, since version 2, the cause of its dead letters.
     #[prost(uint64, repeated, tag = "4")]
     ranges: Vec<u64>,
     /// For each range, 0 if it is available, or else the position of its lock in `locks` plus 1.
@@ -42,6 +42,9 @@ struct WireGroup {
     holders: Vec<u64>,
     #[prost(message, repeated, tag = "6")]
     locks: Vec<WireLock>,
+    /// Since version 2.
+    #[prost(uint64, optional, tag = "7")]
+    dead_letters: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,6 +56,12 @@ struct WireLock {
 }
 
 impl ShareState {
+    /// Returns the lowest version of this part of a checkpoint that can represent the state.
+    pub(crate) fn version(&self) -> u32 {
+        let is_plain = self.groups().all(|(_, records)| records.dead_letters.is_none() && records.archiving() == 0);
+        if is_plain { PLAIN_VERSION } else { DEAD_LETTERS_VERSION }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let groups = self.groups.iter().map(|(group, (epoch, records))| encode_group(group, *epoch, records));
         let watermarks = self.watermarks.iter().map(|(&coordinator, &write)| StateEpoch { coordinator, write }.into());
@@ -85,24 +94,36 @@ fn encode_group(group: &str, epoch: StateEpoch, records: &ShareRecords) -> WireG
         })
     };
     let holders = records.ranges().map(|(_, state)| state.lock.as_ref().map_or(0, &mut position)).collect();
-    let ranges = encode_ranges(records.ranges().map(|(range, state)| (range, state.deliveries.into())));
-    WireGroup { group: group.to_owned(), epoch: Some(epoch.into()), end: records.end().0, ranges, holders, locks }
+    let ranges =
+        encode_ranges(records.ranges().map(|(range, state)| (range, encode_state(state.deliveries, state.cause))));
+    let dead_letters = records.dead_letters.map(|index| index.0);
+    WireGroup {
+        group: group.to_owned(),
+        epoch: Some(epoch.into()),
+        end: records.end().0,
+        ranges,
+        holders,
+        locks,
+        dead_letters,
+    }
 }
 
 fn decode_group(wire: WireGroup) -> Option<(Arc<str>, (StateEpoch, ShareRecords))> {
-    let ranges = decode_ranges(&wire.ranges, |deliveries| u16::try_from(deliveries).ok())?;
+    let ranges = decode_ranges(&wire.ranges, decode_state)?;
     let last_end = ranges.last().map_or(0, |(range, _)| range.end.0);
     if ranges.len() != wire.holders.len() || last_end > wire.end {
         return None;
     }
     let locks: Vec<_> = wire.locks.into_iter().map(|it| Lock { id: LockId(it.id), member: it.member.into() }).collect();
     let mut records = ShareRecords::new(Offset(wire.end));
-    for ((range, deliveries), holder) in ranges.into_iter().zip(wire.holders) {
+    records.dead_letters = wire.dead_letters.map(Index);
+    for ((range, (deliveries, cause)), holder) in ranges.into_iter().zip(wire.holders) {
         let lock = match holder.checked_sub(1) {
+            Some(_) if cause.is_some() => return None,
             Some(position) => Some(locks.get(usize::try_from(position).ok()?)?.clone()),
             None => None,
         };
-        records.restore(range, Unfinished { deliveries, lock });
+        records.restore(range, Unfinished { deliveries, lock, cause });
     }
     Some((wire.group.into(), (wire.epoch?.into(), records)))
 }

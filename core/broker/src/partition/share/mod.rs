@@ -2,7 +2,7 @@
 //!
 //! The partition replicates this state in its own Raft log, so acknowledgements, lock expiry and retention have one
 //! order, and locks and delivery counts survive a leader change. Every [`Operation`] is validated when it is applied.
-//! One that fails changes nothing.
+//! One that fails changes no record.
 //!
 //! - `operation` defines the operations and their encoding in an entry.
 //! - `records` holds the state of one group's records.
@@ -17,8 +17,10 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use checkpoint::VERSION;
-pub(crate) use operation::{AcknowledgeType, Lock, LockId, OffsetRange, Operation, OperationKind, StateEpoch, Step};
+pub(crate) use operation::{
+    AcknowledgeType, Cause, Failure, Lock, LockId, OffsetRange, Operation, OperationKind, StateEpoch, Step,
+    newest_version,
+};
 pub(crate) use records::{Changes, Delivery, ShareRecords};
 
 use crate::coordinator::groups::write::WriteId;
@@ -98,6 +100,9 @@ impl ShareState {
     ) -> Result<Changes, ErrorCode> {
         let group = &operation.group;
         let rules = Rules { delivery_limit: operation.delivery_limit, mutants };
+        if let Ok(records) = self.records_mut(group) {
+            records.dead_letters = operation.dead_letters.max(operation.dead_letters.and(records.dead_letters));
+        }
         match &operation.kind {
             OperationKind::Initialize { epoch, start } => self.create(group, *epoch, log.clamp(*start), false),
             OperationKind::Alter { epoch, start } => self.create(group, *epoch, log.clamp(*start), true),
@@ -120,6 +125,10 @@ impl ShareState {
                 Ok(self.records_mut(group)?.release(|lock| locks.contains(&lock.id), rules))
             }
             OperationKind::Withdraw { lock } => Ok(self.records_mut(group)?.withdraw(*lock)),
+            OperationKind::Archive { letters } => {
+                self.records_mut(group)?.archive(letters);
+                Ok(Changes::default())
+            }
         }
     }
 
@@ -137,25 +146,29 @@ impl ShareState {
     ) -> Result<Changes, ErrorCode> {
         let is_behind_deletion = self.watermarks.get(&epoch.coordinator).is_some_and(|newest| epoch.write <= *newest);
         let is_full = self.groups.len() >= GROUPS_MAX;
+        let mut changes = Changes::default();
         match self.groups.get_mut(group) {
             Some((current, _)) if epoch < *current => return Err(ErrorCode::FencedStateEpoch),
             Some((current, _)) if epoch == *current => {}
-            Some(state) if replaces => *state = (epoch, ShareRecords::new(start)),
+            Some(state) if replaces => {
+                changes.dropped_letters = state.1.archiving();
+                *state = (epoch, ShareRecords::new(start));
+            }
             Some((current, _)) => *current = epoch,
             None if is_behind_deletion => return Err(ErrorCode::FencedStateEpoch),
             None if is_full => return Err(ErrorCode::GroupMaxSizeReached),
             None => _ = self.groups.insert(Arc::clone(group), (epoch, ShareRecords::new(start))),
         }
-        Ok(Changes::default())
+        Ok(changes)
     }
 
     fn delete(&mut self, group: &str, epoch: StateEpoch) -> Result<Changes, ErrorCode> {
         if self.groups.get(group).is_some_and(|(current, _)| epoch <= *current) {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        self.groups.remove(group);
+        let dropped_letters = self.groups.remove(group).map_or(0, |(_, records)| records.archiving());
         let watermark = self.watermarks.entry(epoch.coordinator).or_insert(epoch.write);
         *watermark = epoch.write.max(*watermark);
-        Ok(Changes::default())
+        Ok(Changes { dropped_letters, ..Changes::default() })
     }
 }

@@ -10,8 +10,16 @@ use crate::collections::CollectTree;
 use crate::coordinator::groups::write::WriteId;
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Offset, RaftGroupId};
+use crate::level::FeatureLevel;
 
-const VERSION: u32 = 1;
+/// The version of entries and checkpoints that have nothing to do with dead letters, and of those that do.
+pub(super) const PLAIN_VERSION: u32 = 1;
+pub(super) const DEAD_LETTERS_VERSION: u32 = 2;
+
+/// Returns the newest version of entries and checkpoints that a broker reads if it supports levels up to `newest`.
+pub(crate) fn newest_version(newest: FeatureLevel) -> u32 {
+    if newest >= FeatureLevel::DEAD_LETTERS { DEAD_LETTERS_VERSION } else { PLAIN_VERSION }
+}
 
 /// The offsets from `start` up to, but not including, `end`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,12 +119,39 @@ pub(crate) enum Step {
     Archive = 1,
 }
 
+/// The reason for a record's dead letter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    Rejected = 1,
+    DeliveryLimit = 2,
+}
+
+/// What a dead letter reports about its record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Failure {
+    pub(crate) deliveries: u16,
+    pub(crate) cause: Cause,
+}
+
+/// Encodes a delivery count and a cause as one number.
+pub(super) fn encode_state(deliveries: u16, cause: Option<Cause>) -> u64 {
+    u64::from(deliveries) | cause.map_or(0, |cause| cause as u64) << 16
+}
+
+/// The inverse of [`encode_state`].
+pub(super) fn decode_state(number: u64) -> Option<(u16, Option<Cause>)> {
+    let cause = [None, Some(Cause::Rejected), Some(Cause::DeliveryLimit)].get(usize::try_from(number >> 16).ok()?)?;
+    Some((number as u16, *cause))
+}
+
 /// A change to the state of one share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Operation {
     pub(crate) group: Arc<str>,
     /// The group's `share.delivery.count.limit` on the leader, because configs reach each broker at a different time.
     pub(crate) delivery_limit: u16,
+    /// Set if the group has a dead letter topic: the index of a metadata image in which it has one.
+    pub(crate) dead_letters: Option<Index>,
     pub(crate) kind: OperationKind,
 }
 
@@ -156,6 +191,10 @@ pub(crate) enum OperationKind {
     Withdraw {
         lock: LockId,
     },
+    /// Finishes the records that still wait for these dead letters.
+    Archive {
+        letters: Vec<(OffsetRange, Failure)>,
+    },
 }
 
 impl OperationKind {
@@ -191,9 +230,13 @@ struct WireOperation {
     member: String,
     #[prost(uint64, repeated, tag = "7")]
     locks: Vec<u64>,
-    /// Three numbers for each range: its distance from the previous range, its length, and its step or type.
+    /// Three numbers for each range: its distance from the previous range, its length, and its step, type or
+    /// failure.
     #[prost(uint64, repeated, tag = "8")]
     ranges: Vec<u64>,
+    /// Since version 2.
+    #[prost(uint64, optional, tag = "9")]
+    dead_letters: Option<u64>,
 }
 
 /// The encoding of a [`StateEpoch`] in entries and checkpoints.
@@ -249,21 +292,24 @@ impl Operation {
             OperationKind::Acquire { steps, .. } => steps.len(),
             OperationKind::Acknowledge { ranges, .. } => ranges.len(),
             OperationKind::ExpireLocks { locks } => locks.len(),
+            OperationKind::Archive { letters } => letters.len(),
             _ => 0,
         };
-        96 + self.group.len() + 21 * items
+        112 + self.group.len() + 21 * items
     }
 
     /// Encodes operations as the data of one Raft entry.
     pub(crate) fn encode(operations: &[&Self]) -> Bytes {
+        let is_plain = |it: &&Self| it.dead_letters.is_none() && !matches!(it.kind, OperationKind::Archive { .. });
+        let version = if operations.iter().all(is_plain) { PLAIN_VERSION } else { DEAD_LETTERS_VERSION };
         let operations = operations.iter().map(|operation| operation.to_wire()).collect();
-        WireOperations { version: VERSION, operations }.encode_to_vec().into()
+        WireOperations { version, operations }.encode_to_vec().into()
     }
 
-    /// The inverse of [`Self::encode`].
-    pub(crate) fn decode(data: Bytes) -> Result<Vec<Self>, Unreadable> {
+    /// The inverse of [`Self::encode`], for a broker that supports levels up to `newest`.
+    pub(crate) fn decode(data: Bytes, newest: FeatureLevel) -> Result<Vec<Self>, Unreadable> {
         let wire: WireOperations = decode_exact(data)?;
-        Unreadable::version(wire.version, VERSION)?;
+        Unreadable::version(wire.version, newest_version(newest))?;
         let operations: Option<Vec<Self>> = wire.operations.into_iter().map(Self::from_wire).collect();
         operations.ok_or_else(|| Unreadable::malformed("an operation on share state is invalid"))
     }
@@ -273,6 +319,7 @@ impl Operation {
             kind,
             group: self.group.to_string(),
             delivery_limit: self.delivery_limit.into(),
+            dead_letters: self.dead_letters.map(|index| index.0),
             ..WireOperation::default()
         };
         let locked = |kind, lock: &Lock, ranges| WireOperation {
@@ -298,6 +345,10 @@ impl Operation {
                 WireOperation { locks: locks.iter().map(|lock| lock.0).collect(), ..of(7) }
             }
             OperationKind::Withdraw { lock } => WireOperation { locks: vec![lock.0], ..of(8) },
+            OperationKind::Archive { letters } => {
+                let states = letters.iter().map(|(range, it)| (*range, encode_state(it.deliveries, Some(it.cause))));
+                WireOperation { ranges: encode_ranges(states), ..of(9) }
+            }
         }
     }
 
@@ -306,6 +357,10 @@ impl Operation {
         let lock = || Some(Lock { id: LockId(*wire.locks.first()?), member: wire.member.as_str().into() });
         let step = |number| [Step::Deliver, Step::Archive].into_iter().find(|step| *step as u64 == number);
         let acknowledge_type = |number| AcknowledgeType::from_code(i64::try_from(number).ok()?);
+        let failure = |number| {
+            let (deliveries, cause) = decode_state(number)?;
+            Some(Failure { deliveries, cause: cause? })
+        };
         let kind = match wire.kind {
             1 => OperationKind::Initialize { epoch: epoch?, start: Offset(wire.start) },
             2 => OperationKind::Alter { epoch: epoch?, start: Offset(wire.start) },
@@ -315,8 +370,10 @@ impl Operation {
             6 => OperationKind::Release { member: wire.member.as_str().into() },
             7 => OperationKind::ExpireLocks { locks: wire.locks.iter().copied().map(LockId).collect_set() },
             8 => OperationKind::Withdraw { lock: LockId(*wire.locks.first()?) },
+            9 => OperationKind::Archive { letters: decode_ranges(&wire.ranges, failure)? },
             _ => return None,
         };
-        Some(Self { group: wire.group.into(), delivery_limit: wire.delivery_limit.try_into().ok()?, kind })
+        let delivery_limit = wire.delivery_limit.try_into().ok()?;
+        Some(Self { group: wire.group.into(), delivery_limit, dead_letters: wire.dead_letters.map(Index), kind })
     }
 }

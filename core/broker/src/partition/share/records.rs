@@ -1,13 +1,14 @@
 //! The state of one share group's records in one partition.
 //!
 //! Records from the *end offset* on have never been acquired. Below it, only the *unfinished* records are stored: those
-//! that a member holds, and those that are available again. All others are acknowledged or archived, and are never
-//! delivered again. The start offset is the first unfinished offset.
+//! that a member holds, those that are available again, and the *archiving* ones, which wait for their dead letters. All
+//! others are acknowledged or archived, and are never delivered again. The start offset is the first unfinished
+//! offset.
 
 use std::collections::BTreeMap;
 
-use super::operation::{AcknowledgeType, Lock, LockId, OffsetRange, Step};
-use crate::id::Offset;
+use super::operation::{AcknowledgeType, Cause, Failure, Lock, LockId, OffsetRange, Step};
+use crate::id::{Index, Offset};
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 
@@ -16,8 +17,24 @@ use crate::mutants::{Mutant, Mutants};
 pub(crate) struct Unfinished {
     /// How often the records have been acquired.
     pub(crate) deliveries: u16,
-    /// `None` if the records are available.
+    /// Set while a member holds the records.
     pub(crate) lock: Option<Lock>,
+    /// Set while the records are archiving. They then have no lock.
+    pub(crate) cause: Option<Cause>,
+}
+
+impl Unfinished {
+    fn available(deliveries: u16) -> Self {
+        Self { deliveries, lock: None, cause: None }
+    }
+
+    pub(crate) fn is_available(&self) -> bool {
+        self.lock.is_none() && self.cause.is_none()
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        Some(Failure { deliveries: self.deliveries, cause: self.cause? })
+    }
 }
 
 /// Acquired records with the same delivery count.
@@ -34,8 +51,10 @@ pub(crate) struct Changes {
     pub(crate) deliveries: Vec<Delivery>,
     /// The number of records that lost their lock without being accepted or rejected.
     pub(crate) released: u64,
-    /// The records that were archived because they reached the delivery limit.
+    /// The records that are not delivered again because they reached the delivery limit.
     pub(crate) exhausted: Vec<OffsetRange>,
+    /// The number of archiving records whose state was replaced or deleted.
+    pub(crate) dropped_letters: u64,
 }
 
 impl Changes {
@@ -62,16 +81,39 @@ pub(crate) struct ShareRecords {
     ranges: BTreeMap<Offset, (Offset, Unfinished)>,
     /// The number of offsets in `ranges`.
     unfinished: u64,
+    /// How many of them are archiving.
+    archiving: u64,
+    /// Set while the group has a dead letter topic: the index of a metadata image in which it has one. A leader with an
+    /// older image thus knows that it must not archive records without their dead letters.
+    pub(crate) dead_letters: Option<Index>,
 }
 
 impl ShareRecords {
     /// Creates a state in which the records from `end` on are available, and all earlier ones are finished.
     pub(super) fn new(end: Offset) -> Self {
-        Self { end, ranges: BTreeMap::new(), unfinished: 0 }
+        Self { end, ranges: BTreeMap::new(), unfinished: 0, archiving: 0, dead_letters: None }
     }
 
     pub(crate) fn start(&self) -> Offset {
         self.ranges.first_key_value().map_or(self.end, |(start, _)| *start)
+    }
+
+    /// Returns the first offset that is neither finished nor archiving. Acknowledgements below it have no effect.
+    pub(crate) fn first_open(&self) -> Offset {
+        self.ranges().find(|(_, state)| state.cause.is_none()).map_or(self.end, |(range, _)| range.start)
+    }
+
+    pub(crate) fn archiving(&self) -> u64 {
+        self.archiving
+    }
+
+    /// Iterates over the archiving records within a range, in offset order.
+    pub(crate) fn letters(&self, within: OffsetRange) -> impl Iterator<Item = (OffsetRange, Failure)> {
+        let first = self.ranges.range(..=within.start).next_back().map_or(within.start, |(start, _)| *start);
+        self.ranges.range(first..within.end.max(first)).filter_map(move |(start, (end, state))| {
+            let range = OffsetRange::new(*start, *end).at_or_above(within.start).below(within.end);
+            if range.is_empty() { None } else { Some((range, state.failure()?)) }
+        })
     }
 
     pub(crate) fn end(&self) -> Offset {
@@ -130,6 +172,7 @@ impl ShareRecords {
             let (end, state) = self.ranges.remove(&start).expect("the range was just found");
             let piece = OffsetRange::new(start, end);
             self.unfinished -= piece.len();
+            self.archiving -= state.cause.map_or(0, |_| piece.len());
             taken.push((piece, state));
         }
         taken
@@ -139,20 +182,27 @@ impl ShareRecords {
     /// that has applied every entry.
     pub(super) fn restore(&mut self, range: OffsetRange, state: Unfinished) {
         self.unfinished += range.len();
+        self.archiving += state.cause.map_or(0, |_| range.len());
         self.ranges.insert(range.start, (range.end, state));
     }
 
     /// Stores a range in which no offset is unfinished.
     fn insert(&mut self, range: OffsetRange, state: Unfinished) {
         self.unfinished += range.len();
+        self.archiving += state.cause.map_or(0, |_| range.len());
         match self.ranges.range_mut(..range.start).next_back() {
             Some((_, (end, previous))) if *end == range.start && *previous == state => *end = range.end,
             _ => _ = self.ranges.insert(range.start, (range.end, state)),
         }
     }
 
+    /// Archiving records remain, so that they still get a dead letter.
     pub(super) fn advance_log_start(&mut self, log_start: Offset) {
-        self.take(OffsetRange::new(self.start(), log_start));
+        for (offsets, state) in self.take(OffsetRange::new(self.start(), log_start)) {
+            if state.cause.is_some() {
+                self.insert(offsets, state);
+            }
+        }
         self.end = self.end.max(log_start);
     }
 
@@ -171,7 +221,7 @@ impl ShareRecords {
         let mut first_deliveries = 0;
         for (range, step) in steps.clone() {
             let is_available = |state: &Unfinished| {
-                state.lock.is_none() && (step == Step::Archive || state.deliveries < rules.delivery_limit)
+                state.is_available() && (step == Step::Archive || state.deliveries < rules.delivery_limit)
             };
             // A range that began above the end offset would finish the records in between.
             if range.start > end || range.end > log.end || !self.is_covered(range.below(self.end), is_available) {
@@ -195,7 +245,7 @@ impl ShareRecords {
     fn acquire_range(&mut self, lock: &Lock, (range, step): (OffsetRange, Step), rules: Rules, changes: &mut Changes) {
         let mut pieces = self.take(range);
         if range.end > self.end {
-            pieces.push((range.at_or_above(self.end), Unfinished { deliveries: 0, lock: None }));
+            pieces.push((range.at_or_above(self.end), Unfinished::available(0)));
             self.end = range.end;
         }
         for (offsets, state) in pieces {
@@ -203,11 +253,12 @@ impl ShareRecords {
                 // The limit was lowered after these records had been released.
                 if state.deliveries >= rules.delivery_limit {
                     changes.exhaust(offsets);
+                    self.give_up(offsets, state.deliveries, Cause::DeliveryLimit);
                 }
                 continue;
             }
             let count = state.deliveries + 1;
-            self.insert(offsets, Unfinished { deliveries: count, lock: Some(lock.clone()) });
+            self.insert(offsets, Unfinished { deliveries: count, lock: Some(lock.clone()), cause: None });
             match changes.deliveries.last_mut() {
                 Some(last) if offsets.start > range.start && last.count == count => last.offsets.end = offsets.end,
                 _ => changes.deliveries.push(Delivery { offsets, count }),
@@ -222,7 +273,7 @@ impl ShareRecords {
         ranges: &[(OffsetRange, AcknowledgeType)],
         rules: Rules,
     ) -> Result<Changes, ErrorCode> {
-        let start = self.start();
+        let start = self.first_open();
         let is_held = |state: &Unfinished| state.lock.as_ref().is_some_and(|held| held.member == lock.member);
         for (range, _) in ranges {
             if range.end > self.end && !self.ranges.is_empty() {
@@ -234,10 +285,11 @@ impl ShareRecords {
         }
         let mut changes = Changes::default();
         for (range, kind) in ranges {
-            for (offsets, state) in self.take(*range) {
+            for (offsets, state) in self.take(range.at_or_above(start)) {
                 match kind {
                     AcknowledgeType::Accept => self.plant_bugs_after_accept(offsets, &state, rules.mutants),
-                    AcknowledgeType::Gap | AcknowledgeType::Reject => {}
+                    AcknowledgeType::Gap => {}
+                    AcknowledgeType::Reject => self.give_up(offsets, state.deliveries, Cause::Rejected),
                     AcknowledgeType::Release => self.make_available(offsets, state.deliveries, rules, &mut changes),
                     AcknowledgeType::Renew => self.insert(offsets, Unfinished { lock: Some(lock.clone()), ..state }),
                 }
@@ -249,7 +301,7 @@ impl ShareRecords {
     /// Planted bugs that mishandle an accepted range behind an unfinished one.
     fn plant_bugs_after_accept(&mut self, accepted: OffsetRange, state: &Unfinished, mutants: Mutants) {
         if mutants.planted(Mutant::RedeliverAfterAccept) && self.start() < accepted.start {
-            self.insert(accepted, Unfinished { deliveries: state.deliveries, lock: None });
+            self.insert(accepted, Unfinished::available(state.deliveries));
         }
         if mutants.planted(Mutant::ShareSkipsRecord) {
             let first_held = self.locks().next().map_or(accepted.start, |(range, _)| range.start);
@@ -261,8 +313,24 @@ impl ShareRecords {
         changes.released += offsets.len();
         if deliveries >= rules.delivery_limit {
             changes.exhaust(offsets);
+            self.give_up(offsets, deliveries, Cause::DeliveryLimit);
         } else {
-            self.insert(offsets, Unfinished { deliveries, lock: None });
+            self.insert(offsets, Unfinished::available(deliveries));
+        }
+    }
+
+    /// Keeps records that have just been taken as archiving, if the group has a dead letter topic.
+    fn give_up(&mut self, offsets: OffsetRange, deliveries: u16, cause: Cause) {
+        if self.dead_letters.is_some() {
+            self.insert(offsets, Unfinished { deliveries, lock: None, cause: Some(cause) });
+        }
+    }
+
+    /// Finishes the records that wait for these dead letters. After a reset, an offset may have another state.
+    pub(super) fn archive(&mut self, letters: &[(OffsetRange, Failure)]) {
+        for (range, written) in letters {
+            let waiting: Vec<_> = self.letters(*range).filter(|(_, failure)| failure == written).collect();
+            waiting.into_iter().for_each(|(offsets, _)| _ = self.take(offsets));
         }
     }
 
@@ -285,7 +353,7 @@ impl ShareRecords {
         let mut changes = Changes::default();
         for (offsets, state) in self.take_locked(|lock| lock.id == withdrawn) {
             changes.released += offsets.len();
-            self.insert(offsets, Unfinished { deliveries: state.deliveries.saturating_sub(1), lock: None });
+            self.insert(offsets, Unfinished::available(state.deliveries.saturating_sub(1)));
         }
         changes
     }

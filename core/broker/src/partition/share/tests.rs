@@ -28,13 +28,14 @@ fn lock(id: u64, member: &str) -> Lock {
 fn apply(state: &mut ShareState, operation: &Operation, log: OffsetRange) -> Result<Changes, ErrorCode> {
     let entry = Operation::encode(&[operation]);
     assert!(entry.len() <= operation.encoded_bytes_max());
-    let decoded = Operation::decode(entry).expect("the entry decodes");
+    let decoded = Operation::decode(entry, Default::default()).expect("the entry decodes");
     assert_eq!(decoded, std::slice::from_ref(operation));
     state.apply(&decoded[0], log, Mutants::default())
 }
 
 fn change(state: &mut ShareState, group: &str, kind: OperationKind) -> Result<(), ErrorCode> {
-    apply(state, &Operation { group: group.into(), delivery_limit: 5, kind }, range(0, 1 << 40)).map(drop)
+    apply(state, &Operation { group: group.into(), delivery_limit: 5, dead_letters: None, kind }, range(0, 1 << 40))
+        .map(drop)
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -158,7 +159,7 @@ impl Model {
             9 => OperationKind::ExpireLocks { locks: held.into_iter().collect() },
             _ => OperationKind::Withdraw { lock: held.unwrap_or_default() },
         };
-        Operation { group: "g".into(), delivery_limit, kind }
+        Operation { group: "g".into(), delivery_limit, dead_letters: None, kind }
     }
 }
 
@@ -285,4 +286,35 @@ fn checkpoint_keeps_adjacent_ranges_with_the_same_state_apart() {
     }
     assert_eq!(state.records("g").map(|records| records.ranges().len()), Some(2));
     assert_eq!(ShareState::decode(state.encode()).expect("the checkpoint decodes"), state);
+}
+
+/// Add bytes for a new version instead of changing these.
+#[test]
+fn archiving_records_have_version_2_and_end_only_with_their_own_letter() {
+    let mut state = ShareState::default();
+    change(&mut state, "g", OperationKind::Initialize { epoch: epoch(1, 1), start: Offset(0) }).expect("it is new");
+    assert_eq!(state.version(), 1);
+    let operation = |kind| Operation { group: "g".into(), delivery_limit: 1, dead_letters: Some(Index(7)), kind };
+    let ranges = vec![(range(0, 2), AcknowledgeType::Reject), (range(2, 3), AcknowledgeType::Release)];
+    for kind in [
+        OperationKind::Acquire { lock: lock(1, "a"), steps: vec![(range(0, 3), Step::Deliver)] },
+        OperationKind::Acknowledge { lock: lock(2, "a"), ranges },
+    ] {
+        apply(&mut state, &operation(kind), range(0, 3)).expect("it is valid");
+    }
+    state.advance_log_start(Offset(3));
+    let checkpoint =
+        b"\x0a\x1d\x0a\x01g\x12\x04\x08\x01\x10\x01\x18\x03\x22\x0a\x00\x02\x81\x80\x04\x00\x01\x81\x80\x08\
+                       \x2a\x02\x00\x00\x38\x07\x18\x03";
+    assert_eq!((state.version(), &state.encode()[..]), (2, &checkpoint[..]));
+    assert_eq!(ShareState::decode(state.encode()).expect("the checkpoint decodes"), state);
+
+    let letters = vec![(range(1, 3), Failure { deliveries: 1, cause: Cause::Rejected })];
+    let archive = operation(OperationKind::Archive { letters });
+    let entry = Operation::encode(&[&archive]);
+    assert_eq!(&entry[..], b"\x08\x02\x12\x10\x08\x09\x12\x01g\x18\x01\x42\x05\x01\x02\x81\x80\x04\x48\x07");
+    assert!(Operation::decode(entry, crate::level::FeatureLevel(15)).is_err());
+    apply(&mut state, &archive, range(3, 3)).expect("it is valid");
+    let remaining: Vec<_> = state.records("g").expect("it has state").letters(range(0, 3)).map(|it| it.0).collect();
+    assert_eq!(remaining, [range(0, 1), range(2, 3)]);
 }

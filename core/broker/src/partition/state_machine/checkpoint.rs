@@ -80,7 +80,9 @@ impl WireState {
                 PRODUCERS => Unreadable::version(part.version, PRODUCERS_VERSION)?,
                 GROUPS if newest.formats().groups => Unreadable::version(part.version, Groups::newest_version(newest))?,
                 GOAL if newest.formats().retention => Unreadable::version(part.version, GOAL_VERSION)?,
-                SHARES if newest >= FeatureLevel::SHARE_GROUPS => Unreadable::version(part.version, share::VERSION)?,
+                SHARES if newest >= FeatureLevel::SHARE_GROUPS => {
+                    Unreadable::version(part.version, share::newest_version(newest))?
+                }
                 kind => {
                     return Err(Unreadable::Newer(format!(
                         "the checkpoint state has a part of kind {kind}, which this broker does not support"
@@ -128,7 +130,7 @@ impl Machine {
         let goal = Some(self.goal()).filter(|goal| *goal != Goal::default());
         parts.extend(goal.map(|goal| part(GOAL, GOAL_VERSION, goal.encode())));
         let shares = self.shares().filter(|shares| !shares.is_empty());
-        parts.extend(shares.map(|shares| part(SHARES, share::VERSION, shares.encode())));
+        parts.extend(shares.map(|shares| part(SHARES, shares.version(), shares.encode())));
         let group_time = if self.mutants.planted(Mutant::GroupTimeUnsaved) { 0 } else { self.group_time.0 };
         let state = WireState { version, digest: self.digest, group_time, ..WireState::default() };
         let state = match version {
@@ -243,8 +245,9 @@ mod tests {
         let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
         let ids = WirePart { kind: TRANSACTIONS, version: txn_table::VERSION, bytes: Transactions::default().encode() };
         let pending = WirePart { version: 2, ..groups.clone() };
-        let shares = WirePart { kind: SHARES, version: share::VERSION, bytes: ShareState::default().encode() };
-        for (part, since) in [(&groups, 3), (&goal, 4), (&ids, 6), (&pending, 6), (&shares, 11)] {
+        let shares = WirePart { kind: SHARES, version: 1, bytes: ShareState::default().encode() };
+        let letters = WirePart { version: 2, ..shares.clone() };
+        for (part, since) in [(&groups, 3), (&goal, 4), (&ids, 6), (&pending, 6), (&shares, 11), (&letters, 16)] {
             assert!(with(&[part]).parts(FeatureLevel(since)).is_ok());
             assert!(matches!(with(&[part]).parts(FeatureLevel(since - 1)), Err(Unreadable::Newer(_))));
         }

@@ -107,8 +107,9 @@ pub(super) fn acknowledge(
                 }
                 let records = leader.writer.records(&request.group).ok_or(ErrorCode::UnknownTopicOrPartition)?;
                 // Offsets below the start offset are ignored, so they need not fill the entry.
+                let start = records.first_open();
                 ranges.retain_mut(|(range, _)| {
-                    *range = range.at_or_above(records.start());
+                    *range = range.at_or_above(start);
                     !range.is_empty()
                 });
                 let lock = Lock { id: leader.writer.new_lock(), member: Arc::clone(&request.member) };

@@ -115,7 +115,7 @@ impl Buffer {
 
     /// Chooses available records in offset order. The buffer must contain the first available offset.
     pub(super) fn choose(&self, records: &ShareRecords, mut demand: Demand) -> Choice {
-        let released = records.ranges().filter(|(_, state)| state.lock.is_none());
+        let released = records.ranges().filter(|(_, state)| state.is_available());
         let released = released.map(|(range, state)| (range, Some(state.deliveries)));
         let new = (OffsetRange::new(records.end(), self.offsets.end), None);
         let mut choice = Choice::default();

@@ -28,6 +28,16 @@ pub struct SharePartitionMetrics {
     pub lock_expiries: u64,
     /// The number of records that were archived because they reached the delivery limit.
     pub delivery_limit_reached: u64,
+    /// The number of records that wait for their dead letters in the partitions that this broker leads.
+    pub dead_letters_pending: u64,
+    /// The number of dead letters that were written as configured.
+    pub dead_letters_written: u64,
+    /// The number that were written without the configured copy of their record, which was too large or gone.
+    pub dead_letters_incomplete: u64,
+    /// The number of records that lost their pending dead letter to a change of their group's configs or offsets.
+    pub dead_letters_dropped: u64,
+    /// The number of failed attempts to write dead letters.
+    pub dead_letter_errors: u64,
 }
 
 impl SharePartitionMetrics {

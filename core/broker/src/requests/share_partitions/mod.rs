@@ -9,9 +9,11 @@
 //! - `leaders` holds the state of each partition: a `writer` for its entries and lock timers, a `queue` of waiting
 //!   fetches for each group, and its `state_requests`.
 //! - `buffer` chooses the records of an acquisition, within the budget of `memory`.
+//! - `dead_letters` writes the dead letters of archiving records.
 
 mod admission;
 mod buffer;
+mod dead_letters;
 mod leaders;
 mod memory;
 mod messages;
@@ -24,6 +26,7 @@ mod writer;
 
 use std::sync::Arc;
 
+pub use dead_letters::{DeadLetterJob, DeadLetterJobOutput};
 pub use metrics::SharePartitionMetrics;
 
 use super::connections::Reply;
@@ -36,9 +39,10 @@ use crate::event::Event;
 use crate::id::{ConnId, NodeId, RaftGroupId};
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::limits::FETCH_SMALL;
-use crate::partition::share::{OperationKind, OperationResult};
-use crate::peer::ShareMessage;
+use crate::partition::share::{Changes, OperationKind, OperationResult};
+use crate::peer::{CallId, ShareMessage};
 use crate::time::{Duration, Instant};
+use dead_letters::DeadLetters;
 use leaders::Leaders;
 use messages::{Incoming, Rejection};
 use request::{Part, PendingRequests, Phase, Request};
@@ -53,6 +57,7 @@ pub(super) struct SharePartitions {
     sessions: Sessions,
     requests: PendingRequests,
     leaders: Leaders,
+    dead_letters: DeadLetters,
     metrics: SharePartitionMetrics,
     /// The number of requests received, used to rotate the first partition.
     count: usize,
@@ -158,7 +163,9 @@ impl SharePartitions {
             // Requests go first, so that a new fetch can acquire in the entry that has its acknowledgements.
             if let Some(key) = self.requests.changed.pop_front() {
                 self.advance(cx, key);
-            } else if !self.leaders.settle_next(cx, &mut self.requests) {
+            } else if !self.leaders.settle_next(cx, &mut self.requests)
+                && !self.dead_letters.start_next(cx, (&mut self.leaders, &mut self.requests), &mut self.metrics)
+            {
                 return;
             }
         }
@@ -260,13 +267,26 @@ impl SharePartitions {
 
     /// Takes over the share state of a partition that this broker leads, or follows its log and leadership.
     pub(super) fn wake(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId) {
-        _ = self.leaders.current(cx, partition, &mut self.requests);
+        if self.leaders.current(cx, partition, &mut self.requests).is_ok() {
+            self.dead_letters.notice(cx, partition);
+        }
         self.settle(cx);
     }
 
-    /// Counts and reports the records that an applied entry has archived at the delivery limit.
-    fn report_exhausted(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, results: &[OperationResult]) {
+    /// Handles the response to a write of dead letters.
+    pub(super) fn dead_letters_written(&mut self, cx: &mut Cx<'_>, call: CallId, result: Result<(), ErrorCode>) {
+        self.dead_letters.written(cx, (call, result), &mut self.leaders, &mut self.metrics);
+        self.settle(cx);
+    }
+
+    /// Counts and reports the records that an applied entry has given up at the delivery limit, and the dead letters
+    /// that it has dropped.
+    fn report_losses(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, results: &[OperationResult]) {
         for OperationResult { group, changes } in results {
+            if let Ok(Changes { dropped_letters: count @ 1.., .. }) = changes {
+                let reason = "the group's offsets were reset or deleted";
+                dead_letters::report_dropped(cx, (partition, group), (*count, reason), &mut self.metrics);
+            }
             let Some(ranges) = changes.as_ref().ok().map(|it| &it.exhausted).filter(|it| !it.is_empty()) else {
                 continue;
             };
@@ -309,10 +329,15 @@ fn withdraw(cx: &Cx<'_>, leaders: &mut Leaders, group: &Arc<str>, part: &mut Par
 impl Handler for SharePartitions {
     fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let partition = RaftGroupId(waiter.key.0);
-        if let Outcome::ShareApplied(results) = &outcome {
-            self.report_exhausted(cx, partition, results);
+        if waiter.kind == Kind::DeadLetters {
+            self.dead_letters.resume(cx, waiter, outcome, &mut self.metrics);
+            return self.settle(cx);
         }
-        let Some(leader) = self.leaders.existing(partition) else { return };
+        if let Outcome::ShareApplied(results) = &outcome {
+            self.report_losses(cx, partition, results);
+            self.dead_letters.notice(cx, partition);
+        }
+        let Some(leader) = self.leaders.existing(partition) else { return self.settle(cx) };
         match (waiter.kind, outcome) {
             (Kind::ShareEntry, _) if leader.writer.entry != Some(waiter) => {}
             (Kind::ShareEntry, Outcome::ShareApplied(results)) => {
@@ -362,11 +387,13 @@ impl Handler for SharePartitions {
 
     fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         self.leaders.run_timers(cx);
+        self.dead_letters.run_timers(cx, &mut self.leaders, &mut self.metrics);
         self.settle(cx);
     }
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.table.check(now, |_, _| vec![Wait::Image], all);
+        self.dead_letters.waits(all);
         let mut bytes = self.leaders.waits(all);
         for (key, request) in self.requests.table.iter() {
             assert!(!request.is_complete(), "{key:?} is complete and has no response");

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use super::metrics::SharePartitionMetrics;
 use super::request::PendingRequests;
 use crate::collections::CollectTree;
-use crate::id::{NodeId, Offset, RaftGroupId, Term};
+use crate::controller::dead_letters;
+use crate::id::{Index, NodeId, Offset, RaftGroupId, Term};
 use crate::kafka::ErrorCode;
 use crate::partition::share::{
     Changes, LockId, OffsetRange, Operation, OperationKind, OperationResult, ShareRecords, ShareState,
@@ -135,7 +136,7 @@ impl Writer {
     /// Returns the first offset that a fetch of the group could acquire, if the log has it.
     pub(super) fn next_available(&self, group: &str, lock_limit: u64) -> Option<Offset> {
         let records = self.records(group)?;
-        if let Some((released, _)) = records.ranges().find(|(_, state)| state.lock.is_none()) {
+        if let Some((released, _)) = records.ranges().find(|(_, state)| state.is_available()) {
             return Some(released.start);
         }
         let has_new = records.end() < self.log.end;
@@ -157,6 +158,17 @@ impl Writer {
         self.batcher.waiters().any(|owner| matches!(owner, Owner::Coordinator(_, pending) if **pending == *message))
     }
 
+    /// Returns the index of a metadata image in which the group has a dead letter topic, unless a later one has none.
+    pub(super) fn dead_letters(&self, cx: &Cx<'_>, group: &str) -> Option<Index> {
+        let image = cx.view.image();
+        let applied = image.map_or(Index(0), |image| image.applied());
+        if image.is_some_and(|image| dead_letters::config(image, group).is_some()) {
+            return Some(applied);
+        }
+        // An earlier leader may have had a newer image than this broker.
+        self.records(group)?.dead_letters.filter(|known| applied < *known)
+    }
+
     /// Queues an operation for the next entry. If it is invalid, returns the error and does not notify the owner.
     pub(super) fn submit(
         &mut self,
@@ -166,7 +178,8 @@ impl Writer {
         owner: Owner,
     ) -> Result<(), ErrorCode> {
         let delivery_limit = cx.group_config(group).delivery_count_limit;
-        let operation = Operation { group: Arc::clone(group), delivery_limit, kind };
+        let dead_letters = self.dead_letters(cx, group);
+        let operation = Operation { group: Arc::clone(group), delivery_limit, dead_letters, kind };
         let changes = self.projected.apply(&operation, self.log, cx.config.mutants)?;
         if changes.released > 0 || !frees_locks(&operation.kind) {
             self.batcher.enqueue(operation, owner);
@@ -174,7 +187,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Queues an operation that frees locks, if there are any.
+    /// Queues an operation that frees locks, if there are any, or that archives records.
     pub(super) fn free(&mut self, cx: &Cx<'_>, group: &Arc<str>, kind: OperationKind) {
         // It fails only if the group has no state, and thus no locks.
         _ = self.submit(cx, group, kind, Owner::Broker);
@@ -232,7 +245,7 @@ impl Writer {
         }
     }
 
-    /// Fails all pending operations, none of which may be in the log. Those that free locks are kept for a later entry.
+    /// Fails all pending operations, none of which may be in the log. The broker's own are kept for a later entry.
     pub(super) fn refuse(&mut self, cx: &Cx<'_>, error: ErrorCode, requests: &mut PendingRequests) {
         let mut pending = self.batcher.on_applied();
         self.batcher.take_batch(|_| true);
@@ -240,7 +253,7 @@ impl Writer {
         self.entry = None;
         self.projected = cx.view.shares(self.partition).cloned().unwrap_or_default();
         for (operation, owner) in pending {
-            if frees_locks(&operation.kind) {
+            if frees_locks(&operation.kind) || matches!(operation.kind, OperationKind::Archive { .. }) {
                 self.free(cx, &operation.group, operation.kind);
             } else {
                 owner.fail(error, requests);

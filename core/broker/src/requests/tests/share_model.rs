@@ -123,7 +123,7 @@ impl Fixture {
         let epoch = StateEpoch { coordinator: RaftGroupId(1), write: WriteId { index: Index(1), ordinal: 0 } };
         let kind = OperationKind::Initialize { epoch, start: Offset(0) };
         let log = fixture.log();
-        let operation = Operation { group: "g".into(), delivery_limit: 5, kind };
+        let operation = Operation { group: "g".into(), delivery_limit: 5, dead_letters: None, kind };
         fixture.harness.view.shares.apply(&operation, log, Mutants::NONE).unwrap();
         fixture.configure();
         (0..3).for_each(|at| fixture.connect(at));
@@ -478,7 +478,7 @@ impl Fixture {
             assert!(changes.is_ok(), "the leader proposed an invalid operation");
             OperationResult { group: operation.group, changes }
         };
-        Operation::decode(entry).unwrap().into_iter().map(apply).collect()
+        Operation::decode(entry, Default::default()).unwrap().into_iter().map(apply).collect()
     }
 
     fn check_operation(&mut self, kind: &OperationKind) {

@@ -106,7 +106,11 @@ impl TransactionCoordinator {
             }
             TxnBody::MarkerApplied { sequence } => shard.marker_applied(cx, shared, producer, sequence, partition),
             TxnBody::Abort { sequence } => shard.abort(cx, shared, producer, sequence),
-            TxnBody::Verified { .. } | TxnBody::Marker { .. } | TxnBody::Share { .. } => {}
+            TxnBody::Verified { .. }
+            | TxnBody::Marker { .. }
+            | TxnBody::Share { .. }
+            | TxnBody::DeadLetters { .. }
+            | TxnBody::DeadLettersWritten { .. } => {}
         });
     }
 

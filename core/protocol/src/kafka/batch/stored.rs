@@ -194,6 +194,25 @@ impl StoredView {
         Ok((Offset(offset), Timestamp(timestamp)))
     }
 
+    /// Decodes the records that `is_wanted` selects by their offset, without their headers.
+    ///
+    /// # Errors
+    /// As [`Self::records`].
+    #[doc(hidden)]
+    pub fn select(&self, is_wanted: &dyn Fn(Offset) -> bool) -> Result<Vec<Record>, Damage> {
+        let payload = self.payload()?;
+        let mut records = Vec::new();
+        for raw in self.walk(&payload) {
+            let raw = raw?;
+            let (offset, timestamp) = self.offset_and_timestamp(&raw)?;
+            if is_wanted(offset) {
+                let [key, value] = [raw.key, raw.value].map(|part| part.map(|part| payload.slice_ref(part)));
+                records.push(Record { offset, timestamp, key, value, headers: Vec::new() });
+            }
+        }
+        Ok(records)
+    }
+
     /// Decodes all records. A compressed payload may expand to at most [`DECOMPRESSED_BYTES_MAX`] bytes.
     ///
     /// # Errors

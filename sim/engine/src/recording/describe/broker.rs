@@ -143,6 +143,9 @@ fn note(event: &Event) -> Option<Description> {
                 .about(Subject::ConsumerGroup(group.clone()))
                 .about(Subject::Member(member.clone()))
         }
+        Event::DeadLetterWarning { group, message, .. } => {
+            major(format!("warns about {group}: {message}")).about(Subject::ConsumerGroup(group.clone()))
+        }
         Event::DeliveryLimitReached { group, partition, offsets } => {
             major(format!("archives records that {group} has received too often"))
                 .about(Subject::ConsumerGroup(group.clone()))

@@ -332,6 +332,8 @@ fn check_group_protocols(scenario: &Scenario) -> Result<(), String> {
         ("leaves", spec.leaves, PER_MILLE),
         ("resets (microseconds)", spec.resets, 0..=DURATION_MAX),
         ("acquisition_faults", spec.acquisition_faults, 0..=100),
+        ("the partitions of dead_letters", spec.dead_letters.map_or(0, |it| it.partitions.into()), 0..=8),
+        ("the delay of dead_letters (microseconds)", spec.dead_letters.map_or(0, |it| it.delay), 0..=10 * SECOND),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }

@@ -161,6 +161,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.consumer_protocol.iter_mut().for_each(|spec| (spec.patterns, spec.assignment_interval) = (0, 0)),
     |it| share_group(it, |spec| spec.members = 1),
     |it| share_group(it, |spec| spec.resets = 0),
+    |it| share_group(it, |spec| spec.dead_letters = None),
     |it| share_group(it, |spec| spec.acquisition_faults = 0),
     |it| share_group(it, |spec| (spec.crashes, spec.leaves) = (0, 0)),
     |it| share_group(it, |spec| (spec.renewals, spec.abandons) = (0, 0)),

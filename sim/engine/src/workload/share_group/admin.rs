@@ -1,15 +1,16 @@
-//! The administrator of the share group. It sets the group's configs, resets its offsets from time to time, and finally
-//! waits until the group has finished every record.
+//! The administrator of the share group. It sets the group's configs, creates its dead letter topic, resets its offsets
+//! from time to time, and finally waits until the group has finished every record.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::client::{CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareOffset};
 use tidelog_core::id::Offset;
+use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_properties::transactions::Partition;
 
 use super::RETRY_BACKOFF;
-use crate::scenario::{SECOND, Scenario, ShareGroupSpec};
+use crate::scenario::{DeadLetterSpec, SECOND, Scenario, ShareGroupSpec};
 use crate::workload::log_reader::LogReader;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 use crate::workload::shared_state::CommittedOffsets;
@@ -24,6 +25,8 @@ const RESET_DISTANCE_MAX: u64 = 40;
 #[derive(Debug)]
 enum Stage {
     Configure,
+    /// Creates the dead letter topic with this many partitions.
+    Create(u8),
     /// Waits for the time of the next reset.
     Wait(u64),
     /// Lists the start offsets to choose a reset.
@@ -40,6 +43,7 @@ enum Stage {
 #[derive(Debug)]
 pub(super) struct Admin {
     spec: ShareGroupSpec,
+    dead_letters: Option<DeadLetterSpec>,
     /// The topics of the plain producers that are never deleted, and those of the other workloads.
     plain_topics: Vec<String>,
     other_topics: Vec<String>,
@@ -59,6 +63,7 @@ impl Admin {
         let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0);
         Self {
             spec,
+            dead_letters: scenario.dead_letters(),
             plain_topics: lasting.map(|topic| topic.name.clone()).collect(),
             other_topics: workload_topics(scenario),
             config: LogReader::configure(config),
@@ -74,9 +79,13 @@ impl Admin {
     fn configs(&self) -> GroupOperation {
         let reset = if self.spec.from_latest { "latest" } else { "earliest" };
         let isolation = if self.spec.read_committed { "read_committed" } else { "read_uncommitted" };
-        let configs = [("share.auto.offset.reset", reset), ("share.isolation.level", isolation)];
-        let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
-        GroupOperation::AlterConfigs(ShareGroupSpec::GROUP.to_owned(), configs.into())
+        let mut configs = vec![("share.auto.offset.reset", reset), ("share.isolation.level", isolation)];
+        if let Some(spec) = self.dead_letters {
+            configs.push(("errors.deadletterqueue.topic.name", ShareGroupSpec::DEAD_LETTER_TOPIC));
+            configs.push(("errors.deadletterqueue.copy.record.enable", if spec.copies { "true" } else { "false" }));
+        }
+        let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
+        GroupOperation::AlterConfigs(ShareGroupSpec::GROUP.to_owned(), configs.collect())
     }
 
     fn wait(&mut self, now: u64) -> Stage {
@@ -87,6 +96,9 @@ impl Admin {
     fn read(&self) -> Stage {
         let mut topics = [&self.plain_topics[..], &self.other_topics].concat();
         topics.retain(|topic| self.passed.is_none() || is_compacted(topic));
+        if self.passed.is_some() && self.dead_letters.is_some() {
+            topics.push(ShareGroupSpec::DEAD_LETTER_TOPIC.to_owned());
+        }
         Stage::Read(LogReader::new(topics))
     }
 
@@ -111,13 +123,16 @@ impl Admin {
             Stage::Read(reader) if reader.next().is_none() => {
                 let logs = std::mem::take(&mut reader.logs).into_iter().map(|(partition, log)| {
                     let offsets = log.records.iter().map(|record| record.offset.0).collect();
-                    (partition, CommittedOffsets { range: log.start..log.end, offsets })
+                    let records = if self.dead_letters.is_some() { log.records } else { Vec::new() };
+                    (partition, CommittedOffsets { range: log.start..log.end, offsets, records })
                 });
                 let Some(mut passed) = self.passed.take() else { return self.stage = Stage::Await(logs.collect()) };
                 // Compaction may have removed a record before the group reached it.
                 for (partition, later) in logs {
                     if let Some(log) = passed.get_mut(&partition) {
                         log.offsets.retain(|offset| later.offsets.binary_search(offset).is_ok());
+                    } else if partition.0 == ShareGroupSpec::DEAD_LETTER_TOPIC {
+                        cx.shared.share_group.dead_letters.push(later);
                     }
                 }
                 cx.shared.share_group.passed = Some(passed);
@@ -125,6 +140,16 @@ impl Admin {
             }
             _ => {}
         }
+    }
+}
+
+fn create_dead_letter_topic(partitions: u8) -> Operation {
+    let configs = [("errors.deadletterqueue.group.enable", "true"), ("retention.ms", "-1")];
+    Operation::CreateTopic {
+        name: ShareGroupSpec::DEAD_LETTER_TOPIC.to_owned(),
+        partitions: partitions.into(),
+        replication_factor: -1,
+        configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
     }
 }
 
@@ -163,6 +188,7 @@ impl Program for Admin {
         let of_group = |operation| Some(Operation::Groups(Box::new(operation)));
         let operation = match &self.stage {
             Stage::Configure => of_group(self.configs()),
+            Stage::Create(partitions) => Some(create_dead_letter_topic(*partitions)),
             Stage::Choose | Stage::Await(_) => {
                 of_group(GroupOperation::ListShareOffsets(ShareGroupSpec::GROUP.to_owned()))
             }
@@ -184,6 +210,15 @@ impl Program for Admin {
         match (&mut self.stage, result) {
             (Stage::Configure | Stage::Reset(_), Ok(_)) => {
                 shared.admits_from = Some(cx.now + CONFIG_DELAY);
+                self.stage = match (&self.stage, self.dead_letters) {
+                    (Stage::Configure, Some(DeadLetterSpec { partitions: partitions @ 1.., delay, .. })) => {
+                        pause += delay;
+                        Stage::Create(partitions)
+                    }
+                    _ => self.wait(cx.now),
+                };
+            }
+            (Stage::Create(_), Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
                 self.stage = self.wait(cx.now);
             }
             (Stage::Choose, Ok(Outcome::ShareOffsets { offsets })) => {
