@@ -249,7 +249,11 @@ impl InMemoryCluster {
                 node_state.wake_at = Some(at);
                 return;
             }
-            Effect::Mute { .. } | Effect::Unmute { .. } | Effect::Credentials(_) | Effect::Peers(_) => return,
+            Effect::Mute { .. }
+            | Effect::Unmute { .. }
+            | Effect::Credentials(_)
+            | Effect::Peers(_)
+            | Effect::LogLevel { .. } => return,
             Effect::Disk { op, command } => {
                 let result = node_state.disk.run(command);
                 Input::DiskDone { op, result }

@@ -14,7 +14,7 @@ const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core -
 
 #[test]
 fn topic_configs() {
-    let intro = "tidelog recognises every topic config of Apache Kafka 4.3, with one of two levels of support:\n\n\
+    let intro = "tidelog recognises every public topic config of Apache Kafka 4.4, with one of two levels of support:\n\n\
         - **supported**: the config behaves as it does in Kafka.\n\
         - **ignored**: any value that Kafka allows is accepted and has no effect. The description says why that is \
         safe.";
@@ -25,7 +25,9 @@ fn topic_configs() {
             Support::Fixed => "default only",
         };
         let default = if config.default.is_empty() { "(none)".to_owned() } else { format!("`{}`", config.default) };
-        [format!("`{}`", config.name), default, support.to_owned(), config.doc.to_owned()]
+        let level =
+            if config.level().0 > 0 { format!(" Needs feature level {}.", config.level()) } else { String::new() };
+        [format!("`{}`", config.name), default, support.to_owned(), format!("{}{level}", config.doc)]
     });
     let table = table(["Config", "Default", "Support", "Description"], rows);
     check("topic-configs.md", "Topic configs", "core/broker/src/controller/configs.rs", &[intro, &table]);

@@ -291,3 +291,26 @@ fn offsets_are_listed_for_the_selected_partitions() {
         exits(1, &mut broker.command(&format!("kafka-get-offsets.sh {flags}")));
     }
 }
+
+#[test]
+fn configs_are_changed_and_described() {
+    let broker = Broker::start();
+    broker.run("kafka-topics.sh --create --topic t");
+    let alter = "kafka-configs.sh --alter --entity-type topics --entity-name t --add-config";
+    let done = broker.run(&format!("{alter} cleanup.policy=[compact,delete],remote.copy.lag.ms=5"));
+    assert_eq!(done, "Completed updating config for topic t.\n");
+    broker.run("kafka-configs.sh --alter --topic t --delete-config remote.copy.lag.ms");
+    let expected = "Dynamic configs for topic t are:\n  cleanup.policy=compact,delete sensitive=false synonyms=\
+                    {DYNAMIC_TOPIC_CONFIG:cleanup.policy=compact,delete, DEFAULT_CONFIG:log.cleanup.policy=delete}\n";
+    assert_eq!(broker.run("kafka-configs.sh --describe --topic t"), expected);
+    for (flags, reason) in [
+        ("--topic t --add-config retention.ms", "use KEY=VALUE"),
+        ("--topic t", "needs --add-config"),
+        ("--broker-logger 2 --add-config root=DEBUG", "broker 2 is not running"),
+        ("--broker-logger 1 --add-config kafka.log=DEBUG", "does not exist. Use one of kafka,"),
+        ("--entity-type users --entity-name a --add-config a=1", "`tidelog user`"),
+    ] {
+        let (_, error) = exits(1, &mut broker.command(&format!("kafka-configs.sh --alter {flags}")));
+        assert!(error.contains(reason), "{flags}: {error}");
+    }
+}

@@ -62,9 +62,11 @@ pub struct Options {
     /// The `segment.bytes` with which `__consumer_offsets` is created (Kafka: `offsets.topic.segment.bytes`). A value
     /// below the minimum of that config is raised to it.
     pub offsets_segment_bytes: i32,
-    /// The settings that the broker was started with, by their Kafka names. Only DescribeConfigs uses them.
+    /// The settings that the broker was started with, by their Kafka names. DescribeConfigs reports them, and the
+    /// broker takes `max.request.partition.size.limit` and `remote.fetch.max.wait.ms` from them.
     pub startup_settings: BTreeMap<String, StartupSetting>,
-    /// The level of the host's log, such as `INFO`. Only DescribeConfigs uses it.
+    /// The level of the host's log, such as `INFO`, for DescribeConfigs. A host that performs
+    /// [`Effect::LogLevel`](crate::effect::Effect::LogLevel) lists its loggers instead: `root=INFO,tidelog.net=DEBUG`.
     pub log_level: Option<String>,
     /// Settings of the transaction coordinator.
     pub transactions: TransactionSettings,
@@ -165,6 +167,13 @@ impl Options {
     /// Returns whether the assertions for tests are on. A planted bug turns them off, so that it tests the oracles.
     pub(crate) fn runs_checks(&self, config: &Config) -> bool {
         self.internal_checks && config.mutants == Mutants::NONE
+    }
+
+    /// Returns a startup setting that is a positive number. Release 0.4.0 accepted any value for the settings that are
+    /// read in this way, so an invalid one is ignored.
+    pub(crate) fn startup_number(&self, name: &str) -> Option<i32> {
+        let value = self.startup_settings.get(name)?.value.as_ref()?;
+        value.trim().parse().ok().filter(|number| *number >= 1)
     }
 
     /// Lowers a limit on the work of one step in proportion to [`Options::slice_units`].

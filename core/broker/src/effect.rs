@@ -183,6 +183,14 @@ pub enum Effect {
         /// The request.
         command: StoreCommand,
     },
+    /// Change the level of one logger. Emitted only by a broker whose [options](crate::broker::Options::log_level) list
+    /// loggers.
+    LogLevel {
+        /// `root`, or a module of the host with dots in its path. The loggers below it keep their own levels.
+        logger: String,
+        /// A level of Log4j, from `FATAL` to `TRACE`, or `None` for that of the logger's parent.
+        level: Option<String>,
+    },
 }
 
 /// The output of a step: effects for the host to perform, and events for checkers, traces and logs.

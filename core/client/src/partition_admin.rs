@@ -18,6 +18,7 @@ use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 /// The resource type of a broker. With an empty name, it stands for all brokers.
 const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
 const SUBJECT: &str = "the cluster";
 
 pub(super) fn is_mutation(operation: &PartitionOperation) -> bool {
@@ -26,10 +27,12 @@ pub(super) fn is_mutation(operation: &PartitionOperation) -> bool {
         PartitionOperation::ListMoves
         | PartitionOperation::DescribeClusterConfigs
         | PartitionOperation::DescribeTiers(_)
+        | PartitionOperation::DescribeResource(..)
         | PartitionOperation::DescribeBrokerConfigs(_) => false,
         PartitionOperation::Reassign(_)
         | PartitionOperation::Elect(..)
         | PartitionOperation::AlterClusterConfigs(_)
+        | PartitionOperation::AlterResource(..)
         | PartitionOperation::AlterBrokerConfigs(..) => true,
     }
 }
@@ -40,6 +43,8 @@ pub(super) fn broker(operation: &PartitionOperation) -> Option<i32> {
         PartitionOperation::DescribeBrokerConfigs(broker)
         | PartitionOperation::AlterBrokerConfigs(broker, _)
         | PartitionOperation::DescribeTiers(broker) => Some(*broker),
+        PartitionOperation::DescribeResource(BROKER | BROKER_LOGGER, name)
+        | PartitionOperation::AlterResource(BROKER | BROKER_LOGGER, name, _) => name.parse().ok(),
         _ => None,
     }
 }
@@ -51,6 +56,10 @@ pub(super) fn names(operation: &PartitionOperation) -> Vec<&String> {
         PartitionOperation::Elect(_, partitions) => partitions.iter().flatten().map(|(topic, _)| topic).collect(),
         PartitionOperation::AlterClusterConfigs(configs) | PartitionOperation::AlterBrokerConfigs(_, configs) => {
             configs.iter().flat_map(|(name, value)| [name].into_iter().chain(value)).collect()
+        }
+        PartitionOperation::DescribeResource(_, name) => vec![name],
+        PartitionOperation::AlterResource(_, name, configs) => {
+            configs.iter().flat_map(|(name, value)| [name].into_iter().chain(value)).chain([name]).collect()
         }
         PartitionOperation::ListMoves
         | PartitionOperation::DescribeClusterConfigs
@@ -95,6 +104,10 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
             DescribeConfigsRequest { include_synonyms: true, include_documentation: true, ..request }.into()
         }
         PartitionOperation::AlterBrokerConfigs(id, configs) => alter_configs(BROKER, &id.to_string(), configs).into(),
+        PartitionOperation::DescribeResource(kind, name) => {
+            DescribeConfigsRequest { include_synonyms: true, ..describe_configs(*kind, name.clone()) }.into()
+        }
+        PartitionOperation::AlterResource(kind, name, configs) => alter_configs(*kind, name, configs).into(),
     }
 }
 
@@ -229,6 +242,8 @@ fn broker_config(config: &DescribeConfigsResourceResult) -> BrokerConfig {
         is_sensitive: config.is_sensitive,
         is_read_only: config.read_only,
         documentation: config.documentation.clone().unwrap_or_default(),
+        source_code: config.config_source,
+        synonyms: config.synonyms.iter().map(|it| (it.source, it.name.clone(), visible(&it.value))).collect(),
     }
 }
 

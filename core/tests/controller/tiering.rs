@@ -174,3 +174,28 @@ fn commands_of_version_10_and_snapshot_of_version_9_are_written_and_read() {
     assert_eq!(Image::decode(snapshot.clone(), LEVEL), Ok(cluster.image));
     assert_eq!(Image::decode(snapshot, OLDER), Err(SnapshotError::Version(9)));
 }
+
+#[test]
+fn copy_lag_must_not_exceed_the_local_retention() {
+    let mut cluster = at_level(FeatureLevel::NEWEST);
+    create(&mut cluster, "t", &format!("{ENABLE} local.retention.ms=100 remote.copy.lag.ms=100")).unwrap();
+    for configs in ["remote.copy.lag.ms=101", "local.retention.bytes=-2 retention.bytes=5 remote.copy.lag.bytes=6"] {
+        let rejection = alter(&mut cluster, configs, false).unwrap_err();
+        assert!(rejection.message.contains("must not be more than local.retention."), "{rejection:?}");
+    }
+    alter(&mut cluster, "remote.copy.lag.ms=101 local.retention.ms=-1", false).unwrap();
+}
+
+/// The error is part of the image's digest, so it must be that of the older brokers in a mixed cluster.
+#[test]
+fn command_with_a_config_of_kafka_4_4_is_rejected_as_unknown_below_its_level() {
+    let mut cluster = at_level(LEVEL);
+    let unknown = "Unknown topic config name: remote.copy.lag.ms";
+    assert_eq!(create(&mut cluster, "t", "remote.copy.lag.ms=0").unwrap_err().message, unknown);
+    create(&mut cluster, "t", "").unwrap();
+    for change in [Change::Set("0".into()), Change::Append("0".into())] {
+        let changes = [("remote.copy.lag.ms".to_owned(), change)].into();
+        let alter = AlterConfigs { origin: cluster.origin(), topic: "t".into(), changes, replaces: false };
+        assert_eq!(cluster.apply(Command::AlterConfigs(alter)).unwrap_err().message, unknown);
+    }
+}

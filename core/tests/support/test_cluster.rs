@@ -307,7 +307,7 @@ impl TestCluster {
             Effect::Flush { conn } => self.inputs.push_back((node, Input::Flushed { conn })),
             Effect::Close { conn, reason: _ } => self.inputs.push_back((node, Input::Closed { conn })),
             Effect::Mute { conn } => assert!(self.muted.insert((node, conn)), "who is muted is not muted again"),
-            Effect::Credentials(_) | Effect::Peers(_) => {}
+            Effect::Credentials(_) | Effect::Peers(_) | Effect::LogLevel { .. } => {}
             Effect::Unmute { conn } => assert!(self.muted.remove(&(node, conn)), "who is heard was muted"),
             Effect::Send { to, envelope } => {
                 let frame = joined(envelope.encode()).split_off(4);

@@ -53,7 +53,7 @@ fn unknown_word(filter: &str) -> Option<&str> {
 
 /// Starts the log. If this process already has a `tracing` subscriber, that one stays in place.
 pub(super) fn start(directives: &str, format: LogFormat) {
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(directives));
+    let (filter, handle) = reload::Layer::new(LogLevels::filter(directives));
     let registry = tracing_subscriber::registry().with(filter);
     // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
     let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);

@@ -143,7 +143,7 @@ impl TryFrom<NodeArgs> for Options {
         let ParsedSettings { options, unused } = settings.options()?;
         let options = args.apply_flags(options);
         settings.check_forms_one_cluster(&options)?;
-        kafka_settings::log_unused(&unused);
+        kafka_settings::log_unused_of(&settings, &unused);
         Ok(options)
     }
 }
@@ -228,7 +228,7 @@ impl NodeArgs {
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.
-        kafka_settings::log_unused(&unused);
+        kafka_settings::log_unused_of(&settings, &unused);
         Ok((options, broker, network))
     }
 

@@ -98,19 +98,15 @@ def test_nothing_is_lost_when_each_process_is_killed(clusters):
         assert list(first_copies) == list(range(partition, 30_000, 2))
 
 
-def test_refused_config_holds_back_only_its_topic(kafka, broker, worker):
+def test_refused_config_is_named_and_its_topic_is_mirrored(kafka, broker, worker):
     name = unique()
-    # tidelog does not have this config.
-    kafka.create_topic(name, 1, {"internal.segment.bytes": 99_999})
-    kafka.create_topic(f"{name}-fine")
-    for topic in (name, f"{name}-fine"):
-        kafka.produce(topic, ["a"])
-    worker.create("m", config("Source", kafka.address, name, {"topics": f"{name}.*"}))
-    wait_until(lambda: "config.properties.exclude" in worker.task("m").get("progress", ""))
-    broker.consume(f"{name}.{name}-fine", 1)
-    assert f"{name}.{name}" not in broker.cli("topic", "list").split()
-    worker.create("m", config("Source", kafka.address, name, {"config.properties.exclude": "internal.*"}))
+    # tidelog does not have the first config.
+    kafka.create_topic(name, 1, {"internal.segment.bytes": 99_999, "segment.ms": 777_777})
+    kafka.produce(name, ["a"])
+    worker.create("m", config("Source", kafka.address, name))
     broker.consume(f"{name}.{name}", 1)
+    wait_until(lambda: "without internal.segment.bytes" in worker.task("m").get("progress", ""))
+    assert "777777" in broker.cli("topic", "describe", f"{name}.{name}", "--json")
 
 
 @pytest.mark.quick

@@ -13,6 +13,7 @@ from harness import ROOT, TIDELOG, TIMEOUT, Broker, attempt, jars, java, scratch
 CLASSES = {
     "kafka-broker-api-versions.sh": "BrokerApiVersionsCommand",
     "kafka-cluster.sh": "ClusterTool",
+    "kafka-configs.sh": "ConfigCommand",
     "kafka-console-consumer.sh": "consumer.ConsoleConsumer",
     "kafka-console-producer.sh": "ConsoleProducer",
     "kafka-consumer-groups.sh": "consumer.group.ConsumerGroupCommand",
@@ -83,6 +84,14 @@ READ = "kafka-console-consumer.sh --topic tides"
     "kafka-broker-api-versions.sh",
     "kafka-cluster.sh api-versions",
     "kafka-cluster.sh cluster-id",
+    "kafka-configs.sh --describe --entity-type topics --entity-name a-topic-with-a-long-name",
+    "kafka-configs.sh --describe --broker 1 --all",
+    "kafka-configs.sh --describe --broker-defaults",
+    "kafka-configs.sh --describe --broker-logger 1",
+    "kafka-configs.sh --describe --group idle --all",
+    "kafka-configs.sh --alter --broker-logger 1 --add-config root=INFO",
+    "kafka-configs.sh --alter --broker-logger 1 --add-config missing=INFO",
+    "kafka-configs.sh --alter --entity-type brokers --entity-default --delete-config log.roll.ms",
     "kafka-get-offsets.sh --topic-partitions tides,a-.*:1-",
     "kafka-get-offsets.sh --topic tides --time earliest-local",
     "kafka-get-offsets.sh --topic tides --time latest-tiered",
@@ -120,6 +129,8 @@ def test_command_prints_the_same(tools: Tools, command: str) -> None:
 
 def test_changes_print_the_same_and_have_the_same_effect(tools: Tools, tmp_path: Path) -> None:
     tools.same_change("kafka-topics.sh --create --topic NAME")
+    tools.same_change("kafka-configs.sh --alter --topic NAME --add-config cleanup.policy=[delete],retention.ms=-1")
+    tools.same_change("kafka-configs.sh --describe --topic NAME")
     reader = ["parse.key=true", "parse.headers=true", "null.marker=nil", "ignore.error=true"]
     lines = "a:1,b:nil\tkey\tvalue\twith a tab\nnil\tnil\tnil\nno separators\n\n"
     flags = "".join(f" --reader-property {it}" for it in reader)

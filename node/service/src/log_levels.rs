@@ -10,6 +10,8 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
 const ROOT: &str = "root";
+/// Logs each request of a client at level DEBUG. As in Kafka's own configuration, it does not follow the root logger.
+pub const REQUESTS: &str = "kafka.request.logger";
 const CONNECT: &str = "tidelog::connect";
 
 /// The Java packages whose work `tidelog::connect` does.
@@ -41,15 +43,24 @@ pub enum LoggerError {
 /// The loggers that have a level of their own, and the filter that applies them.
 pub struct LogLevels {
     loggers: BTreeMap<String, Logger>,
+    /// The level of [`REQUESTS`], or `None` for that of the root logger.
+    requests: Option<LevelFilter>,
     /// The directives of `--log` that select spans or fields. They never change.
     span_directives: Vec<String>,
     filter: reload::Handle<EnvFilter, Registry>,
 }
 
 impl LogLevels {
+    /// Returns the filter for a value of `--log`.
+    pub fn filter(directives: &str) -> EnvFilter {
+        // A later directive for the same target replaces an earlier one.
+        EnvFilter::new(format!("{REQUESTS}=warn,{directives}"))
+    }
+
     /// Parses the value of `--log`, from which `filter` was built.
     pub fn new(directives: &str, filter: reload::Handle<EnvFilter, Registry>) -> Self {
-        let mut levels = Self { loggers: BTreeMap::new(), span_directives: Vec::new(), filter };
+        let requests = Some(LevelFilter::WARN);
+        let mut levels = Self { loggers: BTreeMap::new(), requests, span_directives: Vec::new(), filter };
         for directive in [LevelFilter::OFF.to_string().as_str()].into_iter().chain(directives.split(',')) {
             let (name, level) = match directive.rsplit_once('=') {
                 _ if directive.is_empty() => continue,
@@ -62,6 +73,7 @@ impl LogLevels {
             };
             levels.loggers.insert(name.to_owned(), Logger { level, last_modified: None });
         }
+        levels.requests = levels.loggers.remove(REQUESTS).map(|logger| logger.level).or(requests);
         levels
     }
 
@@ -107,9 +119,25 @@ impl LogLevels {
                 changed.push(other.clone());
             }
         }
-        // Fails only if the subscriber is gone, and then nothing is logged anyway.
-        let _ = self.filter.reload(EnvFilter::new(self.directives()));
+        self.reload();
         Ok(changed)
+    }
+
+    /// Lists the modules that have a level of their own, in the form of the broker's option `log_level`.
+    pub fn for_broker(&self) -> String {
+        let modules = self.loggers.iter().filter(|(name, _)| is_module(name));
+        let levels =
+            modules.map(|(name, logger)| (name.as_str(), logger.level)).chain(self.requests.map(|it| (REQUESTS, it)));
+        levels
+            .map(|(name, level)| format!("{}={}", name.replace("::", "."), level.to_string().to_uppercase()))
+            .collect::<Vec<_>>()
+            .join(",")
+    }
+
+    fn reload(&self) {
+        let requests = self.requests.map(|level| format!(",{REQUESTS}={level}")).unwrap_or_default();
+        // Fails only if the subscriber is gone, and then nothing is logged anyway.
+        let _ = self.filter.reload(EnvFilter::new(self.directives() + &requests));
     }
 
     fn directives(&self) -> String {
@@ -120,6 +148,21 @@ impl LogLevels {
         });
         modules.chain(self.span_directives.iter().cloned()).collect::<Vec<_>>().join(",")
     }
+}
+
+/// Sets or removes the level of a broker's logger. Unlike with [`LogLevels::set`], those below it keep their own levels.
+pub fn set_own_level(name: &str, level: Option<&str>) {
+    let Some(mut levels) = LogLevels::current() else { return };
+    // Of Log4j's levels, only FATAL has no counterpart.
+    let filter = level.map(|level| level.parse().unwrap_or(LevelFilter::ERROR));
+    let module = name.replace('.', "::");
+    match filter {
+        _ if name == REQUESTS => levels.requests = filter,
+        Some(level) => _ = levels.loggers.insert(module, Logger { level, last_modified: None }),
+        None => _ = levels.loggers.remove(&module),
+    }
+    levels.reload();
+    crate::warn!("set the log level of {name} to {}", level.unwrap_or("that of its parent"));
 }
 
 fn is_module(name: &str) -> bool {

@@ -140,3 +140,23 @@ fn node_starts_while_the_provider_is_down_and_keeps_the_keys_that_it_fetches_lat
     assert_eq!(log_in(&node, &token(1, "b", json!({}))), Err(AUTHENTICATION_FAILED));
     assert!(log_in(&node, &token(1, "a", json!({}))).is_ok());
 }
+
+#[test]
+fn audience_is_unverified_only_if_that_is_allowed_and_none_is_expected() {
+    for (setting, is_accepted) in [
+        ("allow.unverified.audience=true", true),
+        ("allow.unverified.audience=false", false),
+        ("allow.unverified.audience=true\nsasl.oauthbearer.expected.audience=another", false),
+    ] {
+        let scratch = Scratch::new();
+        std::fs::write(scratch.join("keys.json"), key_set()).unwrap();
+        let settings = format!(
+            "listener.name.sasl_plaintext.sasl.enabled.mechanisms=OAUTHBEARER
+             sasl.oauthbearer.jwks.endpoint.url=file:{}
+             sasl.oauthbearer.{setting}",
+            scratch.join("keys.json").display()
+        );
+        let node = Node::start(&scratch, &settings);
+        assert_eq!(log_in(&node, &token(1, "a", json!({}))).is_ok(), is_accepted, "{setting}");
+    }
+}

@@ -160,6 +160,7 @@ impl Seen {
                 | Effect::Unmute { .. }
                 | Effect::Credentials(_)
                 | Effect::Peers(_)
+                | Effect::LogLevel { .. }
                 | Effect::Send { .. }
                 | Effect::Disk { .. }
                 | Effect::Compute { .. }

@@ -1,6 +1,6 @@
 //! Renders `broker-settings.md` from the tables that the settings parser uses.
 
-use tidelog_core::controller::configs::DEFINITIONS;
+use tidelog_core::controller::configs::{DEFINITIONS, unsupported};
 
 use super::{Page, code, escape};
 use tidelog_server::kafka_settings::groups::GROUP_SETTINGS;
@@ -8,6 +8,7 @@ use tidelog_server::kafka_settings::security_table::SECURITY_SETTINGS;
 use tidelog_server::kafka_settings::table::{
     DefaultValue, Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting,
 };
+use tidelog_server::kafka_settings::unused::{NO_EFFECT, REPLACED};
 
 #[test]
 fn broker_settings_page_is_current() {
@@ -53,12 +54,7 @@ fn broker_settings_page_is_current() {
         REJECTIONS.iter().map(|rejection| [rejection.doc.to_owned(), escape(rejection.reason)]),
     );
 
-    page.block("## Ignored settings");
-    page.block(
-        "Every other key, such as `num.network.threads`, is ignored. The broker logs the ignored keys at startup, at \
-         level info. A key that Kafka does not have either gets a warning, with the nearest known key. The \
-         [settings of an object store](../operate/tiered-storage.md#choose-a-store) are stricter.",
-    );
+    render_ignored(&mut page);
     page.check("broker-settings.md");
 }
 
@@ -93,4 +89,28 @@ fn render_topic_defaults(page: &mut Page) {
         Some([code(config.name), settings.join(", ")])
     });
     page.table(["Topic config", "Broker settings"], rows);
+}
+
+fn render_ignored(page: &mut Page) {
+    page.block("## Unsupported settings");
+    page.block(
+        "The broker ignores these settings. It warns of any value other than the one that describes its behaviour, and \
+         refuses a change at runtime.",
+    );
+    let rows = unsupported::BROKER_CONFIGS.iter().map(|config| {
+        let value = if config.value.is_empty() { "none".to_owned() } else { code(config.value) };
+        [code(config.name), value, config.reason.to_owned()]
+    });
+    let replaced = REPLACED.map(|(start, reason)| [code(&format!("{start}*")), "none".to_owned(), reason.to_owned()]);
+    page.table(["Setting", "Value", "Reason"], rows.chain(replaced));
+
+    page.block("## Ignored settings");
+    page.block(
+        "Kafka's other settings have no effect, and the broker lists them at startup, at level info. A key that Kafka \
+         does not have either gets a warning, with the nearest known key. The \
+         [settings of an object store](../operate/tiered-storage.md#choose-a-store) are stricter.",
+    );
+    let rows = NO_EFFECT
+        .map(|(why, names)| [names.split_whitespace().map(code).collect::<Vec<_>>().join(", "), why.to_owned()]);
+    page.table(["Settings", "Reason"], rows);
 }

@@ -219,8 +219,9 @@ impl Fields {
                 format!("{parts} partitions with {replicas} replicas do not match the request"),
             ));
         };
-        expect_eq("number of configs", configs.len(), DEFINITIONS.len())?;
-        for (setting, config) in DEFINITIONS.iter().zip(configs) {
+        let settings = expected_settings(|name| configs.iter().any(|config| config.name == name));
+        expect_eq("number of configs", configs.len(), settings.len())?;
+        for (setting, config) in settings.into_iter().zip(configs) {
             let expected = value_of(request, setting);
             let reported = (config.value.as_deref(), config.config_source);
             let is_current = (reported.1 == expected.1 && is_same(reported.0, expected.0))
@@ -341,7 +342,8 @@ impl Fields {
         let name = &want.resource_name;
         let keys = want.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
         let wanted = |setting: &&Definition| keys.is_none_or(|keys| keys.iter().any(|key| key == setting.name));
-        let settings: Vec<&Definition> = DEFINITIONS.iter().filter(wanted).collect();
+        let mut settings = expected_settings(|name| described.configs.iter().any(|config| config.name == name));
+        settings.retain(wanted);
         expect_eq("number of configs", described.configs.len(), settings.len())?;
         for (setting, config) in settings.iter().zip(&described.configs) {
             expect_eq("config name", config.name.as_str(), setting.name)?;
@@ -365,6 +367,12 @@ impl Fields {
             )),
         }
     }
+}
+
+/// Returns the topic configs that a response must list. This check does not know the feature level, so those that need
+/// one count only if they are listed.
+fn expected_settings(is_listed: impl Fn(&str) -> bool) -> Vec<&'static Definition> {
+    DEFINITIONS.iter().filter(|setting| setting.level().0 == 0 || is_listed(setting.name)).collect()
 }
 
 /// Checks that a broker's configs contain its own id.

@@ -78,6 +78,9 @@ const fn setting(
 const DYNAMIC_FROM: i16 = 5;
 const CODECS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const TIERED_FROM: i16 = 13;
+/// The first feature level with the configs that Kafka 4.4 has added. Below it, they are unknown.
+const ADDED_FROM: i16 = 16;
+pub(super) const RECORD_BYTES: &str = "max.decompressed.message.bytes";
 const TIERED: &str = "remote.storage.enable";
 const FOREVER: &str = "9223372036854775807";
 
@@ -99,6 +102,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("local.retention.bytes", Long(-2), "-2", 4, "log.local.retention.bytes"),
     setting("local.retention.ms", Long(-2), "-2", 4, "log.local.retention.ms"),
     setting("max.compaction.lag.ms", Long(1), FOREVER, 4, "log.cleaner.max.compaction.lag.ms"),
+    setting(RECORD_BYTES, Int(1, i32::MAX - 8), "2147483639", ADDED_FROM, RECORD_BYTES),
     setting("max.message.bytes", Int(0, i32::MAX), "1048588", 0, "message.max.bytes"),
     setting("message.timestamp.after.max.ms", Long(0), "3600000", 0, "log.message.timestamp.after.max.ms"),
     setting("message.timestamp.before.max.ms", Long(0), FOREVER, 0, "log.message.timestamp.before.max.ms"),
@@ -113,6 +117,8 @@ pub const SETTINGS: &[Setting] = &[
     setting("min.compaction.lag.ms", Long(0), "0", 4, "log.cleaner.min.compaction.lag.ms"),
     setting("min.insync.replicas", Int(1, i32::MAX), "1", 0, "min.insync.replicas"),
     setting("preallocate", Boolean, "true", 4, "log.preallocate"),
+    setting("remote.copy.lag.bytes", Long(-1), "-1", ADDED_FROM, "log.remote.copy.lag.bytes"),
+    setting("remote.copy.lag.ms", Long(-1), "0", ADDED_FROM, "log.remote.copy.lag.ms"),
     setting("remote.log.copy.disable", Boolean, "false", 5, ""),
     setting("remote.log.delete.on.disable", Boolean, "false", 5, ""),
     setting(TIERED, Boolean, "false", TIERED_FROM, ""),
@@ -181,6 +187,10 @@ impl Setting {
         SETTINGS.iter().find(|it| it.name == name).ok_or(ErrorCode::InvalidConfig)
     }
 
+    fn exists_at(&self, level: i16) -> bool {
+        self.settable_from < ADDED_FROM || level >= self.settable_from
+    }
+
     fn default_at(&self, level: i16) -> &'static str {
         match self.name {
             "retention.ms" if level < CHANGES_FROM => "-1",
@@ -215,9 +225,8 @@ pub(super) fn allowed(set: Set, level: i16) -> Result<Set, ErrorCode> {
         let fixed =
             level < setting.settable_from && normalized != setting.values.normalize(setting.default_at(level), level);
         let bytes_max = if name.ends_with(".throttled.replicas") && level >= DYNAMIC_FROM { 32_767 } else { 1_024 };
-        // Older versions do not know the configs of level 16, so not even their defaults are accepted below it.
-        let is_unknown = setting.settable_from >= 16 && level < setting.settable_from;
-        fail_if(is_unknown || normalized.is_none() || fixed || value.len() > bytes_max, ErrorCode::InvalidConfig)?;
+        fail_if(!setting.exists_at(level), ErrorCode::InvalidConfig)?;
+        fail_if(normalized.is_none() || fixed || value.len() > bytes_max, ErrorCode::InvalidConfig)?;
     }
     fail_if(number(&set, "min.compaction.lag.ms") > number(&set, "max.compaction.lag.ms"), ErrorCode::InvalidConfig)?;
     Ok(set)
@@ -337,14 +346,16 @@ impl Model {
     pub(super) fn allowed_tiering(&self, node: i32, set: Set) -> Result<Set, ErrorCode> {
         let layers = [self.other_configs.get(""), self.other_configs.get(&node.to_string()), Some(&set)];
         let all: Set = layers.into_iter().flatten().flat_map(Set::clone).collect();
-        let conflicts = |name: &str| {
-            let local = number(&all, &format!("local.{name}"));
-            let total = number(&all, name);
+        let conflicts = |unit: &str| {
+            let local = number(&all, &format!("local.retention.{unit}"));
+            let total = number(&all, &format!("retention.{unit}"));
+            let kept = if local == -2 { total } else { local };
+            let lags = kept >= 0 && number(&all, &format!("remote.copy.lag.{unit}")) > kept;
             let exceeds = total >= 0 && (local == -1 || local > total);
-            local != -2 && (exceeds || (local != total && is_true(&all, "remote.log.copy.disable")))
+            lags || (local != -2 && (exceeds || (local != total && is_true(&all, "remote.log.copy.disable"))))
         };
         let compacts = items(text(&all, "cleanup.policy")).any(|policy| policy == "compact");
-        let is_invalid = !self.has_store || compacts || conflicts("retention.ms") || conflicts("retention.bytes");
+        let is_invalid = !self.has_store || compacts || conflicts("ms") || conflicts("bytes");
         fail_if(is_true(&set, TIERED) && is_invalid, ErrorCode::InvalidConfig)?;
         Ok(set)
     }
@@ -388,7 +399,7 @@ impl Model {
                 self.described(node, setting.name, setting, set);
             CreatableTopicConfigs { name, value, config_source, ..Default::default() }
         };
-        SETTINGS.iter().map(created).collect()
+        SETTINGS.iter().filter(|it| it.exists_at(self.cluster.level)).map(created).collect()
     }
 
     pub(super) fn describe_configs(
@@ -424,7 +435,8 @@ impl Model {
     fn topic_configs(&self, node: i32, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, ErrorCode> {
         fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
         let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        Ok(SETTINGS.iter().map(|setting| self.described(node, setting.name, setting, &topic.configs)).collect())
+        let settings = SETTINGS.iter().filter(|it| it.exists_at(self.cluster.level));
+        Ok(settings.map(|setting| self.described(node, setting.name, setting, &topic.configs)).collect())
     }
 
     fn cluster_configs(&self, node: i32) -> Vec<DescribeConfigsResourceResult> {

@@ -8,7 +8,7 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, Records};
 use tidelog_core::time::Timestamp;
 
-use super::configs::{Set, number, text};
+use super::configs::{RECORD_BYTES, Set, number, text};
 use super::{
     ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, TRANSACTIONS_FROM, code, fail_if, host, is_legal,
     message_for,
@@ -203,7 +203,16 @@ impl Model {
         let (log, epoch) = self.led(cx.node, tp, -1).expect("the batch was validated");
         let records = views(batch.bytes(), Check::Header).flatten().flat_map(|it| it.records().unwrap_or_default());
         let records: Vec<Record> = records.collect();
-        if let Some(rejection) = rejection(set, &records, now) {
+        let too_large = (i64::from(batch.largest_compressed_record()) > number(set, RECORD_BYTES)).then(|| {
+            let error_code = ErrorCode::InvalidRecord.code();
+            PartitionProduceResponse {
+                error_code,
+                base_offset: -1,
+                error_message: Some(ANY_TEXT.into()),
+                ..Default::default()
+            }
+        });
+        if let Some(rejection) = too_large.or_else(|| rejection(set, &records, now)) {
             return PartitionProduceResponse { log_start_offset: log.start, ..rejection };
         }
         let stamp = (text(set, "message.timestamp.type") == "LogAppendTime").then_some(stamp);

@@ -2,9 +2,9 @@
 
 use tidelog_core::id::{Index, NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
+use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
 
-use super::{Mutation, assert_checked, assert_violations, broker, round_trip};
+use super::{Mutation, TOPIC, assert_checked, assert_violations, broker, round_trip};
 
 /// Its founder may lose its disk before another broker has heard of it, and found another.
 #[test]

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use super::command::{
     AlterBrokerConfigs, AlterConfigs, AlterGroupConfigs, Change, Command, CreatePartitions, Origin, TopicKind,
 };
-use super::configs::{Overrides, tiered};
+use super::configs::{Overrides, tiered, unsupported};
 use super::describe::{BROKER, BROKER_LOGGER, GROUP, TOPIC, validate_broker_name};
 use super::group_configs::{self, GroupProtocolSettings};
 use super::image::{Image, Rejection};
+use super::loggers::Loggers;
 use super::{COMMAND_BYTES_MAX, apply, configs, names};
 use crate::collections::{CollectTree, count_each};
 use crate::kafka::errors::ErrorCode;
@@ -40,12 +41,13 @@ pub(crate) struct LocalSettings<'a> {
     /// The startup defaults for topic configs.
     pub(crate) topics: &'a Overrides,
     pub(crate) has_store: bool,
+    pub(crate) loggers: Loggers<'a>,
 }
 
 impl<'a> LocalSettings<'a> {
     fn unknown(groups: &'a GroupProtocolSettings) -> Self {
         static NONE: Overrides = Overrides::new();
-        Self { groups, topics: &NONE, has_store: true }
+        Self { groups, topics: &NONE, has_store: true, loggers: Loggers::NONE }
     }
 }
 
@@ -166,7 +168,7 @@ fn step(
             let alter = AlterBrokerConfigs::new(origin, broker.transpose()?, changes, replaces);
             // Older versions cannot decode this command, so it must not reach the log below its feature level.
             image.validate_broker_configs_level()?;
-            image.validate_dynamic_configs_level(&alter)?;
+            image.validate_dynamic_configs_available(&alter)?;
             Command::AlterBrokerConfigs(alter)
         }
         GROUP => {
@@ -176,10 +178,16 @@ fn step(
                 changes: by_name(changes)?,
                 replaces,
             };
+            check_group_configs_supported(&alter.changes)?;
             group_configs::validate_bounds(&image.altered_group_configs(&alter)?, broker.groups)?;
             Command::AlterGroupConfigs(alter)
         }
-        BROKER_LOGGER => return Err(invalid("The log level cannot change at runtime. Restart the broker with --log.")),
+        BROKER_LOGGER if replaces => return Err(invalid("Log levels change only with IncrementalAlterConfigs.")),
+        BROKER_LOGGER => {
+            validate_broker_name(name, next_origin().node)?;
+            // The levels are not part of the image, so the caller applies them.
+            return Ok(Step::Answer(broker.loggers.validate(&by_name(changes)?)));
+        }
         other => return Err(invalid(format!("Unsupported resource type: {other}"))),
     };
     let validate = || match &command {
@@ -216,7 +224,14 @@ fn by_name(changes: Vec<(&str, Result<Change, Rejection>)>) -> Result<BTreeMap<S
     Ok(by_name)
 }
 
-/// Fails with an error that names the upgrade if these changes to an existing topic need a higher feature level.
+/// Fails with the reason if a change sets a group config that only Kafka has.
+fn check_group_configs_supported(changes: &BTreeMap<String, Change>) -> Result<(), Rejection> {
+    let mut set = changes.iter().filter(|(_, change)| **change != Change::Delete);
+    let message = set.find_map(|(name, _)| Some(unsupported::message(name, unsupported::group_reason(name)?)));
+    message.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::InvalidConfig, message)))
+}
+
+/// Fails with the reason or the upgrade if these changes to an existing topic are not supported at the feature level.
 fn check_changes_at_level(image: &Image, topic: &str, changes: &BTreeMap<String, Change>) -> Result<(), Rejection> {
     let (level, needed) = (image.level(), FeatureLevel::BROKER_STATE);
     let Some(topic) = image.topic_named(topic) else { return Ok(()) };
@@ -227,7 +242,7 @@ fn check_changes_at_level(image: &Image, topic: &str, changes: &BTreeMap<String,
         Change::Set(value) | Change::Append(value) => Some((name, value)),
         Change::Delete | Change::Subtract(_) => None,
     });
-    let message = configs::upgrade_needed(added, level);
+    let message = configs::unavailable(added, level);
     message.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::InvalidConfig, message)))
 }
 

@@ -3,7 +3,7 @@
 
 use super::command::{AlterBrokerConfigs, Change};
 use super::configs::dynamic::{BALANCER_PREFIX, RESTORE_PAUSED, dynamic_config};
-use super::configs::{Overrides, TopicDefaults, changed_defaults};
+use super::configs::{Overrides, TopicDefaults, changed_defaults, defaulted_by, unsupported};
 use super::image::{Image, Rejection};
 use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
@@ -26,13 +26,17 @@ impl Image {
         self.dynamic_value(broker, name)?.parse::<i64>().ok().map(i64::unsigned_abs)
     }
 
-    /// Fails with an error that names the upgrade if `alter` sets a config that needs a higher feature level.
-    pub(super) fn validate_dynamic_configs_level(&self, alter: &AlterBrokerConfigs) -> Result<(), Rejection> {
-        let set = alter.changes.iter().filter(|(_, change)| **change != Change::Delete);
-        let too_new = set.filter_map(|(name, _)| dynamic_config(name)).find(|config| self.level < config.level());
-        let Some(config) = too_new else { return Ok(()) };
-        let message = self.level.too_low_for(&format!("Changes to {}", config.name), config.level());
-        Err(Rejection::new(ErrorCode::InvalidRequest, message))
+    /// Fails with the reason or the upgrade if `alter` sets a config that tidelog does not support, or not at this level.
+    pub(super) fn validate_dynamic_configs_available(&self, alter: &AlterBrokerConfigs) -> Result<(), Rejection> {
+        let mut set = alter.changes.iter().filter(|(_, change)| **change != Change::Delete);
+        let message = set.find_map(|(name, _)| {
+            if let Some(config) = unsupported::broker_config(name) {
+                return Some(unsupported::message(name, config.reason));
+            }
+            let needed = dynamic_config(name).map(|it| it.level).or_else(|| Some(defaulted_by(name)?.level()))?;
+            (self.level < needed).then(|| self.level.too_low_for(&format!("Changes to {name}"), needed))
+        });
+        message.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::InvalidRequest, message)))
     }
 
     /// Fails if the cluster's feature level has no dynamic broker configs.

@@ -1,6 +1,6 @@
 //! Topic configs: Kafka's names and types, their validation, and their effect in tidelog.
 //!
-//! Every topic config of Kafka 4.x is defined, in one of three classes:
+//! Every public topic config of Kafka 4.4 is defined, in one of three classes:
 //!
 //! - [`Support::Effective`] configs work as in Kafka.
 //! - [`Support::Given`] configs are accepted and ignored, because ignoring them is harmless.
@@ -15,10 +15,13 @@
 mod defaults;
 pub(crate) mod dynamic;
 pub(crate) mod tiered;
+#[doc(hidden)]
+pub mod unsupported;
 mod values;
 
 use std::collections::BTreeMap;
 
+pub(super) use defaults::defaulted_by;
 pub(crate) use defaults::{Source, TopicDefaults, changed_defaults};
 use tidelog_config::rule::Rule;
 use values::{fixed_point, items, syntax, trim};
@@ -141,10 +144,25 @@ const FIXED_BEFORE_BROKER_STATE: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
+/// The first feature level with the configs that Kafka 4.4 has added.
+pub(crate) const KAFKA_4_4_LEVEL: FeatureLevel = FeatureLevel::DEAD_LETTERS;
+
+/// The topic configs that are unknown below [`KAFKA_4_4_LEVEL`].
+const ADDED_IN_KAFKA_4_4: &[&str] =
+    &[dead_letters::TOPIC_ENABLE, RECORD_BYTES_MAX, tiered::COPY_LAG_BYTES, tiered::COPY_LAG_MS];
+
+const RECORD_BYTES_MAX: &str = "max.decompressed.message.bytes";
+
 /// The maximum length of a list of replicas, in bytes. Older versions of DescribeConfigs cannot carry a longer string.
 const REPLICA_LIST_BYTES_MAX: usize = i16::MAX as usize;
 
 impl Definition {
+    /// Returns the first feature level at which a topic has this config.
+    #[doc(hidden)]
+    pub fn level(&self) -> FeatureLevel {
+        if ADDED_IN_KAFKA_4_4.contains(&self.name) { KAFKA_4_4_LEVEL } else { FeatureLevel::FIRST }
+    }
+
     /// Returns the only value accepted at `level`, if the config is fixed at that level.
     fn only(&self, level: FeatureLevel) -> Option<&'static str> {
         let legacy =
@@ -223,6 +241,10 @@ definitions! {
     "max.compaction.lag.ms", Long, Rule::Long(1), FOREVER, Effective, Some("log.cleaner.max.compaction.lag.ms"),
         "The maximum time, in milliseconds, that a closed segment stays uncompacted, measured from its last \
              append. After this time the log is compacted regardless of min.cleanable.dirty.ratio.";
+    "max.decompressed.message.bytes", Int, Rule::IntBetween(1, 2_147_483_639), "2147483639", Effective,
+        Some("max.decompressed.message.bytes"),
+        "The largest record that a producer may send in a compressed batch, in bytes, before compression. Unlike in \
+             Kafka, a larger record that is already stored does not stop compaction or lookups by timestamp.";
     "max.message.bytes", Int, Rule::Int(0), "1048588", Effective, Some("message.max.bytes"),
         "The largest record batch that a producer may send, in bytes, after compression. A batch that the leader \
              recompresses must fit both before and after.";
@@ -249,6 +271,12 @@ definitions! {
     "preallocate", Boolean, Rule::Boolean, "true", Given, Some("log.preallocate"),
         "Whether to allocate disk space for a segment before writing to it. Ignored, because tidelog always \
              allocates space ahead of writes.";
+    "remote.copy.lag.bytes", Long, Rule::Long(-1), "-1", Effective, Some("log.remote.copy.lag.bytes"),
+        "A sealed segment of a tiered topic is uploaded once this many bytes follow it, or once remote.copy.lag.ms \
+             has passed. A value of -1 means local.retention.bytes, which it must not exceed.";
+    "remote.copy.lag.ms", Long, Rule::Long(-1), "0", Effective, Some("log.remote.copy.lag.ms"),
+        "A sealed segment of a tiered topic is uploaded once its newest record is this many milliseconds old, or \
+             once remote.copy.lag.bytes follow it. A value of -1 means local.retention.ms, which it must not exceed.";
     "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Effective, None,
         "Whether a tiered topic stops uploading segments and deleting local copies. Its remote records stay \
              readable until retention deletes them.";
@@ -346,9 +374,9 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.binary_search_by(|definition| definition.name.cmp(name)).ok().map(|at| &DEFINITIONS[at])
 }
 
-/// Like [`definition`], but knows only the configs that all versions know which can run at `level`.
+/// Like [`definition`], for the configs that exist at `level`.
 fn definition_at(name: &str, level: FeatureLevel) -> Option<&'static Definition> {
-    if name == dead_letters::TOPIC_ENABLE && level < FeatureLevel::DEAD_LETTERS { None } else { definition(name) }
+    definition(name).filter(|config| config.level() <= level)
 }
 
 /// Config values set on a topic, or on a broker as topic defaults, keyed by topic config name.
@@ -462,21 +490,21 @@ pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), Conf
     }
 }
 
-/// Returns a message that names the upgrade, if one of these configs is invalid only because `level` is below
-/// the one that added it or its value.
+/// Returns a message with the reason or the upgrade, if one of these configs is valid in Kafka, but tidelog does not
+/// support it, or not at `level`.
 ///
 /// Requests are checked with this before they become commands. The error from applying a command keeps the wording of
 /// older versions, because it is part of the image's digest.
-pub(super) fn upgrade_needed<'a>(
+pub(super) fn unavailable<'a>(
     mut configs: impl Iterator<Item = (&'a String, &'a String)>,
     level: FeatureLevel,
 ) -> Option<String> {
     configs.find_map(|(name, value)| {
-        let needed = match name.as_str() {
-            tiered::ENABLE => FeatureLevel::TIERED_STORAGE,
-            dead_letters::TOPIC_ENABLE => FeatureLevel::DEAD_LETTERS,
-            _ => FeatureLevel::BROKER_STATE,
-        };
+        if let Some(reason) = unsupported::topic_reason(name) {
+            return Some(unsupported::message(name, reason));
+        }
+        let needed = if name == tiered::ENABLE { FeatureLevel::TIERED_STORAGE } else { FeatureLevel::BROKER_STATE };
+        let needed = needed.max(definition(name)?.level());
         let is_needed = level < needed
             && validate(name, value, level.max(FeatureLevel::RETENTION)).is_err()
             && validate(name, value, needed).is_ok();

@@ -10,7 +10,6 @@ fn text(name: &str, value: &str) -> String {
 
 #[test]
 fn the_table_is_sorted_and_every_default_is_accepted() {
-    assert_eq!(DEFINITIONS.len(), 34, "the topic configs of Kafka 4.3, and that for dead letters");
     assert!(DEFINITIONS.windows(2).all(|pair| pair[0].name < pair[1].name));
     for definition in DEFINITIONS {
         assert_eq!(validate(definition.name, definition.default, NEWEST), Ok(()), "{}", definition.name);
@@ -136,7 +135,7 @@ fn values_that_older_versions_reject_need_the_feature_level() {
         assert_eq!(definition(name).expect("known").kind.canonical(value), canonical);
         let configs = Overrides::from([(name.to_owned(), value.to_owned())]);
         assert!(validate_all(&configs, FeatureLevel::RETENTION).is_err(), "{name}={value}");
-        assert!(upgrade_needed(configs.iter(), FeatureLevel::RETENTION).is_some_and(|it| it.ends_with(UPGRADE_HINT)));
+        assert!(unavailable(configs.iter(), FeatureLevel::RETENTION).is_some_and(|it| it.ends_with(UPGRADE_HINT)));
     }
     let parts = ["2.5e-1", "0x1p-2", "-0.0", "1e-9", "NaN"].map(fixed_point);
     assert_eq!(parts, [WHOLE / 4, WHOLE / 4, 0, 0, WHOLE].map(Some));

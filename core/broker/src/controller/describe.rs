@@ -17,6 +17,7 @@ use super::command::Defaults;
 use super::configs::dynamic::DYNAMIC_CONFIGS;
 use super::configs::{DEFINITIONS, Definition, Overrides, Source, TopicDefaults};
 use super::image::{Image, Rejection};
+use super::loggers::Loggers;
 use super::{apply, names};
 use crate::collections::SharedSort;
 use crate::id::NodeId;
@@ -30,12 +31,13 @@ use crate::level::FeatureLevel;
 /// Values of Kafka's `ConfigResource.Type`.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
-pub(super) const BROKER_LOGGER: i8 = 8;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
 /// The details of a broker whose host reports none.
-static NO_DETAILS: BrokerDetails<'static> = BrokerDetails { startup: &BTreeMap::new(), log_level: None, groups: None };
+static NO_DETAILS: BrokerDetails<'static> =
+    BrokerDetails { startup: &BTreeMap::new(), loggers: Loggers::NONE, groups: None };
 
 /// The broker settings that DescribeConfigs reports and that are not in the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -175,7 +177,7 @@ fn describe(
             names::validate(name)
                 .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
             let topic = image.topic_named(name).ok_or_else(apply::unknown_topic_name)?;
-            let configs = DEFINITIONS.iter().filter(|config| wanted(config.name));
+            let configs = DEFINITIONS.iter().filter(|config| wanted(config.name) && config.level() <= image.level());
             Ok(configs.map(|config| topic_config(config, &topic.configs, defaults, details, image.level())).collect())
         }
         GROUP if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
@@ -190,11 +192,12 @@ fn describe(
         BROKER_LOGGER if name.is_empty() => Err(invalid("Broker id must not be empty".to_owned())),
         BROKER_LOGGER => {
             validate_broker_name(name, settings.node)?;
-            let root = details.log_level.map(|level| {
+            let read_only = !details.loggers.can_change();
+            let logger = |(name, level): (&str, &str)| {
                 let synonyms = [Synonym::new("", Some(level.to_owned()), Source::Logger)];
-                Described::new("root", 0, "The most detailed level in this broker's log.", synonyms).read_only()
-            });
-            Ok(root.into_iter().collect())
+                Described { read_only, ..Described::new(name, 0, "The most detailed level that is logged.", synonyms) }
+            };
+            Ok(details.loggers.levels().into_iter().map(logger).collect())
         }
         other => Err(invalid(format!("Unsupported resource type: {other}"))),
     }
@@ -276,7 +279,7 @@ pub(crate) fn created_configs(
         let (value, config_source) = described.value_and_source();
         CreatableTopicConfigs { name: described.name, value, read_only: false, config_source, is_sensitive: false }
     };
-    DEFINITIONS.iter().map(entry).collect()
+    DEFINITIONS.iter().filter(|config| config.level() <= level).map(entry).collect()
 }
 
 #[cfg(test)]

@@ -59,7 +59,10 @@ fn no_list_or_an_empty_one_is_all_configs() {
     for keys in [None, Some([].as_slice())] {
         let result = describe_resource(TOPIC, "a", keys, false);
         assert_eq!((result.error_code, result.error_message), (0, None));
-        assert_eq!(result.configs.len(), DEFINITIONS.len());
+        assert_eq!(
+            result.configs.len(),
+            DEFINITIONS.iter().filter(|config| config.level() <= crate::level::FeatureLevel::FIRST).count()
+        );
     }
     let result = describe_resource(TOPIC, "a", Some(&["retention.ms", "nonsense"]), false);
     assert_eq!(result.configs.len(), 1);

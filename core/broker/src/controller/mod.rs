@@ -36,6 +36,7 @@ pub mod describe;
 mod digest;
 pub(crate) mod group_configs;
 pub mod image;
+pub(crate) mod loggers;
 mod member_queries;
 pub mod members;
 pub(crate) mod move_queries;

@@ -6,7 +6,7 @@
 
 use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
-use super::configs::{Overrides, tiered, upgrade_needed, validate_all};
+use super::configs::{Overrides, tiered, unavailable, validate_all};
 use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
@@ -132,7 +132,7 @@ fn create_step(
         let defaults = image.topic_defaults(create.origin.node, broker);
         tiered::validate_on_broker(false, &create.configs, defaults, has_store).err().map(|error| error.to_string())
     };
-    if let Some(message) = upgrade_needed(create.configs.iter(), image.level()).or_else(on_broker) {
+    if let Some(message) = unavailable(create.configs.iter(), image.level()).or_else(on_broker) {
         // Kafka checks the name before the configs, and the partitions and replicas after them.
         let is_about_name = [ErrorCode::TopicAlreadyExists, ErrorCode::InvalidTopicException];
         let earlier = image.validate_create(&create).err().filter(|it| is_about_name.contains(&it.error));

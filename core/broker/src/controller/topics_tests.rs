@@ -64,7 +64,8 @@ fn create_request_becomes_a_command_and_its_result_a_response() {
     assert_eq!((result.error_code, result.error_message, result.topic_id), (0, None, id));
     assert_eq!((result.num_partitions, result.replication_factor), (3, 1));
     let configs = result.configs.expect("configs are returned");
-    assert_eq!(configs.len(), crate::controller::configs::DEFINITIONS.len());
+    let known = crate::controller::configs::DEFINITIONS.iter().filter(|config| config.level() <= image.level());
+    assert_eq!(configs.len(), known.count());
     let config = configs.iter().find(|config| config.name == "segment.bytes").expect("listed");
     assert_eq!((config.value.as_deref(), config.config_source), (Some("1048576"), 1));
 

@@ -51,7 +51,9 @@ impl Span {
         let entries = log.index_of(segment).ok().filter(|entries| !entries.is_empty());
         let start = entries.map_or(0, |entries| entries[floor(entries, from)].position);
         let on_disk = if from < log.tail_start() { segment.written.saturating_sub(start) } else { 0 };
-        Some(Self { bytes: on_disk + log.tail.bytes(), segment_end: segment.next })
+        // An offset in the gap at the end of a compacted segment is read from a later segment.
+        let bytes = if segment.gaps().is_some() { u64::MAX } else { on_disk + log.tail.bytes() };
+        Some(Self { bytes, segment_end: segment.next })
     }
 }
 

@@ -1,7 +1,7 @@
 //! AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
 //!
-//! Each resource in a request becomes one controller command. The response is sent once this broker has applied the
-//! commands and any new partitions have leaders.
+//! Each resource in a request becomes one controller command, except for this broker's loggers. The response is sent
+//! once this broker has applied the commands and any new partitions have leaders.
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
@@ -9,12 +9,15 @@ use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders, warn_of_limit};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::alter::{self, LocalSettings, Step};
 use crate::controller::command::Origin;
+use crate::controller::describe::BROKER_LOGGER;
 use crate::controller::image::{Applied, Image, Rejection};
+use crate::controller::loggers::{self, LevelChanges, Loggers};
+use crate::effect::Effect;
 use crate::id::TopicId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, IncrementalAlterableConfig,
 };
 use crate::time::Instant;
 
@@ -86,7 +89,18 @@ impl Alteration {
 
 fn local_settings<'a>(cx: &Cx<'a>) -> LocalSettings<'a> {
     let has_store = cx.options.store.is_some();
-    LocalSettings { groups: &cx.options.groups, topics: &cx.config.settings.topics, has_store }
+    LocalSettings { groups: &cx.options.groups, topics: &cx.config.settings.topics, has_store, loggers: Loggers::NONE }
+}
+
+/// Applies validated changes to this broker's loggers.
+fn set_log_levels(cx: &mut Cx<'_>, log_levels: &mut LevelChanges, configs: &[IncrementalAlterableConfig]) {
+    const SET: i8 = 0;
+    for config in configs {
+        let logger = loggers::module(&config.name).to_owned();
+        let level = if config.config_operation == SET { config.value.clone() } else { None };
+        log_levels.insert(logger.clone(), level.clone());
+        cx.out.push(Effect::LogLevel { logger, level });
+    }
 }
 
 /// The handler for AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
@@ -111,13 +125,21 @@ impl Alterations {
         key: Key,
         caller: Caller,
         request: &IncrementalAlterConfigsRequest,
+        log_levels: &mut LevelChanges,
     ) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
-        let broker = local_settings(cx);
+        let loggers = Loggers { startup: cx.options.log_level.as_deref(), changes: log_levels };
+        let broker = LocalSettings { loggers, ..local_settings(cx) };
         self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
             alter::incremental_steps_within(image, broker, request, next_origin)
         });
+        let Some(alteration) = self.requests.get(key) else { return };
+        for (resource, part) in request.resources.iter().zip(&alteration.parts) {
+            if part.kind == BROKER_LOGGER && part.result == Some(Ok(())) && !request.validate_only {
+                set_log_levels(cx, log_levels, &resource.configs);
+            }
+        }
     }
 
     pub(super) fn create_partitions(

@@ -16,6 +16,7 @@ use crate::controller::dead_letters;
 use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
+use crate::controller::loggers::{LevelChanges, Loggers};
 use crate::id::ConnId;
 use crate::kafka::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, ListConfigResourcesRequest,
@@ -40,6 +41,8 @@ struct Description {
 #[derive(Debug, Default)]
 pub(super) struct Descriptions {
     unfinished: Unfinished<Description>,
+    /// IncrementalAlterConfigs changes these.
+    pub(super) log_levels: LevelChanges,
 }
 
 impl Descriptions {
@@ -53,7 +56,7 @@ impl Descriptions {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&description.caller);
         };
-        add_results(cx, image, &mut description, budget);
+        add_results(cx, image, &self.log_levels, &mut description, budget);
         if description.results.len() < description.request.resources.len() {
             return self.unfinished.push(description, cx.now.mono);
         }
@@ -91,7 +94,13 @@ impl Handler for Descriptions {
 }
 
 /// Describes the next resources of a request, until the budget is spent.
-fn add_results(cx: &Cx<'_>, image: &Image, description: &mut Description, mut budget: Budget) {
+fn add_results(
+    cx: &Cx<'_>,
+    image: &Image,
+    log_levels: &LevelChanges,
+    description: &mut Description,
+    mut budget: Budget,
+) {
     let settings = BrokerSettings {
         node: cx.config.node,
         auto_create_topics: cx.config.auto_create,
@@ -100,7 +109,7 @@ fn add_results(cx: &Cx<'_>, image: &Image, description: &mut Description, mut bu
     };
     let details = BrokerDetails {
         startup: &cx.options.startup_settings,
-        log_level: cx.options.log_level.as_deref(),
+        loggers: Loggers { startup: cx.options.log_level.as_deref(), changes: log_levels },
         groups: Some(&cx.options.groups),
     };
     let coordinators = || groups(cx, image).into_iter().chain(offsets(cx, image)).chain(transactions(cx, image));

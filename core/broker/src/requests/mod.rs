@@ -490,7 +490,13 @@ impl Requests {
                 self.changed = true;
             }
             RequestBody::IncrementalAlterConfigs(request) => {
-                handlers.alterations.alter_incrementally(cx, key, caller, &request);
+                handlers.alterations.alter_incrementally(
+                    cx,
+                    key,
+                    caller,
+                    &request,
+                    &mut handlers.descriptions.log_levels,
+                );
                 self.changed = true;
             }
             RequestBody::CreatePartitions(request) => {

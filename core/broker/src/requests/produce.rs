@@ -122,6 +122,8 @@ struct Target {
     needed: usize,
     /// The topic's `compression.type`, or `None` for `producer`.
     compressor: Option<Compressor>,
+    /// The topic's `max.decompressed.message.bytes`, if it is set.
+    record_bytes_max: Option<u32>,
     /// The transaction of the batch, once it is verified.
     transaction: Option<TxnSequence>,
 }
@@ -149,8 +151,10 @@ impl Target {
         if partition.full || !cx.view.has_space_for(batch.len()) {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let compressor = image.topic_defaults(cx.config.node, &cx.config.settings.topics).compressor(&topic.configs);
-        Ok(Self { group: info.group, partition, needed, compressor, transaction: None })
+        let defaults = image.topic_defaults(cx.config.node, &cx.config.settings.topics);
+        let compressor = defaults.compressor(&topic.configs);
+        let record_bytes_max = defaults.record_bytes_max(&topic.configs);
+        Ok(Self { group: info.group, partition, needed, compressor, record_bytes_max, transaction: None })
     }
 
     /// As in Kafka, a batch that already has the topic's codec is kept, whatever its level.
@@ -554,8 +558,9 @@ impl Produce {
             early.and_then(|(sequence, conn)| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
         });
         match target {
-            Ok(Target { group, partition, needed, transaction, .. }) => {
-                match validate_records(cx, &partition, name, &batch) {
+            Ok(Target { group, partition, needed, record_bytes_max, transaction, .. }) => {
+                let sizes = record_validation::validate_sizes(&batch, record_bytes_max, partition.log_start);
+                match sizes.and_then(|()| validate_records(cx, &partition, name, &batch)) {
                     Ok(()) => {
                         let producer = batch.producer_id();
                         cx.actions.push(Action::Propose { group, waiter, batch, transaction });

@@ -1,5 +1,6 @@
 //! Validates produced records against the topic's configuration: timestamps must be within
-//! `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`, and compacted topics require keys.
+//! `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`, compacted topics require keys, and a
+//! compressed record must fit `max.decompressed.message.bytes`.
 //!
 //! The leader validates each record before it proposes the batch, so replicas need no clock to apply it. Only
 //! producer-supplied timestamps are checked, and a missing timestamp (-1) is accepted. The messages and response fields
@@ -22,6 +23,15 @@ pub(super) struct RejectedRecords {
     records: Vec<BatchIndexAndErrorMessage>,
     message: String,
     log_start: Offset,
+}
+
+/// Rejects a batch if a record that the producer has compressed exceeds `bytes_max`.
+pub(super) fn validate_sizes(batch: &Batch, bytes_max: Option<u32>, log_start: Offset) -> Result<(), RejectedRecords> {
+    let bytes = batch.largest_compressed_record();
+    let Some(bytes_max) = bytes_max.filter(|bytes_max| bytes > *bytes_max) else { return Ok(()) };
+    let message =
+        format!("A record has {bytes} bytes before compression, but max.decompressed.message.bytes is {bytes_max}.");
+    Err(RejectedRecords { error: ErrorCode::InvalidRecord, records: Vec::new(), message, log_start })
 }
 
 /// Rejects a batch for a compacted topic if any record has no key.

@@ -6,7 +6,6 @@ use super::unsupported::build;
 use super::view::ViewRoutes;
 use super::{Caller, Cx};
 use crate::collections::sorted_distinct;
-use crate::config::Options;
 use crate::controller::image::{Image, TopicInfo};
 use crate::controller::names;
 use crate::controller::responses::{self, Routes, TOPIC_OPERATIONS};
@@ -25,16 +24,10 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeTopic
         return cx.respond(caller, build::<DescribeTopicPartitionsResponse>(|it| it.topics = topics));
     }
     // Without at least one partition, a client would request the same page forever.
-    let limit = request.response_partition_limit.min(broker_limit(cx.options)).max(1);
+    let broker_limit = cx.options.startup_number("max.request.partition.size.limit").unwrap_or(2_000);
+    let limit = request.response_partition_limit.min(broker_limit).max(1);
     let response = page(image, &ViewRoutes(cx.view), request, limit);
     cx.respond(caller, response);
-}
-
-/// The most partitions in a response. Release 0.4.0 accepted any value for the setting, so an invalid one is ignored.
-fn broker_limit(options: &Options) -> i32 {
-    let setting = options.startup_settings.get("max.request.partition.size.limit");
-    let limit = setting.and_then(|setting| setting.value.as_ref()?.trim().parse().ok());
-    limit.filter(|limit| *limit >= 1).unwrap_or(2_000)
 }
 
 /// Whether the cursor, if there is one, can be a partition of a requested topic.

@@ -21,9 +21,6 @@ use crate::requests::Miss;
 use crate::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use crate::time::{Duration, Instant, Timestamp};
 
-/// How long a read waits for all its batches, and delays the other partitions of its fetch (Kafka:
-/// `remote.fetch.max.wait.ms`).
-pub(crate) const DOWNLOAD_WAIT: Duration = Duration::from_millis(500);
 const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u8 = 3;
 /// After so many failed downloads in a row, they are paced until one succeeds, because the store may be overloaded.
@@ -134,8 +131,8 @@ impl Cache {
     }
 
     /// Returns whether a read still waits for all its batches. The first call starts that wait.
-    pub(super) fn is_patient(&mut self, reader: Reader, now: Instant) -> bool {
-        self.claims.get_mut(&reader).is_some_and(|claim| now < *claim.due.get_or_insert(now + DOWNLOAD_WAIT))
+    pub(super) fn is_patient(&mut self, reader: Reader, now: Instant, wait: Duration) -> bool {
+        self.claims.get_mut(&reader).is_some_and(|claim| now < *claim.due.get_or_insert(now + wait))
     }
 
     pub(super) fn due(&self, reader: Reader) -> Option<Instant> {

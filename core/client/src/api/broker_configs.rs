@@ -18,6 +18,12 @@ pub struct BrokerConfig {
     pub is_read_only: bool,
     /// The broker's description of the config. It can be empty.
     pub documentation: String,
+    /// Kafka's code for the source of the value.
+    #[doc(hidden)]
+    pub source_code: i8,
+    /// The code of the source, the name and the value of each synonym, in order of precedence.
+    #[doc(hidden)]
+    pub synonyms: Vec<(i8, String, Option<String>)>,
 }
 
 /// Where the value of a broker config comes from, in order of precedence (KIP-226).

@@ -30,6 +30,12 @@ pub enum PartitionOperation {
     /// Asks this broker for its replicas of tiered partitions. Returns [`Outcome::Tiers`](super::Outcome::Tiers), which
     /// is empty for Apache Kafka.
     DescribeTiers(i32),
+    /// Like [`Self::DescribeBrokerConfigs`], for the resource with this type code and name.
+    #[doc(hidden)]
+    DescribeResource(i8, String),
+    /// Like [`Self::AlterBrokerConfigs`], for the resource with this type code and name.
+    #[doc(hidden)]
+    AlterResource(i8, String, Vec<(String, Option<String>)>),
 }
 
 /// The tiers of one replica of a tiered partition.

@@ -3,17 +3,18 @@
 //! The target follows the source, with two exceptions that protect its records. A limit on records is never lowered. A
 //! retention is shortened only along with that of the source, and never where the target has a longer one of its own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_client::ConfigEntry;
 
 use crate::config::Config;
 
 pub(super) const BYTES: &str = "max.message.bytes";
+pub(super) const RECORD_BYTES: &str = "max.decompressed.message.bytes";
 pub(super) const MILLIS_AHEAD: &str = "message.timestamp.after.max.ms";
 pub(super) const MILLIS_BEHIND: &str = "message.timestamp.before.max.ms";
 /// The configs that the mirror raises when a record needs it, and therefore never lowers.
-const LIMITS: [&str; 3] = [BYTES, MILLIS_AHEAD, MILLIS_BEHIND];
+const LIMITS: [&str; 4] = [BYTES, RECORD_BYTES, MILLIS_AHEAD, MILLIS_BEHIND];
 const POLICY: &str = "cleanup.policy";
 /// These are also copied if the source's brokers set them, because the target's defaults could drop records.
 const PROTECTIVE: [&str; 4] = [POLICY, BYTES, "retention.bytes", "retention.ms"];
@@ -56,9 +57,16 @@ pub(super) struct Changes {
     pub(super) shortened: Vec<String>,
     /// Describes each retention of the target that stays longer than that of the source.
     pub(super) kept: Vec<String>,
+    /// The configs of the source topic that the target topic does not get, each with the reason.
+    pub(super) dropped: BTreeMap<String, String>,
 }
 
-fn is_retention(name: &str) -> bool {
+/// The tiers are the target cluster's choice. Turning them off would delete the copy's old records.
+pub(super) fn is_tiering(name: &str) -> bool {
+    name.starts_with("remote.") || name.starts_with("local.retention.")
+}
+
+pub(super) fn is_retention(name: &str) -> bool {
     name == POLICY || RETENTIONS.contains(&name)
 }
 
@@ -82,9 +90,13 @@ pub(super) fn changes(
     let mut changes = Changes::default();
     for ConfigEntry { name, value, is_default } in &source.entries {
         let Some(value) = value else { continue };
-        // The tiers are the target cluster's choice. Turning them off would delete the copy's old records.
-        let is_tiering = name.starts_with("remote.") || name.starts_with("local.retention.");
-        if is_tiering || !config.topic_configs.accepts(name) {
+        if !config.topic_configs.accepts(name) {
+            continue;
+        }
+        if is_tiering(name) {
+            if source.overrides.contains(name) && target.value(name) != Some(value) {
+                changes.dropped.insert(name.clone(), "configure tiered storage in the target cluster".to_owned());
+            }
             continue;
         }
         let is_copied = config.uses_source_defaults

@@ -7,7 +7,7 @@ use tidelog_client::Consumed;
 use tidelog_protocol::time::Timestamp;
 use tidelog_spi::size::RECORD_BYTES_MAX;
 
-use super::configs::{BYTES, MILLIS_AHEAD, MILLIS_BEHIND, TopicConfigs};
+use super::configs::{BYTES, MILLIS_AHEAD, MILLIS_BEHIND, RECORD_BYTES, TopicConfigs};
 use crate::config::Config;
 
 /// Upper bounds on the framing of a batch with one record, and of each header.
@@ -25,6 +25,7 @@ pub(super) struct Raise {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Limits {
     bytes: Option<i64>,
+    record_bytes: Option<i64>,
     millis_ahead: Option<i64>,
     millis_behind: Option<i64>,
 }
@@ -38,6 +39,9 @@ impl Limits {
         if config.topic_configs.accepts(BYTES) {
             limits.bytes = target.number(BYTES);
         }
+        if config.topic_configs.accepts(RECORD_BYTES) {
+            limits.record_bytes = target.number(RECORD_BYTES);
+        }
         if target.keeps_timestamps() {
             limits.millis_ahead = target.number(MILLIS_AHEAD);
             limits.millis_behind = target.number(MILLIS_BEHIND);
@@ -49,8 +53,10 @@ impl Limits {
     /// between the clocks and for the time until the record is written.
     pub(super) fn raise_for(&self, record: &Consumed, now: Timestamp) -> Option<Raise> {
         let bytes = batch_bytes(record);
-        if bytes <= RECORD_BYTES_MAX && self.bytes.is_some_and(|limit| bytes as i64 > limit) {
-            return Some(Raise { name: BYTES, value: bytes.next_power_of_two().min(RECORD_BYTES_MAX) as i64 });
+        for (name, limit) in [(BYTES, self.bytes), (RECORD_BYTES, self.record_bytes)] {
+            if bytes <= RECORD_BYTES_MAX && limit.is_some_and(|limit| bytes as i64 > limit) {
+                return Some(Raise { name, value: bytes.next_power_of_two().min(RECORD_BYTES_MAX) as i64 });
+            }
         }
         if record.timestamp.0 < 0 {
             return None;

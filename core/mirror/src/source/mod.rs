@@ -5,6 +5,7 @@ mod configs;
 mod limits;
 pub(crate) mod offsets;
 mod origin;
+mod probe;
 mod reader;
 mod syncs;
 mod topics;

@@ -1,8 +1,9 @@
 //! Discovers the source topics, and creates and updates their target topics.
 //!
-//! A topic gets a [`Route`] only once its target topic has the requested partitions and configs. A topic that the
-//! target cluster refuses is retried, and does not delay the others. Each task does this for the topics in which it
-//! owns a partition. All changes are idempotent, so the tasks need no coordination.
+//! A topic gets a [`Route`] only once its target topic has the requested partitions and configs, except for the configs
+//! that the target cluster refuses. Those are named, and tried again at each check. A topic that the target cluster
+//! refuses is retried, and does not delay the others. Each task does this for the topics in which it owns a partition.
+//! All changes are idempotent, so the tasks need no coordination.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +14,10 @@ use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use super::configs::{Changes, TopicConfigs, changes};
+use super::configs::{Changes, TopicConfigs, changes, is_retention, is_tiering};
 use super::limits::{Limits, Raise};
-use crate::clients::{Cluster, Error, Response, Round, clusters, has_code};
+use super::probe;
+use crate::clients::{CallResult, Cluster, Error, Response, Round, clusters, has_code};
 use crate::config::{Config, Role};
 use crate::context::{Context, Subject, Timer};
 use crate::formats::TopicIds;
@@ -53,6 +55,8 @@ struct History {
     retention: Option<TopicConfigs>,
     /// The retentions of the target topic that stay longer.
     kept: Vec<String>,
+    /// The configs that the target topic does not get, and that have been logged.
+    dropped: BTreeSet<String>,
     /// A limit that the target topic must reach before the topic has a route again.
     raise: Option<Raise>,
     /// The target cluster has refused to raise a limit, so the records that exceed one are bad records.
@@ -71,13 +75,31 @@ struct Candidate {
     source_configs: TopicConfigs,
     target_configs: TopicConfigs,
     changes: Changes,
+    /// The target cluster has refused the request with the configs in `changes`.
+    is_refused: bool,
 }
 
 impl Candidate {
     fn new(route: Route, has_source: bool, copy: Option<&Topic>) -> Self {
         let target_partitions = copy.map(|copy| copy.partitions.len() as i32);
         let (source_configs, target_configs, changes) = Default::default();
-        Self { route, has_source, target_partitions, source_configs, target_configs, changes }
+        Self { route, has_source, target_partitions, source_configs, target_configs, changes, is_refused: false }
+    }
+
+    /// Returns the request that creates or alters the target topic with these configs.
+    fn request(&self, configs: &[probe::ConfigChange], config: &Config) -> Operation {
+        let (name, partitions) = (self.route.target.to_string(), self.route.partitions);
+        if self.target_partitions.is_some() {
+            return Operation::AlterTopic { name, configs: configs.to_vec() };
+        }
+        let configs = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+        Operation::CreateTopic { name, partitions, replication_factor: config.replicas, configs }
+    }
+
+    /// Returns the request for `changes`, if one is needed.
+    fn change(&self, config: &Config) -> Option<Operation> {
+        let configs = &self.changes.configs;
+        (self.target_partitions.is_none() || !configs.is_empty()).then(|| self.request(configs, config))
     }
 }
 
@@ -86,6 +108,8 @@ enum Phase {
     Describing { checks_all_configs: bool },
     ReadingConfigs,
     Changing,
+    Probing,
+    ChangingAgain,
 }
 
 pub(super) struct TopicSync {
@@ -162,6 +186,15 @@ impl TopicSync {
                     self.phase = Phase::Changing;
                 }
                 Phase::Changing => {
+                    self.absorb(responses, "create or update the copy", cx);
+                    self.request_validations(&cx.config);
+                    self.phase = Phase::Probing;
+                }
+                Phase::Probing => {
+                    self.drop_refused(responses, &cx.config);
+                    self.phase = Phase::ChangingAgain;
+                }
+                Phase::ChangingAgain => {
                     self.absorb(responses, "create or update the copy", cx);
                     self.finish(cx);
                     self.phase = Phase::Idle;
@@ -252,25 +285,45 @@ impl TopicSync {
                 candidate;
             let history = self.histories.entry(label.clone()).or_default();
             *planned = changes(source_configs, history.retention.as_ref(), target_configs, config);
-            let mut configs = planned.configs.clone();
             if let Some(raise) = history.raise {
-                configs.retain(|(name, _)| name != raise.name);
+                planned.configs.retain(|(name, _)| name != raise.name);
                 if target_configs.number(raise.name).is_some_and(|limit| limit < raise.value) {
-                    configs.push((raise.name.to_owned(), Some(raise.value.to_string())));
+                    planned.configs.push((raise.name.to_owned(), Some(raise.value.to_string())));
                 }
             }
-            let mut request = |operation| self.round.add(Role::TargetAdmin, label, operation);
-            let (name, partitions) = (route.target.to_string(), route.partitions);
-            let Some(existing) = *target_partitions else {
-                let configs = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-                request(Operation::CreateTopic { name, partitions, replication_factor: config.replicas, configs });
-                continue;
-            };
-            if existing < partitions {
-                request(Operation::CreatePartitions { name: name.clone(), partitions });
+            if target_partitions.is_some_and(|existing| existing < route.partitions) {
+                let grow = Operation::CreatePartitions { name: route.target.to_string(), partitions: route.partitions };
+                self.round.add(Role::TargetAdmin, label, grow);
             }
-            if !configs.is_empty() {
-                request(Operation::AlterTopic { name, configs });
+            if let Some(change) = candidate.change(config) {
+                self.round.add(Role::TargetAdmin, label, change);
+            }
+        }
+    }
+
+    fn request_validations(&mut self, config: &Config) {
+        for (label, candidate) in self.candidates.iter().filter(|(_, candidate)| candidate.is_refused) {
+            for validation in probe::validations(&candidate.changes.configs, |it| candidate.request(it, config)) {
+                self.round.add(Role::TargetAdmin, label, validation);
+            }
+        }
+    }
+
+    /// Repeats each refused request without the configs whose validation has failed.
+    fn drop_refused(&mut self, responses: Vec<Response>, config: &Config) {
+        let mut results = responses.into_iter().map(|response| response.result);
+        for (label, candidate) in self.candidates.iter_mut().filter(|(_, candidate)| candidate.is_refused) {
+            let history = self.histories.entry(label.clone()).or_default();
+            let changes = &mut candidate.changes;
+            let results: Vec<CallResult> = results.by_ref().take(1 + changes.configs.len()).collect();
+            for (name, error) in probe::remove_refused(&mut changes.configs, &results) {
+                history.has_fixed_limits |= history.raise.take_if(|raise| raise.name == name).is_some();
+                changes.shortened.retain(|change| change.split(' ').next() != Some(&name));
+                let risk = if is_retention(&name) { ", so it may delete other records than its source" } else { "" };
+                changes.dropped.insert(name, format!("the target cluster refuses it{risk}: {error}"));
+            }
+            if let Some(change) = candidate.change(config) {
+                self.round.add(Role::TargetAdmin, label, change);
             }
         }
     }
@@ -294,6 +347,13 @@ impl TopicSync {
                     if matches!(self.phase, Phase::ReadingConfigs)
                         && role == Role::TargetAdmin
                         && cx.config.sync_configs.is_none() => {}
+                Err(failure)
+                    if matches!(self.phase, Phase::Changing)
+                        && probe::is_refusal(&failure)
+                        && !candidate.changes.configs.is_empty() =>
+                {
+                    candidate.is_refused = true;
+                }
                 Err(failure) => {
                     if has_code(&failure, &REFUSALS)
                         && let Some(history) = self.histories.get_mut(&label)
@@ -320,6 +380,13 @@ impl TopicSync {
                     route.target
                 ));
             }
+            for (name, why) in changes.dropped.iter().filter(|(name, _)| !history.dropped.contains(*name)) {
+                cx.warn(format!("topic {} does not get the config {name} of its source: {why}", route.target));
+            }
+            // Without config sync, only the pass that creates the topic reads the source's configs.
+            if !source_configs.entries.is_empty() {
+                history.dropped = changes.dropped.into_keys().collect();
+            }
             history.retention = Some(source_configs.into_retention());
             history.kept = changes.kept.iter().map(|kept| format!("topic {} keeps {kept}", route.target)).collect();
             let is_reached = |raise: &mut Raise| target_configs.number(raise.name).is_none_or(|it| it >= raise.value);
@@ -341,6 +408,7 @@ impl TopicSync {
         let hint = "to delete its records sooner, change the topic; to hide this, use config.properties.exclude";
         let kept = self.histories.values().flat_map(|history| &history.kept).map(|kept| format!("{kept}: {hint}"));
         cx.report(Subject::Retention, &Vec::from_iter(kept));
+        cx.report(Subject::Configs, &Vec::from_iter(self.histories.iter().filter_map(refused_configs)));
         if is_complete {
             self.backoff = BACKOFF_MIN;
         } else {
@@ -349,6 +417,13 @@ impl TopicSync {
         }
         cx.report(Subject::Topics, &Vec::from_iter(self.failed.values().cloned()));
     }
+}
+
+/// Names the configs of a source topic that the target cluster has refused, for the task's status.
+fn refused_configs((topic, history): (&String, &History)) -> Option<String> {
+    let names: Vec<&str> = history.dropped.iter().map(String::as_str).filter(|name| !is_tiering(name)).collect();
+    let hint = "to hide this, use config.properties.exclude";
+    (!names.is_empty()).then(|| format!("topic {topic} is mirrored without {}: {hint}", names.join(", ")))
 }
 
 /// Identifies a topic by its id, which is unique even if aliases are not, and changes when the topic is recreated.

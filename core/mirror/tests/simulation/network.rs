@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tidelog_client::{Effect, Input};
 use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Now;
 
@@ -24,11 +25,14 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, target_level: FeatureLevel) -> Self {
         let mut clusters = [1, 2].map(|number| {
             let mut cluster = TestCluster::empty(1);
             cluster.checks_invariants = false;
             cluster.directories.insert(NodeId(1), DirectoryId([number; 16]));
+            if usize::from(number) == TARGET + 1 {
+                cluster.newest.insert(NodeId(1), target_level);
+            }
             cluster.start(NodeId(1), Default::default(), number.into());
             cluster.settle();
             cluster

@@ -2,6 +2,7 @@
 
 use tidelog_client::{GroupConfig, Operation, Outcome, Record};
 use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Timestamp;
 
 use crate::network::{SOURCE, TARGET};
@@ -107,6 +108,32 @@ fn configs_of_the_tiers_are_neither_copied_nor_reset() {
     alter(&mut world, TARGET, "source.t", "local.retention.ms", "5000");
     alter(&mut world, SOURCE, "t", "remote.log.delete.on.disable", "true");
     assert_eq!(overrides(&mut world), ["local.retention.ms=5000", "retention.ms=-1", "segment.ms=777777"]);
+    assert!(world.mirror.log.contains("does not get the config remote.log.delete.on.disable"));
+}
+
+#[test]
+fn refused_configs_are_named_and_hold_back_neither_the_topic_nor_other_configs() {
+    for is_synced in [true, false] {
+        // This level has neither of the first two configs.
+        let mut world = World::with_target_at(0, FeatureLevel::RETENTION);
+        let refused = [("compression.type", "lz4"), ("max.decompressed.message.bytes", "5000")];
+        world.create(SOURCE, "t", 1, &[refused[0], refused[1], ("segment.ms", "777777")]);
+        world.produce(SOURCE, "t", 0, 0..10);
+        world.mirror.start(&format!("sync.topic.configs.enabled={is_synced}"));
+        assert_copies(&mut world, 0..10);
+        assert_eq!(overrides(&mut world), ["retention.ms=-1", "segment.ms=777777"]);
+        for (name, _) in refused {
+            assert_eq!(world.mirror.log.matches(&format!("does not get the config {name}")).count(), 1);
+        }
+        if is_synced {
+            let configs = [("segment.ms", "888888"), ("min.cleanable.dirty.ratio", "0.00001")];
+            let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
+            world.run(SOURCE, Operation::AlterTopic { name: "t".to_owned(), configs });
+            world.pass(3_000);
+            assert_eq!(overrides(&mut world), ["retention.ms=-1", "segment.ms=888888"]);
+            assert!(world.mirror.log.contains("does not get the config min.cleanable.dirty.ratio"));
+        }
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use tidelog_client::{
     Assignment, CallId, Client, Config, Consumed, Effect, Input, OffsetSpec, Operation, Outcome, Record,
 };
 use tidelog_protocol::id::Offset;
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
 use crate::network::{Network, SOURCE, Sockets, TARGET};
@@ -31,6 +32,10 @@ impl Drop for World {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
+        Self::with_target_at(seed, FeatureLevel::NEWEST)
+    }
+
+    pub(crate) fn with_target_at(seed: u64, level: FeatureLevel) -> Self {
         let clients = [(); 3].map(|()| {
             let mut sockets = Sockets::default();
             sockets.is_reliable = true;
@@ -38,7 +43,7 @@ impl World {
         });
         let (mut mirror, mut reverse) = (Process::default(), Process::default());
         (mirror.target, reverse.target) = (TARGET, SOURCE);
-        Self { net: Network::new(seed), mirror, reverse, clients }
+        Self { net: Network::new(seed, level), mirror, reverse, clients }
     }
 
     pub(crate) fn pass(&mut self, millis: u64) {

@@ -45,6 +45,19 @@ fn slow_store_delays_only_the_remote_records() {
 }
 
 #[test]
+fn fetch_waits_for_the_store_as_long_as_the_broker_config_says() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.cluster.store.holds = |_, _| true;
+    for (offset, config, expected_ms) in [(0, None, 500), (1, Some("2000"), 2_000)] {
+        fixture.configure("remote.fetch.max.wait.ms", config);
+        let started = fixture.cluster.now.mono;
+        assert_eq!(size(&fixture.fetch(offset, 100)), 0);
+        let waited_ms = fixture.cluster.now.mono.since(started).as_millis();
+        assert!((expected_ms..expected_ms + 200).contains(&waited_ms), "{waited_ms}");
+    }
+}
+
+#[test]
 fn scan_keeps_waiting_for_a_slow_store() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
     fixture.cluster.store.holds = |_, _| true;

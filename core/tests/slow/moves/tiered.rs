@@ -458,3 +458,26 @@ fn files_and_objects_of_level_13_stay_readable() {
         assert!(records.windows(value.len()).any(|bytes| bytes == value.as_bytes()), "offset {offset}");
     }
 }
+
+#[test]
+fn segments_are_uploaded_once_they_reach_either_copy_lag() {
+    let mut fixture = Fixture::empty(1, with_store);
+    fixture.create("t", &[&[1]]);
+    // The records' timestamps are far in the past, unless the broker sets them.
+    let configs = [ENABLE, ("message.timestamp.type", "LogAppendTime"), ("remote.copy.lag.ms", "20000")];
+    assert_eq!(fixture.alter("t", &configs), Ok(()));
+    fixture.write(RECORDS);
+    fixture.pass(3_000);
+    let store = fixture.metrics(1).store;
+    assert_eq!((store.remote_bytes, store.pending_age), (0, Duration::ZERO));
+
+    let lag = 10 * RECORD_BYTES as u64;
+    assert_eq!(fixture.alter("t", &[("remote.copy.lag.bytes", &lag.to_string())]), Ok(()));
+    fixture.pass(3_000);
+    let tiers = fixture.tiers(1).unwrap();
+    let not_uploaded = tiers.local_bytes - tiers.remote_bytes;
+    assert!((lag..lag + 4 * RECORD_BYTES as u64).contains(&not_uploaded), "{tiers:?}");
+
+    fixture.pass(20_000);
+    assert_eq!(fixture.tiers(1).unwrap().pending_bytes, 0);
+}

@@ -1,6 +1,7 @@
 //! Defaults for topic configs that change at runtime, and what a broker reports about its configs.
 
 use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::kafka::batch::{Compression, Compressor, validate};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::level::FeatureLevel;
@@ -16,12 +17,14 @@ const CONN: ConnId = ConnId(1);
 const TOPIC: (i8, &str) = (2, "t");
 const BROKER: (i8, &str) = (4, "1");
 const CLUSTER: (i8, &str) = (4, "");
+const LOGGERS: (i8, &str) = (8, "1");
 
 /// Starts brokers with `max.message.bytes=5000` at this feature level, and creates topic `t` on all of them.
 fn cluster(nodes: u32, level: FeatureLevel) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     cluster.settings.topics.insert("max.message.bytes".into(), "5000".into());
     cluster.settings.checkpoint_bytes = 1;
+    cluster.options.log_level = Some("root=INFO,tidelog.net=WARN".to_owned());
     for node in (1..=nodes).map(NodeId) {
         cluster.newest.insert(node, level);
         cluster.start(node, MemoryDisk::default(), 1);
@@ -107,11 +110,12 @@ fn only_valid_topic_defaults_change_at_runtime() {
         (CLUSTER, "num.partitions", "3", "Cannot update num.partitions dynamically"),
         (CLUSTER, "listener.name.ssl.ssl.keystore.location", "a.jks", "reloads them within 10 seconds"),
         (CLUSTER, "log.retention.hours", "1", "Cannot update log.retention.hours dynamically"),
+        (CLUSTER, "producer.id.expiration.ms", "1", "is kept for one day"),
         (CLUSTER, "retention.ms", "1", "set log.retention.ms instead"),
         (CLUSTER, "log.retention.ms", "0", "must be -1 or at least 1"),
         (BROKER, "log.segment.bytes", "5", "for configuration log.segment.bytes: Value must be at least"),
         ((4, "2"), "log.retention.ms", "1", "Unexpected broker id"),
-        ((8, "1"), "root", "DEBUG", "--log"),
+        ((8, "2"), "root", "DEBUG", "Unexpected broker id"),
     ] {
         let (error, message) = set(&mut cluster, resource, name, value).expect_err(name);
         assert!(error == ErrorCode::InvalidRequest && message.contains(reason), "{error}: {message}");
@@ -167,5 +171,92 @@ fn broker_reports_the_settings_in_effect() {
         let configs = describe(&mut cluster, BROKER);
         let read_only = |name: &str| configs.iter().find(|config| config.name == name).map(|config| config.read_only);
         assert_eq!(["log.retention.ms", "log.retention.hours"].map(read_only), [Some(false), Some(true)]);
+    }
+}
+
+#[test]
+fn limit_on_decompressed_records_applies_to_the_largest_record_of_a_compressed_batch() {
+    const NAME: &str = "max.decompressed.message.bytes";
+    let mut cluster = cluster(1, FeatureLevel::NEWEST);
+    let plain = batch(None, &["a", &"x".repeat(300), "b"], 1);
+    let gzip = validate(Some(plain.clone())).unwrap().recompressed(Compressor::new(Compression::Gzip), 5_000).unwrap();
+    // The record's other fields take seven bytes.
+    for (resource, limit, expected) in [(CLUSTER, "306", ErrorCode::InvalidRecord), (TOPIC, "307", ErrorCode::None)] {
+        assert_eq!(set(&mut cluster, resource, NAME, limit), Ok(()));
+        assert_eq!(cluster.produce(ONE, CONN, "t", gzip.bytes()).error_code, expected.code(), "{limit}");
+        assert_eq!(cluster.produce(ONE, CONN, "t", plain.clone()).error_code, 0);
+    }
+}
+
+#[test]
+fn configs_of_kafka_4_4_name_the_upgrade_and_are_not_listed_before_it() {
+    let mut cluster = cluster(1, FeatureLevel::TIERED_STORAGE);
+    for (resource, name, value) in [
+        (TOPIC, "max.decompressed.message.bytes", "2147483639"),
+        (TOPIC, "remote.copy.lag.ms", "0"),
+        (CLUSTER, "log.remote.copy.lag.bytes", "1"),
+        (BROKER, "follower.fetch.last.tiered.offset.enable", "true"),
+    ] {
+        let (_, message) = set(&mut cluster, resource, name, value).expect_err(name);
+        assert!(message.contains("level 16") && message.contains("cluster upgrade"), "{message}");
+        assert!(describe(&mut cluster, TOPIC).iter().all(|config| config.name != name));
+    }
+}
+
+#[test]
+fn configs_that_only_kafka_has_are_refused_with_the_reason() {
+    let mut cluster = cluster(1, FeatureLevel::NEWEST);
+    for (resource, name, reason) in [
+        (TOPIC, "internal.segment.bytes", "set segment.bytes"),
+        ((32, "g"), "streams.num.standby.replicas", "no streams groups"),
+    ] {
+        let (error, message) = set(&mut cluster, resource, name, "1").expect_err(name);
+        assert!(error == ErrorCode::InvalidConfig && message.contains(reason), "{message}");
+    }
+}
+
+fn log_levels(cluster: &mut TestCluster) -> [String; 3] {
+    let loggers = describe(cluster, LOGGERS);
+    let level = |name| loggers.iter().find(|logger| logger.name == name).unwrap().value.clone().unwrap();
+    ["root", "tidelog.peer", "kafka.network"].map(level)
+}
+
+#[test]
+fn logger_follows_its_parent_unless_it_has_a_level_and_changes_end_with_a_restart() {
+    let mut cluster = cluster(1, FeatureLevel::NEWEST);
+    for (name, level, expected) in [
+        ("root", Some("DEBUG"), ["DEBUG", "DEBUG", "WARN"]),
+        ("kafka", Some("FATAL"), ["DEBUG", "FATAL", "WARN"]),
+        ("tidelog.net", None, ["DEBUG", "FATAL", "FATAL"]),
+        ("tidelog", None, ["DEBUG", "DEBUG", "DEBUG"]),
+    ] {
+        assert_eq!(set_config(&mut cluster, (ONE, CONN), LOGGERS, (name, level)), Ok(()));
+        assert_eq!(log_levels(&mut cluster), expected, "{name}");
+    }
+    cluster.restart(ONE);
+    cluster.ready();
+    cluster.open(ONE, CONN.0);
+    assert_eq!(log_levels(&mut cluster), ["INFO", "INFO", "WARN"]);
+}
+
+#[test]
+fn invalid_or_validated_change_of_loggers_changes_nothing() {
+    let mut cluster = cluster(1, FeatureLevel::NEWEST);
+    for (name, config_operation, level, validate_only, expected) in [
+        ("root", 0, "TRACE", true, ErrorCode::None),
+        ("root", 0, "trace", false, ErrorCode::InvalidConfig),
+        ("kafka.log.LogCleaner", 0, "TRACE", false, ErrorCode::InvalidConfig),
+        ("root", 1, "", false, ErrorCode::InvalidRequest),
+        ("root", 2, "TRACE", false, ErrorCode::InvalidRequest),
+    ] {
+        let valid =
+            IncrementalAlterableConfig { name: "kafka".into(), config_operation: 0, value: Some("TRACE".into()) };
+        let configs =
+            vec![valid, IncrementalAlterableConfig { name: name.into(), config_operation, value: Some(level.into()) }];
+        let resources = vec![IncrementalAlterConfigsResource { resource_type: 8, resource_name: "1".into(), configs }];
+        let response = cluster.ask(ONE, CONN, 1, IncrementalAlterConfigsRequest { resources, validate_only });
+        let ResponseBody::IncrementalAlterConfigs(response) = response else { panic!("wrong API") };
+        assert_eq!(response.responses[0].error_code, expected.code(), "{name}={level}");
+        assert_eq!(log_levels(&mut cluster), ["INFO", "INFO", "WARN"]);
     }
 }

@@ -6,6 +6,7 @@
 
 mod broker_api_versions;
 mod cluster;
+mod configs;
 mod connect;
 mod connection;
 mod console_consumer;
@@ -33,11 +34,12 @@ use script::Script;
 
 type Run = fn(&Script<'_>) -> Result<(), CommandError>;
 
-const SCRIPTS: [(&str, Run); 14] = [
+const SCRIPTS: [(&str, Run); 15] = [
     ("connect-distributed.sh", connect::distributed),
     ("connect-standalone.sh", connect::standalone),
     ("kafka-broker-api-versions.sh", broker_api_versions::run),
     ("kafka-cluster.sh", cluster::run),
+    ("kafka-configs.sh", configs::run),
     ("kafka-console-consumer.sh", console_consumer::run),
     ("kafka-console-producer.sh", console_producer::run),
     ("kafka-consumer-groups.sh", consumer_groups::run),

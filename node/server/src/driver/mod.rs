@@ -382,6 +382,9 @@ impl Driver {
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
                 Effect::Store { op, command } => (self.store)(op, command),
                 Effect::Credentials(stored) => self.users.set_stored(stored),
+                Effect::LogLevel { logger, level } => {
+                    tidelog_service::log_levels::set_own_level(&logger, level.as_deref())
+                }
                 Effect::WakeAt(deadline) => self.alarm = Some(deadline),
                 Effect::Halt(reason) => halt = Some(reason),
             }

@@ -11,7 +11,7 @@ const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const MIGRATION_POLICY: &str = "group.consumer.migration.policy";
 const SHARE_ASSIGNORS: &str = "group.share.assignors";
-const CREATES_DEAD_LETTER_TOPICS: &str = "errors.deadletterqueue.auto.create.topics.enable";
+pub(super) const CREATES_DEAD_LETTER_TOPICS: &str = "errors.deadletterqueue.auto.create.topics.enable";
 const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 macro_rules! integer {
@@ -149,11 +149,11 @@ impl KafkaSettings {
             "simple" => Ok(()),
             _ => Err("must be simple, because tidelog cannot load Java classes".to_owned()),
         }));
-        if let Some(Some(creates)) = errors.ok(self.parsed(CREATES_DEAD_LETTER_TOPICS, boolean)) {
+        if let Ok(Some(creates)) = self.parsed(CREATES_DEAD_LETTER_TOPICS, boolean) {
             groups.share.creates_dead_letter_topics = creates;
         }
-        if let Some(Some(prefix)) = errors.ok(self.parsed(DEAD_LETTER_PREFIX, |value| Ok(value.to_owned()))) {
-            groups.share.dead_letter_topic_prefix = prefix;
+        if let Some(prefix) = self.0.get(DEAD_LETTER_PREFIX) {
+            groups.share.dead_letter_topic_prefix.clone_from(prefix);
         }
         for (key, message) in groups.conflicts() {
             if errors.get(key).is_none() {

@@ -20,6 +20,8 @@ mod startup;
 mod store;
 #[doc(hidden)]
 pub mod table;
+#[doc(hidden)]
+pub mod unused;
 mod values;
 mod volumes;
 
@@ -27,8 +29,6 @@ use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::broker;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
-use tidelog_service::{info, warn};
-use tidelog_spi::definition::nearest;
 
 use self::listeners::Protocol;
 #[doc(hidden)]
@@ -37,28 +37,12 @@ use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
+#[doc(hidden)]
+pub use self::unused::{add_misspelled, log_unused, log_unused_of};
 pub use self::values::KafkaSettings;
 use self::values::integer;
 use crate::cluster::Cluster;
 use crate::options::Options;
-
-const ELECTION_HINT: &str = "set tidelog.election.timeout.ms, which applies to the controller and to all partitions";
-const THROTTLE_HINT: &str = "this config is only dynamic, so set it with `tidelog partition throttle`";
-
-/// The beginnings of keys that are ignored, each with the reason or the alternative. The first match applies.
-const UNSUPPORTED: [(&str, &str); 8] = [
-    ("controller.quorum.election.timeout.ms", ELECTION_HINT),
-    ("controller.quorum.fetch.timeout.ms", ELECTION_HINT),
-    ("leader.replication.throttled.rate", THROTTLE_HINT),
-    ("follower.replication.throttled.rate", THROTTLE_HINT),
-    ("confluent.balancer.", "tidelog balances and heals by its own settings; see `tidelog partition balancer --help`"),
-    (
-        "zookeeper.",
-        "tidelog does not use ZooKeeper, and brokers form one cluster only if controller.quorum.voters lists them all",
-    ),
-    ("confluent.", "tidelog does not have the extensions of Confluent Platform"),
-    ("create.topics", "create the topics with `tidelog topic create` or `tidelog apply`"),
-];
 
 /// The result of validating [`KafkaSettings`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,6 +55,15 @@ pub struct ParsedSettings {
 
 #[doc(hidden)]
 pub use ParsedSettings as Told;
+
+/// Returns whether the value is invalid for a setting that release 0.4.0 ignored. It must not stop the broker.
+fn has_tolerated_invalid_value(key: &str, value: &str) -> bool {
+    match key {
+        table::PARTITION_SIZE_LIMIT | table::FETCH_WAIT => integer(value, 1, i32::MAX.into()).is_err(),
+        groups::CREATES_DEAD_LETTER_TOPICS => values::boolean(value).is_err(),
+        _ => false,
+    }
+}
 
 impl KafkaSettings {
     /// Returns the broker options that the settings select. They include the settings themselves, for DescribeConfigs.
@@ -141,14 +134,19 @@ impl KafkaSettings {
             if let Some(rejection) = REJECTIONS.iter().find(|rejection| (rejection.applies)(key, value)) {
                 let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
                 errors.push(ConfigError::new(key, format!("cannot start with {setting}: {}", rejection.reason)));
-            } else if key == table::PARTITION_SIZE_LIMIT && integer(value, 1, i32::MAX.into()).is_err() {
-                // Release 0.4.0 ignored every value, so an invalid one must not stop the broker.
+            } else if has_tolerated_invalid_value(key, value) {
                 unused.push(key.clone());
             } else if let Some(setting) = setting(key) {
                 errors.ok(self.apply(setting, value, &mut options).map_err(invalid));
             } else if let Some((config, factor)) = topic_config(key) {
-                let scaled = errors.ok(parse_topic_default(config, factor, value).map_err(invalid));
-                options.topics.extend(scaled.map(|scaled| (config.to_owned(), scaled)));
+                match parse_topic_default(config, factor, value) {
+                    Ok(scaled) => _ = options.topics.insert(config.to_owned(), scaled),
+                    // Earlier releases started with any value for a config that they did not know.
+                    Err(_) if configs::definition(config).is_some_and(|it| it.level() > FeatureLevel::FIRST) => {
+                        unused.push(key.clone());
+                    }
+                    Err(reason) => errors.push(invalid(reason)),
+                }
             } else if !is_security_key(key) && !is_documented(key) && !key.starts_with("config.providers") {
                 unused.push(key.clone());
             }
@@ -190,47 +188,6 @@ impl KafkaSettings {
         options.cluster = Some(Cluster::parse(value)?).filter(|cluster| cluster.voters().count() > 1);
         Ok(())
     }
-}
-
-/// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
-#[doc(hidden)]
-pub fn log_unused(unused: &[String]) {
-    let known = startup::kafka_names();
-    let mut keys: Vec<&str> = unused.iter().map(String::as_str).collect();
-    for (prefix, reason) in UNSUPPORTED {
-        let matching: Vec<&str> = keys.extract_if(.., |key| key.starts_with(prefix)).collect();
-        if !matching.is_empty() {
-            warn!("ignoring {}: {reason}", matching.join(", "));
-        }
-    }
-    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) = keys.into_iter().partition(|key| known.contains(key));
-    if !of_kafka.is_empty() {
-        info!("ignoring settings that tidelog does not use: {}", of_kafka.join(", "));
-    }
-    for key in unknown {
-        match intended_key(key, &known) {
-            Some(suggestion) => warn!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
-            None => warn!("{key} is unknown and will be ignored"),
-        }
-    }
-}
-
-/// Adds the misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
-/// left out: they can be the lines of an inline private key that lack a final `\`.
-#[doc(hidden)]
-pub fn add_misspelled(unused: &[String], errors: &mut ConfigErrors) {
-    let known = startup::kafka_names();
-    for key in unused.iter().filter(|key| !known.contains(&key.as_str())) {
-        if let Some(suggestion) = intended_key(key, &known) {
-            errors.push(ConfigError::new(key, format!("{key} is unknown: did you mean {suggestion}?")));
-        }
-    }
-}
-
-fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
-    // A topic config has another name as a broker setting.
-    let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
-    broker_name.or_else(|| nearest(key, known)).or_else(|| nearest(key, &["zookeeper.connect"]).filter(|it| *it != key))
 }
 
 /// Whether the key is one of the supported settings of tiered storage, which only `tidelog node` applies.
@@ -347,6 +304,12 @@ log.retention.hours=168
             let parsed = parse(&format!("max.request.partition.size.limit={value}")).expect(value);
             assert_eq!(parsed.unused.len(), ignored);
         }
+    }
+
+    #[test]
+    fn invalid_dead_letter_setting_is_reported_as_ignored() {
+        let key = groups::CREATES_DEAD_LETTER_TOPICS;
+        assert_eq!(parse(&format!("{key}=maybe")).expect("0.4.0 started").unused, [key]);
     }
 
     #[test]

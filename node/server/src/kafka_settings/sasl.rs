@@ -8,7 +8,7 @@ use tidelog_core::sasl::Mechanism;
 use tidelog_core::security::Secret;
 use tidelog_service::warn;
 
-use super::values::{KafkaSettings, integer, items, listener_prefix};
+use super::values::{KafkaSettings, boolean, integer, items, listener_prefix};
 use crate::jaas::{self, LoginModule};
 use crate::sasl::settings::{OAuthSettings, SaslSettings};
 use crate::text_file;
@@ -103,12 +103,17 @@ impl KafkaSettings {
             ));
         }
         let issuer = self.get(&key("expected.issuer")).map(str::to_owned);
-        if issuer.is_none() {
+        if issuer.is_none() && self.parsed(&key("allow.unverified.issuer"), boolean)? == Some(false) {
+            return Err(format!("{} is false: set {}", key("allow.unverified.issuer"), key("expected.issuer")));
+        } else if issuer.is_none() {
             warn!("listener {listener} accepts tokens of any issuer that has its keys: set {}", key("expected.issuer"));
         }
         let audiences = items(self.get(&key("expected.audience")).unwrap_or_default(), ',');
         let audiences: Vec<String> = audiences.map(str::to_owned).collect();
-        if audiences.is_empty() {
+        let allows_any_audience = self.flag(&key("allow.unverified.audience"))? && audiences.is_empty();
+        if allows_any_audience {
+            warn!("listener {listener} accepts tokens for any audience: set {}", key("expected.audience"));
+        } else if audiences.is_empty() {
             warn!("listener {listener} accepts only tokens without an audience: set {}", key("expected.audience"));
         }
         let mut options = modules.into_iter().flat_map(|module| module.options).collect();
@@ -120,6 +125,7 @@ impl KafkaSettings {
             jwks_url,
             issuer,
             audiences,
+            allows_any_audience,
             subject_claim: self.get(&key("sub.claim.name")).map_or(default.subject_claim, str::to_owned),
             reserved_user: self.reserved_user()?,
             clock_skew: clock_skew.map_or(default.clock_skew, |seconds| Duration::from_secs(seconds.into())),

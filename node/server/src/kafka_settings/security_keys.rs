@@ -43,7 +43,7 @@ const CLASSES: &[(&str, &[&str])] = &[
 ];
 
 /// The settings that name a Java class which restricts clients.
-const POLICIES: [&str; 3] =
+pub(super) const POLICIES: [&str; 3] =
     ["alter.config.policy.class.name", "client.quota.callback.class", "create.topic.policy.class.name"];
 
 /// Returns whether ignoring this key could leave the broker less protected than the operator intends.
@@ -105,8 +105,6 @@ impl KafkaSettings {
             if key.ends_with("enable.ssl.certificate.verification") && value.eq_ignore_ascii_case("false") {
                 let message = format!("cannot start with {key}={value}: brokers must verify each other; remove it");
                 errors.push(ConfigError::new(key, message));
-            } else if key.ends_with("max.connection.creation.rate") {
-                warn!("{key} is not enforced: use max.connections.per.ip, or limit the rate in a firewall");
             } else if POLICIES.contains(&key.as_str()) {
                 let reason = format!("tidelog cannot run the Java class {value}");
                 if set().any(|(key, _)| is_security_key(key))
@@ -172,6 +170,9 @@ fn check(name: &str, value: &str) -> Result<(), String> {
     }
     if name.contains("kerberos") || name.contains("gssapi") {
         return Err("tidelog does not support Kerberos; use SCRAM, OAUTHBEARER or client certificates".to_owned());
+    }
+    if name == "ssl.provider" {
+        return Err("tidelog has one TLS implementation, and cannot load a Java provider; remove it".to_owned());
     }
     let names: Vec<&str> = SECURITY_SETTINGS.iter().map(|setting| setting.name).collect();
     let hint = nearest(name, &names).map_or("remove it".to_owned(), |other| format!("did you mean {other}?"));

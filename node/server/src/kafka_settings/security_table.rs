@@ -114,6 +114,18 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
         "none",
         "A token must name one of these audiences. Without the setting, it must name none.",
     ),
+    setting(
+        "sasl.oauthbearer.allow.unverified.issuer",
+        BOOLEAN,
+        "`true` if no issuer is set",
+        "With `false`, the broker does not start without an expected issuer.",
+    ),
+    setting(
+        "sasl.oauthbearer.allow.unverified.audience",
+        BOOLEAN,
+        "`false`",
+        "Whether a token may name any audience, if no audience is expected.",
+    ),
     setting("sasl.oauthbearer.sub.claim.name", STRING, "`sub`", "The claim that holds the user name."),
     setting("sasl.oauthbearer.clock.skew.seconds", INT, "`30`", "The tolerance for the times in a token."),
     setting("sasl.oauthbearer.jwks.endpoint.refresh.ms", LONG, "`3600000`", "How often the signing keys are fetched."),

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 
 use tidelog_core::broker;
 use tidelog_core::controller::describe::StartupSetting;
+use tidelog_service::log_levels::LogLevels;
 use tracing::level_filters::LevelFilter;
 
 use super::security_table::{PASSWORD, SECURITY_SETTINGS};
@@ -46,7 +47,8 @@ pub(crate) fn describe_node(
     for (name, value) in voters.into_iter().chain([listeners]).chain(advertised) {
         options.startup_settings.entry(name.to_owned()).or_insert_with(|| startup_setting(name, &value));
     }
-    options.log_level = Some(LevelFilter::current().to_string().to_uppercase());
+    let levels = LogLevels::current().map(|levels| levels.for_broker());
+    options.log_level = Some(levels.unwrap_or_else(|| LevelFilter::current().to_string().to_uppercase()));
 }
 
 /// Returns the names of Kafka's broker settings that hold no secret.

@@ -44,6 +44,7 @@ pub enum Parser {
 
 pub(super) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
 pub(super) const PARTITION_SIZE_LIMIT: &str = "max.request.partition.size.limit";
+pub(super) const FETCH_WAIT: &str = "remote.fetch.max.wait.ms";
 pub(super) const REMOTE_ENABLE: &str = "remote.log.storage.system.enable";
 pub(super) const REMOTE_CACHE_BYTES: &str = "tidelog.remote.cache.bytes";
 pub(super) const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
@@ -259,6 +260,12 @@ pub const SETTINGS: &[Setting] = &[
         name: FETCH_RATE,
         default: Described("no limit"),
         doc: "The most bytes per second that this broker downloads from the store. Can be changed at runtime.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: FETCH_WAIT,
+        default: Literal("500"),
+        doc: "How long a fetch waits for its records from the store. Can be changed at runtime.",
         parser: Parser::None,
     },
     Setting {

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::{ApiKey, Request};
+use tidelog_core::kafka::{ApiKey, Request, RequestHeader};
 use tidelog_core::security::Identity;
+use tidelog_service::log_levels::REQUESTS;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::inbox::{Inbox, Message};
@@ -36,6 +37,10 @@ impl Session {
         frame_bytes: usize,
         permit: OwnedSemaphorePermit,
     ) -> bool {
+        // The body is left out, because it may hold records or passwords.
+        let RequestHeader { api_key: api, api_version: version, correlation_id, client_id } = &request.header;
+        let (conn, client_id) = (self.conn, client_id.as_deref());
+        tracing::debug!(target: REQUESTS, %conn, ?api, version, correlation_id, client_id, frame_bytes, "received a request");
         // The cost of any other request does not follow from its size.
         let has_records = matches!(request.header.api_key, ApiKey::Produce | ApiKey::Fetch);
         let message = Message::Request { conn: self.conn, id, request: Box::new(request), frame, permit };

@@ -100,6 +100,10 @@ fn effect(digest: &mut Digest, effect: &Effect) {
             digest.word(11);
             digest.bytes(format!("{table:?}").as_bytes());
         }
+        Effect::LogLevel { logger, level } => {
+            digest.word(13);
+            digest.bytes(format!("{logger} {level:?}").as_bytes());
+        }
         Effect::Mute { conn } => digest.words(&[2, conn.0]),
         Effect::Unmute { conn } => digest.words(&[3, conn.0]),
         Effect::Send { to, envelope } => {

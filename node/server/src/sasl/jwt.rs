@@ -90,6 +90,7 @@ impl<'a> Token<'a> {
             validation.required_spec_claims.insert("aud".to_owned());
             validation.set_audience(&settings.audiences);
         }
+        validation.validate_aud = !settings.allows_any_audience;
         validation.validate_nbf = true;
         // The library subtracts the leeway from the current time.
         validation.leeway = settings.clock_skew.as_secs().min(now / 2);

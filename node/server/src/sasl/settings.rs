@@ -29,6 +29,8 @@ pub(crate) struct OAuthSettings {
     pub(crate) issuer: Option<String>,
     /// A token must name at least one of these. If there are none, it must name no audience.
     pub(crate) audiences: Vec<String>,
+    /// Turns that check off.
+    pub(crate) allows_any_audience: bool,
     /// The claim that holds the user name.
     pub(crate) subject_claim: String,
     /// A user name that no token may have.
@@ -46,6 +48,7 @@ impl Default for OAuthSettings {
             jwks_url: String::new(),
             issuer: None,
             audiences: Vec::new(),
+            allows_any_audience: false,
             subject_claim: "sub".to_owned(),
             reserved_user: None,
             clock_skew: Duration::from_secs(30),

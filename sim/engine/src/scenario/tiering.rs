@@ -41,6 +41,8 @@ pub struct TieringSpec {
     pub local_retention_ms: Option<u64>,
     /// The topics' `local.retention.bytes`, unless it is unset.
     pub local_retention_bytes: Option<u64>,
+    /// The topics' `remote.copy.lag.ms`, unless it is unset.
+    pub copy_lag_ms: Option<u64>,
     /// The shortest duration of a request.
     pub latency_min: u64,
     /// The longest duration of a request without a fault.
@@ -85,6 +87,7 @@ impl Default for TieringSpec {
             copy_rate: 0,
             fetch_rate: 0,
             local_retention_ms: None,
+            copy_lag_ms: None,
             local_retention_bytes: Some(0),
             latency_min: 100,
             latency_max: 4_000,
@@ -153,6 +156,8 @@ impl Scenario {
             fetch_rate: scale * some(250, 100_000, 400_000),
             local_retention_ms,
             local_retention_bytes,
+            // A third of the runs upload as late as they may. Older versions do not have the config.
+            copy_lag_ms: local_retention_ms.filter(|ms| ms % 3 == 0 && !self.older),
             latency_min: 100,
             latency_max: some(1_000, 1_000, 20_000),
             page_len,

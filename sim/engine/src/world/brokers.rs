@@ -356,6 +356,7 @@ impl World {
                         process.users.set_stored(credentials);
                     }
                 }
+                Effect::LogLevel { .. } => unreachable!("a simulated broker has no loggers"),
                 Effect::Peers(table) => {
                     self.scaling.iter_mut().for_each(|run| run.on_peers(&table));
                     network.with_transport(rt, machines, |links, cx| links.set_table(cx, broker_index, *table));

@@ -183,6 +183,7 @@ impl Runtime {
                 Effect::Flush { .. } => ("waits until its responses are sent".to_owned(), Weight::Routine),
                 Effect::Mute { .. } => ("stops reading from a client connection".to_owned(), Weight::Routine),
                 Effect::Credentials(_) => ("updates the credentials for logins".to_owned(), Weight::Routine),
+                Effect::LogLevel { .. } => ("changes a log level".to_owned(), Weight::Routine),
                 Effect::Peers(_) => ("updates its links to other brokers".to_owned(), Weight::Routine),
                 Effect::Unmute { .. } => ("resumes reading from a client connection".to_owned(), Weight::Routine),
                 Effect::Compute { .. } => ("starts a background job".to_owned(), Weight::Normal),

@@ -239,15 +239,21 @@ impl Broker {
             return 0;
         }
         let defaults = image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
-        let uploads = !TierConfig::of(&topic.configs, &defaults).copy_disabled;
+        let config = TierConfig::of(&topic.configs, &defaults);
         let before = store.remote_bytes;
         let replicas = topic.partitions.iter().filter_map(|partition| self.replicas.get(partition.group));
-        for sizes in replicas.filter(|replica| replica.raft.serving()).map(|it| it.machine.log.tier_sizes()) {
+        for log in replicas.filter(|replica| replica.raft.serving()).map(|replica| &replica.machine.log) {
+            let sizes = log.tier_sizes();
             store.remote_bytes += sizes.remote_bytes;
             store.remote_segments += sizes.remote_segments;
-            if uploads {
+            if config.copy_disabled {
+                continue;
+            }
+            store.pending_bytes += sizes.pending_bytes;
+            // A segment that waits for its copy lag must not raise the alert on stalled uploads.
+            let pending = log.extents().filter(|extent| log.remote.end().is_none_or(|end| extent.end > end));
+            if config.is_upload_due(pending, Some(self.now.wall)) {
                 let age_ms = sizes.pending_since.map_or(0, |since| self.now.wall.0.saturating_sub(since.0));
-                store.pending_bytes += sizes.pending_bytes;
                 store.pending_age = store.pending_age.max(Duration::from_millis(age_ms.max(0).cast_unsigned()));
             }
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::dynamic::dynamic_config;
 use super::values::trim;
-use super::{ConfigError, DEFINITIONS, Definition, Overrides, changed, truncated};
+use super::{ConfigError, DEFINITIONS, Definition, Overrides, RECORD_BYTES_MAX, changed, truncated};
 use crate::collections::CollectTree;
 use crate::controller::command::Change;
 use crate::kafka::batch::{Compression, Compressor};
@@ -54,13 +54,20 @@ impl<'a> TopicDefaults<'a> {
         self.startup.clone().into_iter().chain(dynamic).collect_map()
     }
 
+    /// Returns the value that is set for a topic, of a config whose broker config has the same name.
+    fn value(self, topic: &'a Overrides, name: &str) -> Option<&'a str> {
+        let value = topic.get(name).map(String::as_str).or_else(|| Some(self.values(name, name).next()?.0));
+        value.map(|value| trim(value, FeatureLevel::NEWEST))
+    }
+
+    /// Returns the `max.decompressed.message.bytes` of a topic with these overrides, if it is set.
+    pub(crate) fn record_bytes_max(self, topic: &'a Overrides) -> Option<u32> {
+        self.value(topic, RECORD_BYTES_MAX)?.parse().ok()
+    }
+
     /// Returns the codec and level of a topic with these overrides, or `None` for `compression.type=producer`.
-    pub(crate) fn compressor(self, topic: &Overrides) -> Option<Compressor> {
-        // Topics and brokers use the same names for these configs.
-        let value = |name: &str| {
-            let value = topic.get(name).map(String::as_str).or_else(|| Some(self.values(name, name).next()?.0));
-            value.map(|value| trim(value, FeatureLevel::NEWEST))
-        };
+    pub(crate) fn compressor(self, topic: &'a Overrides) -> Option<Compressor> {
+        let value = |name: &str| self.value(topic, name);
         let (codec, level) = match value("compression.type")? {
             "uncompressed" => (Compression::None, None),
             "gzip" => (Compression::Gzip, value("compression.gzip.level")),
@@ -75,7 +82,7 @@ impl<'a> TopicDefaults<'a> {
 }
 
 /// Returns the topic config whose default the broker config `name` sets.
-fn defaulted_by(name: &str) -> Option<&'static Definition> {
+pub(in crate::controller) fn defaulted_by(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.iter().find(|config| config.broker_name == Some(name))
 }
 
@@ -94,7 +101,7 @@ pub(crate) fn changed_defaults(
     changes: &BTreeMap<String, Change>,
     level: FeatureLevel,
 ) -> Result<Overrides, String> {
-    let other_config = |name: &str| dynamic_config(name).filter(|config| level >= config.level());
+    let other_config = |name: &str| dynamic_config(name).filter(|config| level >= config.level);
     let mut others = Overrides::new();
     let kept = configs.iter().map(|(name, value)| (name, Change::Set(value.clone())));
     for (name, change) in kept.chain(changes.iter().map(|(name, change)| (name, change.clone()))) {
@@ -105,7 +112,7 @@ pub(crate) fn changed_defaults(
     }
     let mut topic_changes = BTreeMap::new();
     for (name, change) in changes.iter().filter(|(name, _)| other_config(name).is_none()) {
-        let Some(config) = defaulted_by(name) else {
+        let Some(config) = defaulted_by(name).filter(|config| config.level() <= level) else {
             if *change == Change::Delete {
                 continue;
             }
@@ -132,7 +139,7 @@ fn retention_default(value: &str, level: FeatureLevel) -> Result<String, String>
 }
 
 fn not_dynamic(name: &str, level: FeatureLevel) -> String {
-    let hint = match super::definition(name).and_then(|config| config.broker_name) {
+    let hint = match super::definition_at(name, level).and_then(|config| config.broker_name) {
         Some(broker_name) => format!("It is a topic config; set {broker_name} instead."),
         None if name.contains("ssl.keystore.") || name.contains("ssl.truststore.") => {
             "Key stores and trust stores need no request: each broker reloads them within 10 seconds after their files \

@@ -1,12 +1,12 @@
 //! The broker configs, other than defaults for topic configs, that can change at runtime from feature level 9 on.
 //!
-//! The throttles and the balancer's settings take effect. The others tune parts that tidelog does not have. They are
+//! Those that are defined with [`ignored`] tune parts that tidelog does not have. They are
 //! stored and described, so that tools which set them work.
 
 use tidelog_config::rule::{Rule, Syntax};
 
 use super::ConfigType::{self, Boolean, Double, Int, Long};
-use super::truncated;
+use super::{KAFKA_4_4_LEVEL, truncated};
 use crate::controller::command::Change;
 use crate::controller::dead_letters;
 use crate::level::FeatureLevel;
@@ -15,6 +15,7 @@ pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
 pub(crate) const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 pub(crate) const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
 pub(crate) const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
+pub(crate) const FETCH_WAIT: &str = "remote.fetch.max.wait.ms";
 /// The names of the balancer's settings start with this. They apply to the whole cluster.
 pub(crate) const BALANCER_PREFIX: &str = "tidelog.balancer.";
 pub(crate) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
@@ -36,16 +37,20 @@ pub(crate) struct DynamicConfig {
     /// `None` accepts any number or text, depending on `kind`.
     rule: Option<Rule>,
     pub(crate) doc: &'static str,
+    /// The first feature level that has this config.
+    pub(crate) level: FeatureLevel,
 }
 
 const fn effective(name: &'static str, kind: ConfigType, rule: Rule, doc: &'static str) -> DynamicConfig {
-    DynamicConfig { name, kind, rule: Some(rule), doc }
+    DynamicConfig { name, kind, rule: Some(rule), doc, level: FeatureLevel::SCALING }
 }
 
 const fn ignored(name: &'static str, kind: ConfigType, rule: Option<Rule>) -> DynamicConfig {
-    DynamicConfig { name, kind, rule, doc: "tidelog stores this setting, but does not use it." }
+    let doc = "tidelog stores this setting, but does not use it.";
+    DynamicConfig { name, kind, rule, doc, level: FeatureLevel::SCALING }
 }
 
+const BOOLEAN: Option<Rule> = Some(Rule::Boolean);
 const POSITIVE_INT: Option<Rule> = Some(Rule::Int(1));
 const POSITIVE_LONG: Option<Rule> = Some(Rule::Long(1));
 
@@ -54,6 +59,7 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     effective(FOLLOWER_RATE, Long, Rule::Long(0), "The bytes per second that a broker receives for moves of replicas."),
     effective(COPY_RATE, Long, Rule::Long(1), "The bytes per second that a broker uploads to the object store."),
     effective(FETCH_RATE, Long, Rule::Long(1), "The bytes per second that a broker downloads from the object store."),
+    effective(FETCH_WAIT, Int, Rule::Int(1), "How long a fetch waits for its records from the object store."),
     effective(BALANCER_ENABLE, Boolean, Rule::Boolean, "Whether the controller evens out replicas and leaders."),
     effective(BALANCER_DELAY, Long, Rule::Long(0), "How long the balancer waits after a broker has joined."),
     effective(BALANCER_RATE, Long, Rule::Long(1), "The bytes per second that a broker copies for automatic moves."),
@@ -64,16 +70,25 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
         Boolean,
         Rule::Boolean,
         "Whether the balancer empties lost brokers and relieves full disks.",
-    ),
+    )
+    .since(FeatureLevel::LINKS),
     effective(
         HEAL_DELAY,
         Long,
         Rule::Long(0),
         "How long a broker is fenced before its replicas are rebuilt elsewhere.",
-    ),
-    effective(RESTORE_PAUSED, Boolean, Rule::Boolean, "Whether retention, expiry and connectors wait after a restore."),
-    effective(dead_letters::AUTO_CREATE, Boolean, Rule::Boolean, dead_letters::AUTO_CREATE_DOC),
-    DynamicConfig { name: dead_letters::PREFIX, kind: ConfigType::String, rule: None, doc: dead_letters::PREFIX_DOC },
+    )
+    .since(FeatureLevel::LINKS),
+    effective(RESTORE_PAUSED, Boolean, Rule::Boolean, "Whether retention, expiry and connectors wait after a restore.")
+        .since(FeatureLevel::RESTORES),
+    effective(dead_letters::AUTO_CREATE, Boolean, Rule::Boolean, dead_letters::AUTO_CREATE_DOC).since(KAFKA_4_4_LEVEL),
+    DynamicConfig {
+        name: dead_letters::PREFIX,
+        kind: ConfigType::String,
+        rule: None,
+        doc: dead_letters::PREFIX_DOC,
+        level: KAFKA_4_4_LEVEL,
+    },
     ignored("background.threads", Int, POSITIVE_INT),
     ignored("log.cleaner.backoff.ms", Long, Some(Rule::Long(0))),
     ignored("log.cleaner.dedupe.buffer.size", Long, POSITIVE_LONG),
@@ -85,7 +100,6 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     ignored("num.network.threads", Int, POSITIVE_INT),
     ignored("num.recovery.threads.per.data.dir", Int, POSITIVE_INT),
     ignored("num.replica.fetchers", Int, POSITIVE_INT),
-    ignored("remote.fetch.max.wait.ms", Int, POSITIVE_INT),
     ignored("remote.list.offsets.request.timeout.ms", Long, POSITIVE_LONG),
     ignored("remote.log.index.file.cache.total.size.bytes", Long, POSITIVE_LONG),
     ignored("remote.log.manager.copier.thread.pool.size", Int, POSITIVE_INT),
@@ -99,6 +113,18 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     ignored("sasl.kerberos.ticket.renew.window.factor", Double, None),
     ignored("sasl.login.refresh.window.factor", Double, None),
     ignored("sasl.login.refresh.window.jitter", Double, None),
+    ignored("follower.fetch.last.tiered.offset.enable", Boolean, BOOLEAN).since(KAFKA_4_4_LEVEL),
+    ignored("group.consumer.assignor.offload.enable", Boolean, BOOLEAN).since(KAFKA_4_4_LEVEL),
+    ignored("group.coordinator.cached.buffer.max.bytes", Int, Some(Rule::Int(524_288))).since(KAFKA_4_4_LEVEL),
+    ignored("group.share.assignor.offload.enable", Boolean, BOOLEAN).since(KAFKA_4_4_LEVEL),
+    ignored("group.streams.assignment.interval.ms", Int, Some(Rule::Int(0))).since(KAFKA_4_4_LEVEL),
+    ignored("group.streams.assignor.offload.enable", Boolean, BOOLEAN).since(KAFKA_4_4_LEVEL),
+    ignored("remote.log.manager.follower.thread.pool.size", Int, POSITIVE_INT).since(KAFKA_4_4_LEVEL),
+    ignored("sasl.kerberos.principal.to.local.rules", ConfigType::String, None).since(KAFKA_4_4_LEVEL),
+    ignored("sasl.login.refresh.buffer.seconds", Int, Some(Rule::IntBetween(0, 3_600))).since(KAFKA_4_4_LEVEL),
+    ignored("sasl.login.refresh.min.period.seconds", Int, Some(Rule::IntBetween(0, 900))).since(KAFKA_4_4_LEVEL),
+    ignored("sasl.mechanism.inter.broker.protocol", ConfigType::String, None).since(KAFKA_4_4_LEVEL),
+    ignored("share.coordinator.cached.buffer.max.bytes", Int, Some(Rule::Int(524_288))).since(KAFKA_4_4_LEVEL),
 ];
 
 pub(crate) fn dynamic_config(name: &str) -> Option<&'static DynamicConfig> {
@@ -106,14 +132,8 @@ pub(crate) fn dynamic_config(name: &str) -> Option<&'static DynamicConfig> {
 }
 
 impl DynamicConfig {
-    /// Returns the first feature level that has this config.
-    pub(crate) fn level(&self) -> FeatureLevel {
-        match self.name {
-            dead_letters::AUTO_CREATE | dead_letters::PREFIX => FeatureLevel::DEAD_LETTERS,
-            RESTORE_PAUSED => FeatureLevel::RESTORES,
-            HEAL_ENABLE | HEAL_DELAY => FeatureLevel::LINKS,
-            _ => FeatureLevel::SCALING,
-        }
+    const fn since(self, level: FeatureLevel) -> Self {
+        Self { level, ..self }
     }
 
     /// Returns the value after `change`, or `None` if it is deleted.

@@ -8,14 +8,20 @@ use tidelog_config::rule::is_true;
 use super::values::{items, trim};
 use super::{ConfigError, Overrides, TopicDefaults, definition, truncated};
 use crate::level::FeatureLevel;
+use crate::log::Extent;
+use crate::time::Timestamp;
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
+pub(super) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
+pub(super) const COPY_LAG_MS: &str = "remote.copy.lag.ms";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const RETENTION_MS: (&str, &str) = ("local.retention.ms", "retention.ms");
 const RETENTION_BYTES: (&str, &str) = ("local.retention.bytes", "retention.bytes");
 /// The local retention that equals the total one.
 const AS_TOTAL: i64 = -2;
+/// The copy lag that equals the local retention.
+const AS_LOCAL: i64 = -1;
 
 fn flag(value: Option<&str>) -> bool {
     value.is_some_and(|value| is_true(trim(value, FeatureLevel::NEWEST)))
@@ -38,12 +44,14 @@ pub(in crate::controller) fn is_tiered(topic: &Overrides) -> bool {
     flag(own(topic, ENABLE))
 }
 
-/// The resolved configs of a tiered topic. A negative retention is unlimited.
+/// The resolved configs of a tiered topic. A negative retention or lag is unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TierConfig {
     pub(crate) local_retention_ms: i64,
     pub(crate) local_retention_bytes: i64,
     pub(crate) copy_disabled: bool,
+    copy_lag_ms: i64,
+    copy_lag_bytes: i64,
 }
 
 impl TierConfig {
@@ -51,11 +59,30 @@ impl TierConfig {
     pub(crate) fn of(topic: &Overrides, broker: &Overrides) -> Self {
         let value = |name| number(resolved(topic, broker, name)).expect("overrides are validated");
         let retention = |(local, total)| if value(local) == AS_TOTAL { value(total) } else { value(local) };
+        let lag = |name, limit| if value(name) == AS_LOCAL { retention(limit) } else { value(name) };
         Self {
             local_retention_ms: retention(RETENTION_MS),
             local_retention_bytes: retention(RETENTION_BYTES),
             copy_disabled: flag(resolved(topic, broker, COPY_DISABLE)),
+            copy_lag_ms: lag(COPY_LAG_MS, RETENTION_MS),
+            copy_lag_bytes: lag(COPY_LAG_BYTES, RETENTION_BYTES),
         }
+    }
+
+    /// Returns whether the first of a log's remaining `segments` has reached either copy lag (KIP-1241). `now` is `None`
+    /// while the clock is not trusted.
+    pub(crate) fn is_upload_due(&self, mut segments: impl Iterator<Item = Extent>, now: Option<Timestamp>) -> bool {
+        if self.copy_lag_ms == 0 || self.copy_lag_bytes == 0 {
+            return true;
+        }
+        let Some(first) = segments.next() else { return false };
+        let newest = if first.max_timestamp.0 < 0 { first.appended } else { Some(first.max_timestamp) };
+        // As in Kafka, a timestamp that is in the future or unknown must not hold back all later segments.
+        let is_old = now.is_some_and(|now| {
+            newest.is_none_or(|newest| !(0..self.copy_lag_ms).contains(&now.0.saturating_sub(newest.0)))
+        });
+        let is_followed = |lag: u64| segments.map(|segment| segment.bytes).sum::<u64>() >= lag;
+        (self.copy_lag_ms > 0 && is_old) || u64::try_from(self.copy_lag_bytes).is_ok_and(is_followed)
     }
 }
 
@@ -80,6 +107,16 @@ fn validate<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<(), ConfigErr
             continue;
         };
         return Err(ConfigError::Invalid { name, value: local.to_string(), why });
+    }
+    for (name, (local_name, total_name)) in [(COPY_LAG_BYTES, RETENTION_BYTES), (COPY_LAG_MS, RETENTION_MS)] {
+        let local = number(value(local_name));
+        let local = if local == Some(AS_TOTAL) { number(value(total_name)) } else { local };
+        if let Some((lag, local)) = number(value(name)).zip(local)
+            && (0..lag).contains(&local)
+        {
+            let why = format!("Value must not be more than {local_name}, which is {local}");
+            return Err(ConfigError::Invalid { name, value: lag.to_string(), why });
+        }
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use crate::controller::configs::{ConfigType, DEFINITIONS, Definition, Source};
 use crate::controller::dead_letters;
 use crate::controller::group_configs::GroupProtocolSettings;
 use crate::controller::image::{BrokerInfo, Image};
+use crate::controller::loggers::Loggers;
 use crate::level::FeatureLevel;
 
 /// A setting that a broker was started with.
@@ -75,8 +76,7 @@ impl StaticConfig {
 pub(crate) struct BrokerDetails<'a> {
     /// The settings that the broker was started with.
     pub(crate) startup: &'a BTreeMap<String, StartupSetting>,
-    /// The level of the broker's log, if the host has one.
-    pub(crate) log_level: Option<&'a str>,
+    pub(crate) loggers: Loggers<'a>,
     /// The defaults and bounds of group configs, or `None` for Kafka's.
     pub(crate) groups: Option<&'a GroupProtocolSettings>,
 }

@@ -26,6 +26,8 @@ pub struct Batch {
     earliest: i64,
     /// Whether a record has no key. False if the records were not read.
     lacks_keys: bool,
+    /// The size of the largest record if the producer compressed the batch. Zero if the records were not read.
+    largest_compressed: u32,
 }
 
 impl PartialEq for Batch {
@@ -39,6 +41,8 @@ struct RecordSummary {
     earliest: i64,
     latest: i64,
     lacks_keys: bool,
+    /// The size of the largest record, without its length prefix.
+    largest: u32,
 }
 
 /// Validates the records that a Produce request carries for one partition.
@@ -71,7 +75,7 @@ pub(crate) fn validate_within(records: Option<Bytes>, budget: &mut usize) -> Res
     if header.total_bytes() < bytes.len() {
         return Err(ErrorCode::InvalidRecord);
     }
-    let batch = Batch { header, bytes, earliest: i64::MAX, lacks_keys: false };
+    let batch = Batch { header, bytes, earliest: i64::MAX, lacks_keys: false, largest_compressed: 0 };
     batch.check_crc().map_err(|damage| error_of(&damage))?;
     batch.check_client_header()?;
     let summary = match header.compression {
@@ -85,8 +89,9 @@ pub(crate) fn validate_within(records: Option<Bytes>, budget: &mut usize) -> Res
             check_records(&header, &payload)
         }
     };
-    let RecordSummary { earliest, latest, lacks_keys } = summary.map_err(|damage| error_of(&damage))?;
-    let batch = Batch { earliest, lacks_keys, ..batch };
+    let RecordSummary { earliest, latest, lacks_keys, largest } = summary.map_err(|damage| error_of(&damage))?;
+    let largest_compressed = if header.compression == Compression::None { 0 } else { largest };
+    let batch = Batch { earliest, lacks_keys, largest_compressed, ..batch };
     if latest == header.max_timestamp {
         Ok(batch)
     } else {
@@ -127,7 +132,8 @@ fn error_of(damage: &Damage) -> ErrorCode {
 const ATTRIBUTES_MAX: u8 = 127;
 
 fn check_records(header: &Header, payload: &[u8]) -> Result<RecordSummary, Damage> {
-    let mut summary = RecordSummary { earliest: i64::MAX, latest: i64::MIN, lacks_keys: false };
+    let mut summary = RecordSummary { earliest: i64::MAX, latest: i64::MIN, lacks_keys: false, largest: 0 };
+    let mut largest: &[u8] = &[];
     for (expected_delta, record) in (0..).zip(Records::new(payload, header.record_count)) {
         let record = record?;
         if record.attributes > ATTRIBUTES_MAX {
@@ -145,7 +151,12 @@ fn check_records(header: &Header, payload: &[u8]) -> Result<RecordSummary, Damag
             summary.earliest = summary.earliest.min(timestamp);
         }
         summary.lacks_keys |= record.key.is_none();
+        if record.whole.len() > largest.len() {
+            largest = record.whole;
+        }
     }
+    // The last byte of the length prefix is the first without a continuation bit.
+    summary.largest = largest.iter().position(|byte| *byte < 0x80).map_or(0, |last| largest.len() - last - 1) as u32;
     Ok(summary)
 }
 
@@ -160,7 +171,7 @@ impl Batch {
         if header.total_bytes() != bytes.len() {
             return Err(Damage::Length(header.batch_length));
         }
-        let batch = Self { header, bytes, earliest: i64::MAX, lacks_keys: false };
+        let batch = Self { header, bytes, earliest: i64::MAX, lacks_keys: false, largest_compressed: 0 };
         if batch.counts_fit() {
             Ok(batch)
         } else {
@@ -336,6 +347,13 @@ impl Batch {
     /// Whether a record has no key. Known only for a batch returned by [`validate`].
     pub fn lacks_keys(&self) -> bool {
         self.lacks_keys
+    }
+
+    /// The size of the largest record that the producer has compressed, without its length prefix, or else zero. Known
+    /// only for a batch returned by [`validate`].
+    #[doc(hidden)]
+    pub fn largest_compressed_record(&self) -> u32 {
+        self.largest_compressed
     }
 
     /// Returns the indexes of the records without a key, with the same limits as [`Self::records_outside`].

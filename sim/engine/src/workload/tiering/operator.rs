@@ -101,6 +101,7 @@ impl TieringOperator {
         let limits = [
             ("local.retention.ms", self.spec.local_retention_ms),
             ("local.retention.bytes", self.spec.local_retention_bytes),
+            ("remote.copy.lag.ms", self.spec.copy_lag_ms),
         ];
         let limits = limits.into_iter().filter_map(|(key, limit)| Some((key.to_owned(), limit?.to_string())));
         limits.chain([(ENABLE.to_owned(), "true".to_owned())]).collect()

@@ -174,6 +174,7 @@ fn any_config(draw: &mut Draw<'_>) -> (String, Option<String>) {
 /// Draws a config that controls which records a topic accepts.
 fn config_of_records(draw: &mut Draw<'_>, topic: &str) -> (String, Option<String>) {
     let (name, value) = match draw.between(0, if topic == TABLE { 9 } else { 5 }) {
+        0 if draw.one_in(3) => ("max.decompressed.message.bytes", draw.one(&[10, 100, 2 * LARGE_BYTES]).to_string()),
         0 => ("max.message.bytes", draw.one(&[LARGE_BYTES - 1, LARGE_BYTES]).to_string()),
         1 => ("min.insync.replicas", draw.between(1, 4).to_string()),
         2 => ("message.timestamp.type", draw.one(&["CreateTime", "LogAppendTime"]).to_owned()),
