@@ -2,13 +2,15 @@
 //! batches, compaction, the recompression of produced batches, the assignments and patterns of groups, the
 //! hashes of uploads, and dead letters.
 
+pub(crate) mod dead_letters;
+
 use bytes::Bytes;
+pub use dead_letters::{DeadLetterJob, DeadLetterJobOutput};
 
 pub use crate::coordinator::groups::jobs::{GroupJob, GroupJobOutput};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
-pub use crate::requests::share_partitions::{DeadLetterJob, DeadLetterJobOutput};
 use crate::store::ChunkDigest;
 use crate::time::Timestamp;
 

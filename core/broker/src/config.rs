@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::controller::command::Defaults;
+use crate::controller::configs::dynamic::FETCH_WAIT;
 use crate::controller::configs::{Overrides, TopicConfig};
 use crate::controller::describe::StartupSetting;
 use crate::controller::group_configs::GroupProtocolSettings;
+use crate::controller::image::Image;
 use crate::controller::placement_policy::Placer;
 use crate::coordinator::groups::assignors::AddedAssignors;
 use crate::id::{DirectoryId, NodeId};
@@ -174,6 +176,13 @@ impl Options {
     pub(crate) fn startup_number(&self, name: &str) -> Option<i32> {
         let value = self.startup_settings.get(name)?.value.as_ref()?;
         value.trim().parse().ok().filter(|number| *number >= 1)
+    }
+
+    /// Returns how long a remote read waits for all its batches, and delays the other partitions of its fetch.
+    pub(crate) fn download_wait(&self, image: Option<&Image>, node: NodeId) -> Duration {
+        let dynamic = image.and_then(|image| image.dynamic_number(Some(node), FETCH_WAIT));
+        let startup = || Some(self.startup_number(FETCH_WAIT)?.unsigned_abs().into());
+        Duration::from_millis(dynamic.or_else(startup).unwrap_or(500))
     }
 
     /// Lowers a limit on the work of one step in proportion to [`Options::slice_units`].

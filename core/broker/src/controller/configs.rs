@@ -28,7 +28,6 @@ use values::{fixed_point, items, syntax, trim};
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
-use super::dead_letters;
 use crate::collections::CollectTree;
 use crate::level::{FeatureLevel, UPGRADE_HINT};
 
@@ -149,8 +148,9 @@ pub(crate) const KAFKA_4_4_LEVEL: FeatureLevel = FeatureLevel::DEAD_LETTERS;
 
 /// The topic configs that are unknown below [`KAFKA_4_4_LEVEL`].
 const ADDED_IN_KAFKA_4_4: &[&str] =
-    &[dead_letters::TOPIC_ENABLE, RECORD_BYTES_MAX, tiered::COPY_LAG_BYTES, tiered::COPY_LAG_MS];
+    &[DEAD_LETTER_ENABLE, RECORD_BYTES_MAX, tiered::COPY_LAG_BYTES, tiered::COPY_LAG_MS];
 
+pub(crate) const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 const RECORD_BYTES_MAX: &str = "max.decompressed.message.bytes";
 
 /// The maximum length of a list of replicas, in bytes. Older versions of DescribeConfigs cannot carry a longer string.

@@ -12,7 +12,7 @@ use super::{Caller, Cx, Outcome, Waiter};
 use crate::config::{GroupSettings, Options, Settings, TransactionSettings};
 use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
 use crate::controller::configs::Source;
-use crate::controller::dead_letters;
+use crate::controller::configs::dynamic;
 use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
@@ -246,16 +246,16 @@ fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
             "The most share sessions on this broker.",
         ),
         config(
-            dead_letters::AUTO_CREATE,
+            dynamic::DEAD_LETTER_AUTO_CREATE,
             ConfigType::Boolean,
             &|it| it.share.creates_dead_letter_topics.to_string(),
-            dead_letters::AUTO_CREATE_DOC,
+            dynamic::DEAD_LETTER_AUTO_CREATE_DOC,
         ),
         config(
-            dead_letters::PREFIX,
+            dynamic::DEAD_LETTER_PREFIX,
             ConfigType::String,
             &|it| it.share.dead_letter_topic_prefix.clone(),
-            dead_letters::PREFIX_DOC,
+            dynamic::DEAD_LETTER_PREFIX_DOC,
         ),
     ];
     for bounded in BOUNDED_CONFIGS {

@@ -37,7 +37,6 @@ use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::log::{AbortedTxn, Fetched, Read, ReadError};
 use crate::mutants::Mutant;
 use crate::requests::Miss;
-use crate::tiering::download_wait;
 use crate::time::{Duration, Instant};
 use part::{Part, Reader, State};
 use round::Round;
@@ -162,7 +161,7 @@ impl Fetches {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(u64::from(FETCH_RESPONSE_BYTES_MAX)),
             deadline: cx.now.mono + Duration::from_millis(wait),
-            download_deadline: cx.now.mono + download_wait(cx.view.image(), cx.config.node, cx.options),
+            download_deadline: cx.now.mono + cx.options.download_wait(cx.view.image(), cx.config.node),
             is_incremental: !session_epochs::is_full(&request),
             round: Round::default(),
             waiting: false,

@@ -11,7 +11,7 @@
 //! - Objects are deleted, and local segments dropped, only after a round of the [`counter`] has shown that the
 //!   store is neither an older copy nor in use by another copy of the cluster.
 //! - Produce requests, elections, starts and reads of local segments never wait for the store. A fetch that also
-//!   reads remote segments waits for at most [`download_wait`].
+//!   reads remote segments waits for at most [`Options::download_wait`].
 //! - A failure of the store is never reported as an offset out of range, after which a consumer would skip its history.
 
 mod audit;
@@ -44,8 +44,6 @@ use tasks::{TaskId, Tasks};
 use crate::cluster::peers::Peers;
 use crate::compute::Job;
 use crate::config::{Config, Options};
-use crate::controller::configs::dynamic::FETCH_WAIT;
-use crate::controller::image::Image;
 use crate::controller::tiering::TieringCommand;
 use crate::controller::tiering::counter::CounterChange;
 use crate::coverage;
@@ -59,6 +57,7 @@ use crate::requests::{Miss, Search};
 use crate::store::{AuditState, StoreError, StoreHealth, StoreResult, StoreSettings, StoreStatus, Verdict};
 use crate::time::{Duration, Instant, Timestamp};
 pub(crate) use client::StoreTraffic;
+pub(crate) use plan::has_reached_copy_lag;
 pub(crate) use read::Tier;
 pub(crate) use step::Done;
 
@@ -69,13 +68,6 @@ const HANDOVER_REVIEWS: u64 = 8;
 /// The limits on reporting the last error, which is part of every gossip round.
 const ERROR_SHOWN_FOR: Duration = Duration::from_secs(60 * 60);
 const ERROR_CHARS_MAX: usize = 500;
-
-/// Returns how long a read waits for all its batches, and delays the other partitions of its fetch.
-pub(crate) fn download_wait(image: Option<&Image>, node: NodeId, options: &Options) -> Duration {
-    let dynamic = image.and_then(|image| image.dynamic_number(Some(node), FETCH_WAIT));
-    let startup = || Some(options.startup_number(FETCH_WAIT)?.unsigned_abs().into());
-    Duration::from_millis(dynamic.or_else(startup).unwrap_or(500))
-}
 
 /// The broker resources that tiering borrows for one call.
 pub(crate) struct Cx<'a> {
@@ -431,7 +423,7 @@ impl Tiering {
         let named = cx.replicas.image().zip(log.remote.generation());
         let prefix = named.and_then(|(image, it)| plan::prefix(image, reader.group, it)).ok_or(Miss::Failed)?;
         let expires = cx.now + settings.reviews(CLAIM_REVIEWS);
-        let wait = download_wait(cx.replicas.image(), cx.config.node, cx.options);
+        let wait = cx.options.download_wait(cx.replicas.image(), cx.config.node);
         self.cache.limit = settings.cache_bytes;
         let streak = self.cache.attempt(reader, expires);
         read(&mut Attempt { cache: &mut self.cache, log, prefix, reader, now: cx.now, wait, expires }, streak)

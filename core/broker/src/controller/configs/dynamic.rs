@@ -8,7 +8,6 @@ use tidelog_config::rule::{Rule, Syntax};
 use super::ConfigType::{self, Boolean, Double, Int, Long};
 use super::{KAFKA_4_4_LEVEL, truncated};
 use crate::controller::command::Change;
-use crate::controller::dead_letters;
 use crate::level::FeatureLevel;
 
 pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -28,6 +27,11 @@ pub(crate) const BALANCER_DISK_PERCENT: &str = "tidelog.balancer.disk.max.percen
 pub(crate) const HEAL_ENABLE: &str = "tidelog.balancer.heal.enable";
 pub(crate) const HEAL_DELAY: &str = "tidelog.balancer.heal.delay.ms";
 pub(crate) const RESTORE_PAUSED: &str = "tidelog.restore.paused";
+pub(crate) const DEAD_LETTER_AUTO_CREATE_DOC: &str =
+    "Whether the missing dead letter topic of a share group is created.";
+pub(crate) const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+pub(crate) const DEAD_LETTER_PREFIX_DOC: &str = "How the name of a share group's dead letter topic must start.";
+pub(crate) const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 /// The definition of such a config.
 #[derive(Clone, Copy, Debug)]
@@ -81,12 +85,12 @@ pub(crate) const DYNAMIC_CONFIGS: &[DynamicConfig] = &[
     .since(FeatureLevel::LINKS),
     effective(RESTORE_PAUSED, Boolean, Rule::Boolean, "Whether retention, expiry and connectors wait after a restore.")
         .since(FeatureLevel::RESTORES),
-    effective(dead_letters::AUTO_CREATE, Boolean, Rule::Boolean, dead_letters::AUTO_CREATE_DOC).since(KAFKA_4_4_LEVEL),
+    effective(DEAD_LETTER_AUTO_CREATE, Boolean, Rule::Boolean, DEAD_LETTER_AUTO_CREATE_DOC).since(KAFKA_4_4_LEVEL),
     DynamicConfig {
-        name: dead_letters::PREFIX,
+        name: DEAD_LETTER_PREFIX,
         kind: ConfigType::String,
         rule: None,
-        doc: dead_letters::PREFIX_DOC,
+        doc: DEAD_LETTER_PREFIX_DOC,
         level: KAFKA_4_4_LEVEL,
     },
     ignored("background.threads", Int, POSITIVE_INT),

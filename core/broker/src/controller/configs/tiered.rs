@@ -8,8 +8,6 @@ use tidelog_config::rule::is_true;
 use super::values::{items, trim};
 use super::{ConfigError, Overrides, TopicDefaults, definition, truncated};
 use crate::level::FeatureLevel;
-use crate::log::Extent;
-use crate::time::Timestamp;
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
 pub(super) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
@@ -50,8 +48,8 @@ pub(crate) struct TierConfig {
     pub(crate) local_retention_ms: i64,
     pub(crate) local_retention_bytes: i64,
     pub(crate) copy_disabled: bool,
-    copy_lag_ms: i64,
-    copy_lag_bytes: i64,
+    pub(crate) copy_lag_ms: i64,
+    pub(crate) copy_lag_bytes: i64,
 }
 
 impl TierConfig {
@@ -67,22 +65,6 @@ impl TierConfig {
             copy_lag_ms: lag(COPY_LAG_MS, RETENTION_MS),
             copy_lag_bytes: lag(COPY_LAG_BYTES, RETENTION_BYTES),
         }
-    }
-
-    /// Returns whether the first of a log's remaining `segments` has reached either copy lag (KIP-1241). `now` is `None`
-    /// while the clock is not trusted.
-    pub(crate) fn is_upload_due(&self, mut segments: impl Iterator<Item = Extent>, now: Option<Timestamp>) -> bool {
-        if self.copy_lag_ms == 0 || self.copy_lag_bytes == 0 {
-            return true;
-        }
-        let Some(first) = segments.next() else { return false };
-        let newest = if first.max_timestamp.0 < 0 { first.appended } else { Some(first.max_timestamp) };
-        // As in Kafka, a timestamp that is in the future or unknown must not hold back all later segments.
-        let is_old = now.is_some_and(|now| {
-            newest.is_none_or(|newest| !(0..self.copy_lag_ms).contains(&now.0.saturating_sub(newest.0)))
-        });
-        let is_followed = |lag: u64| segments.map(|segment| segment.bytes).sum::<u64>() >= lag;
-        (self.copy_lag_ms > 0 && is_old) || u64::try_from(self.copy_lag_bytes).is_ok_and(is_followed)
     }
 }
 

@@ -19,10 +19,13 @@ pub use self::settings::{
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
 use super::configs::{ConfigType, Overrides, truncated};
+use super::names;
 use super::rejection::Rejection;
-use super::{dead_letters, names};
 use crate::kafka::ErrorCode;
 use crate::time::Duration;
+
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 
 /// A numeric group config, whose default and bounds are broker settings.
 #[derive(Clone, Copy, Debug)]
@@ -163,8 +166,8 @@ const RENEW_ENABLE: PlainConfig = PlainConfig {
     validate: |value| Rule::Boolean.validate(value, Syntax::Java),
     doc: "Whether members may renew the locks of their records.",
 };
-const DEAD_LETTER_TOPIC: PlainConfig = PlainConfig {
-    name: dead_letters::GROUP_TOPIC,
+const DEAD_LETTER_TOPIC_CONFIG: PlainConfig = PlainConfig {
+    name: DEAD_LETTER_TOPIC,
     kind: ConfigType::String,
     default: "",
     validate: |value| match rule::trim(value, Syntax::Java) {
@@ -174,8 +177,8 @@ const DEAD_LETTER_TOPIC: PlainConfig = PlainConfig {
     },
     doc: "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.",
 };
-const DEAD_LETTER_COPY: PlainConfig = PlainConfig {
-    name: dead_letters::GROUP_COPY,
+const DEAD_LETTER_COPY_CONFIG: PlainConfig = PlainConfig {
+    name: DEAD_LETTER_COPY,
     kind: ConfigType::Boolean,
     default: "false",
     validate: |value| Rule::Boolean.validate(value, Syntax::Java),
@@ -183,7 +186,7 @@ const DEAD_LETTER_COPY: PlainConfig = PlainConfig {
 };
 
 pub(super) const PLAIN_CONFIGS: [PlainConfig; 5] =
-    [OFFSET_RESET, ISOLATION_LEVEL, RENEW_ENABLE, DEAD_LETTER_TOPIC, DEAD_LETTER_COPY];
+    [OFFSET_RESET, ISOLATION_LEVEL, RENEW_ENABLE, DEAD_LETTER_TOPIC_CONFIG, DEAD_LETTER_COPY_CONFIG];
 
 pub(super) fn own_value<'a>(configs: Option<&'a Overrides>, name: &str) -> Option<&'a str> {
     Some(rule::trim(configs?.get(name)?, Syntax::Java))

@@ -26,7 +26,6 @@ mod writer;
 
 use std::sync::Arc;
 
-pub use dead_letters::{DeadLetterJob, DeadLetterJobOutput};
 pub use metrics::SharePartitionMetrics;
 
 use super::connections::Reply;

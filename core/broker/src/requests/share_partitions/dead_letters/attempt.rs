@@ -6,14 +6,16 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::batch::{DeadLetterJob, DeadLetterJobOutput, Draft, Letters};
+use crate::compute::dead_letters::{DeadLetterJob, DeadLetterJobOutput, Draft, FailedRecords};
 use crate::compute::{Job, Output};
-use crate::controller::configs::TopicConfig;
-use crate::controller::dead_letters::{self, GROUP_COPY, TOPIC_ENABLE, Unusable};
+use crate::controller::configs::{DEAD_LETTER_ENABLE, TopicConfig};
+use crate::controller::dead_letters::{self, Unusable};
+use crate::controller::group_configs::DEAD_LETTER_COPY;
 use crate::id::{Offset, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log::{Read, ReadError, ReadId};
+use crate::partition::share::{Cause, Failure, OffsetRange};
 use crate::peer::{CallId, TxnBody, TxnMessage};
 use crate::requests::pending::Wait;
 use crate::requests::share_partitions::writer::new_waiter;
@@ -39,7 +41,9 @@ impl fmt::Display for Obstacle {
         match self {
             Self::Loading => f.write_str("this broker waits for the metadata or the records"),
             Self::Topic(reason) => f.write_str(reason),
-            Self::Source => write!(f, "their records cannot be read; repair the partition, or set {GROUP_COPY}=false"),
+            Self::Source => {
+                write!(f, "their records cannot be read; repair the partition, or set {DEAD_LETTER_COPY}=false")
+            }
             Self::Write(ErrorCode::InvalidRecord) => {
                 f.write_str("the dead letter topic is compacted, and one has no key")
             }
@@ -48,12 +52,15 @@ impl fmt::Display for Obstacle {
     }
 }
 
+/// Ascending ranges of archiving records.
+pub(super) type Letters = Vec<(OffsetRange, Failure)>;
+
 #[derive(Debug)]
 enum Stage {
     Creating,
     /// The id is `None` until the immediate outcome has arrived, which it does in the same step.
     Reading(Box<Draft>, Option<ReadId>),
-    Building(Letters),
+    Building,
 }
 
 /// An attempt that has not sent its batch yet.
@@ -63,6 +70,7 @@ pub(super) struct Attempt {
     source: RaftGroupId,
     /// The partition of the dead letter topic. It is unused while the topic is being created.
     target: RaftGroupId,
+    letters: Letters,
     stage: Stage,
 }
 
@@ -98,10 +106,10 @@ impl Attempt {
         let topic = match dead_letters::topic(image, config.topic, cx.config.node, &cx.options.groups.share) {
             Ok(topic) => topic,
             Err(Unusable::Missing { may_create: true }) => {
-                let configs = [(TOPIC_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+                let configs = [(DEAD_LETTER_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
                 let configs = BTreeMap::from(configs.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 metadata::create_topic(cx, waiter, config.topic.to_owned(), configs);
-                return Ok(Self { waiter, source, target: source, stage: Stage::Creating });
+                return Ok(Self { waiter, source, target: source, letters, stage: Stage::Creating });
             }
             Err(reason) => return Err(Obstacle::Topic(format!("the topic {} {reason}", config.topic))),
         };
@@ -120,24 +128,24 @@ impl Attempt {
             group: group.to_owned(),
             topic: source_topic.name.clone(),
             partition,
-            letters,
+            failed: letters.iter().map(failed_records).collect(),
             source: config.copies_records.then(Vec::new),
             timestamp: cx.now.wall,
             bytes_wanted: cx.options.scaled(BATCH_BYTES),
             bytes_max: bytes_max.min(topic_max).min(ENVELOPE_PAYLOAD_BYTES_MAX),
         });
         if !config.copies_records || is_deleted {
-            return Ok(Self { waiter, source, target, stage: build(cx, waiter, draft) });
+            return Ok(Self { waiter, source, target, letters, stage: build(cx, waiter, draft) });
         }
         // The group has received these records, so its isolation level has nothing more to filter.
         let max_bytes = draft.bytes_wanted as u64;
         let read = Action::Read { group: source, waiter, from, below, max_bytes, at_least_one: true, committed: false };
         cx.actions.push(read);
-        Ok(Self { waiter, source, target, stage: Stage::Reading(draft, None) })
+        Ok(Self { waiter, source, target, letters, stage: Stage::Reading(draft, None) })
     }
 
     pub(super) fn resume(self, cx: &mut Cx<'_>, outcome: Outcome) -> Result<Progress, Obstacle> {
-        let Self { waiter, source, target, stage } = self;
+        let Self { waiter, source, target, mut letters, stage } = self;
         let stage = match (stage, outcome) {
             (Stage::Creating, Outcome::CommandApplied(Err(it))) if it.error != ErrorCode::TopicAlreadyExists => {
                 return Err(Obstacle::Topic(format!("their topic cannot be created: {}", it.message)));
@@ -156,7 +164,7 @@ impl Attempt {
                 Outcome::ReadDone(_, Err(ReadError::Damaged { .. } | ReadError::Disk(_)))
                 | Outcome::Remote(Miss::Failed),
             ) => return Err(Obstacle::Source),
-            (Stage::Building(mut letters), Outcome::Computed(Output::DeadLetters(output))) => {
+            (Stage::Building, Outcome::Computed(Output::DeadLetters(output))) => {
                 let DeadLetterJobOutput { batch, end, incomplete } = output;
                 truncate(&mut letters, end);
                 let bytes = batch.len();
@@ -165,7 +173,7 @@ impl Attempt {
             }
             _ => return Err(Obstacle::Loading),
         };
-        Ok(Progress::Waiting(Self { waiter, source, target, stage }))
+        Ok(Progress::Waiting(Self { waiter, source, target, letters, stage }))
     }
 
     pub(super) fn wait(&self) -> Wait {
@@ -174,7 +182,7 @@ impl Attempt {
             Stage::Reading(_, id) => {
                 Wait::Disk(self.waiter, self.source, id.expect("a read's first outcome arrives at once"))
             }
-            Stage::Building(_) => Wait::Job(self.waiter),
+            Stage::Building => Wait::Job(self.waiter),
         }
     }
 }
@@ -187,10 +195,17 @@ fn truncate(letters: &mut Letters, end: Offset) {
     });
 }
 
+fn failed_records((range, failure): &(OffsetRange, Failure)) -> FailedRecords {
+    let message = match failure.cause {
+        Cause::Rejected => "Offset rejected by client.",
+        Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+    };
+    FailedRecords { offsets: range.start.0..range.end.0, deliveries: failure.deliveries, message }
+}
+
 fn build(cx: &mut Cx<'_>, waiter: Waiter, draft: Box<Draft>) -> Stage {
-    let letters = draft.letters.clone();
     cx.actions.push(Action::Compute { waiter, job: Job::DeadLetters(DeadLetterJob(draft)) });
-    Stage::Building(letters)
+    Stage::Building
 }
 
 fn send(cx: &mut Cx<'_>, source: RaftGroupId, target: RaftGroupId, batch: Bytes) -> Result<CallId, Obstacle> {

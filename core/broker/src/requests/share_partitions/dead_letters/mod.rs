@@ -7,12 +7,9 @@
 //! Each group has one `attempt` per partition at a time, for one `batch`. A failed attempt is repeated without limit.
 
 mod attempt;
-mod batch;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-
-pub use batch::{DeadLetterJob, DeadLetterJobOutput};
 
 use super::leaders::Leaders;
 use super::metrics::SharePartitionMetrics;
@@ -27,8 +24,7 @@ use crate::peer::CallId;
 use crate::requests::pending::Wait;
 use crate::requests::{Cx, Outcome, Waiter};
 use crate::time::{Duration, Instant};
-use attempt::{Attempt, Obstacle, Progress, Sent};
-use batch::Letters;
+use attempt::{Attempt, Letters, Obstacle, Progress, Sent};
 
 /// The maximum number of attempts that read or build at the same time.
 const PREPARING_MAX: usize = 4;

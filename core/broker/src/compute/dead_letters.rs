@@ -4,44 +4,50 @@
 //! headers, because such a record would otherwise hold up its group forever.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::id::Offset;
 use crate::kafka::batch::{Builder, Check, HEADER_BYTES, Record, Views, views};
-use crate::partition::share::{Cause, Failure, OffsetRange};
 use crate::time::Timestamp;
 
-/// Ascending ranges of archiving records.
-pub(super) type Letters = Vec<(OffsetRange, Failure)>;
+/// Consecutive records that have failed in the same way.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct FailedRecords {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) deliveries: u16,
+    pub(crate) message: &'static str,
+}
 
 /// The work of building a batch of dead letters. Copying records may take decompressing them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DeadLetterJob(pub(super) Box<Draft>);
+pub struct DeadLetterJob(pub(crate) Box<Draft>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Draft {
-    pub(super) group: String,
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) letters: Letters,
+pub(crate) struct Draft {
+    pub(crate) group: String,
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// In ascending order.
+    pub(crate) failed: Vec<FailedRecords>,
     /// If records are copied, the batches from the first letter on. Without any, all the records are gone.
-    pub(super) source: Option<Vec<Bytes>>,
-    pub(super) timestamp: Timestamp,
+    pub(crate) source: Option<Vec<Bytes>>,
+    pub(crate) timestamp: Timestamp,
     /// The size that only a batch of one letter may exceed.
-    pub(super) bytes_wanted: usize,
+    pub(crate) bytes_wanted: usize,
     /// The size that a batch with a copy must not exceed.
-    pub(super) bytes_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
 /// The result of a [`DeadLetterJob`]: a batch for at least the first of its letters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeadLetterJobOutput {
-    pub(super) batch: Bytes,
+    pub(crate) batch: Bytes,
     /// The offset after the batch's last letter.
-    pub(super) end: Offset,
+    pub(crate) end: Offset,
     /// The offsets whose letters lack their copies.
-    pub(super) incomplete: Vec<Offset>,
+    pub(crate) incomplete: Vec<Offset>,
 }
 
 /// Finds the records of ascending offsets, and decompresses one batch at a time.
@@ -54,10 +60,10 @@ struct Source {
 
 impl Source {
     /// Decodes the batches up to `offset`. Returns false if they end before it.
-    fn reach(&mut self, offset: Offset, letters: &Letters) -> bool {
-        let is_wanted = |offset| {
-            let position = letters.partition_point(|(range, _)| range.end <= offset);
-            letters.get(position).is_some_and(|(range, _)| range.start <= offset)
+    fn reach(&mut self, offset: Offset, failed: &[FailedRecords]) -> bool {
+        let is_wanted = |Offset(offset)| {
+            let position = failed.partition_point(|it| it.offsets.end <= offset);
+            failed.get(position).is_some_and(|it| it.offsets.start <= offset)
         };
         while self.end <= offset {
             let Some(Ok(batch)) = self.batches.next() else { return false };
@@ -82,9 +88,8 @@ impl DeadLetterJob {
         let mut builder = Builder::new();
         let mut end = Offset(0);
         let mut incomplete = Vec::new();
-        let offsets = draft.letters.iter().flat_map(|(range, it)| (range.start.0..range.end.0).map(|at| (at, *it)));
-        for (offset, failure) in offsets.map(|(offset, failure)| (Offset(offset), failure)) {
-            let is_read = source.as_mut().is_none_or(|source| source.reach(offset, &draft.letters));
+        for (offset, failure) in draft.failed.iter().flat_map(|it| it.offsets.clone().map(move |at| (Offset(at), it))) {
+            let is_read = source.as_mut().is_none_or(|source| source.reach(offset, &draft.failed));
             let headers = draft.headers(offset, failure);
             let record = source.as_mut().and_then(|source| source.records.remove(&offset));
             let record = record.filter(|record| draft.fits(record, &headers));
@@ -116,18 +121,14 @@ impl Draft {
         HEADER_BYTES + record_bytes_max(record.key.as_deref(), record.value.as_deref(), headers) <= self.bytes_max
     }
 
-    fn headers(&self, offset: Offset, failure: Failure) -> Headers {
-        let message = match failure.cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
-        };
+    fn headers(&self, offset: Offset, failure: &FailedRecords) -> Headers {
         [
             ("__dlq.errors.topic", self.topic.clone()),
             ("__dlq.errors.partition", self.partition.to_string()),
             ("__dlq.errors.offset", offset.0.to_string()),
             ("__dlq.errors.group", self.group.clone()),
             ("__dlq.errors.delivery.count", failure.deliveries.to_string()),
-            ("__dlq.errors.message", message.to_owned()),
+            ("__dlq.errors.message", failure.message.to_owned()),
         ]
         .map(|(name, value)| (name.to_owned(), Some(value.into())))
     }
