@@ -17,8 +17,13 @@ def test_replicas_of_a_dead_broker_are_rebuilt() -> None:
         node.produce("orders", ["before"])
         # The machine's own disk may be past the default limit.
         node.cli("partition", "balancer", "--heal-delay=1", "--disk-max-percent=100")
-        balancer = json.loads(node.cli("partition", "balancer", "--json"))
-        assert (balancer["configs"]["tidelog.balancer.heal.delay.ms"], balancer["heal_delay_ms"]) == ("1000", 1000)
+
+        def delays() -> tuple[str, int | None]:
+            balancer = json.loads(node.cli("partition", "balancer", "--json"))
+            return balancer["configs"]["tidelog.balancer.heal.delay.ms"], balancer["heal_delay_ms"]
+
+        # The controller's first status may still be on its way to this broker.
+        wait_until(lambda: delays() == ("1000", 1000), "the healing delay")
 
         node.cli("cluster", "config", "set", "leader.replication.throttled.rate=9000000", f"--broker={second}")
         cluster_limit, own_limit, balancer_limit = node.cli("partition", "throttle", "--off").splitlines()
