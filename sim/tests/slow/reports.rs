@@ -41,7 +41,7 @@ fn key_events_of_a_compacted_value() {
 
 #[test]
 fn key_events_of_a_torn_transaction() {
-    assert_key_events("marker-before-prepare", &["receives EndTxn", "commit marker", "cut off", "abort marker"]);
+    assert_key_events("marker-before-prepare", &["sends the commit", "commit marker", "cut off", "abort marker"]);
 }
 
 #[test]

@@ -67,13 +67,15 @@ struct Fetch {
 
 impl Fetch {
     fn waits(&self, key: Key, session: &Session) -> Vec<Wait> {
+        let holds_back_records = session.due_parts().any(|part| part.download_due.is_some())
+            && session.due_parts().any(|part| part.bytes() > 0);
         let wait = |(slot, part): (usize, &Part)| {
             let group = part.group?;
             let waiter = Waiter::new(Kind::Fetch, key, slot);
             match part.state {
                 State::Reading(read) => Some(Wait::Disk(waiter, group, read)),
                 State::Barrier => Some(Wait::Group(waiter, group)),
-                State::Done if self.waiting && part.is_remote => Some(Wait::Download),
+                State::Done if self.waiting && (part.is_remote || holds_back_records) => Some(Wait::Download),
                 // With a larger `min_bytes`, the fetch may wait even though some records are available.
                 State::Done if self.waiting && self.min_bytes <= 1 && !part.is_follower => {
                     Some(Wait::Records(group, Offset(part.request.fetch_offset)))

@@ -184,5 +184,5 @@ fn envelope_of_version_18_is_written_and_read() {
     let envelope = Envelope::decode(frame.clone(), FeatureLevel::DEAD_LETTERS).unwrap();
     assert_eq!(envelope.encode().concat()[4..], frame);
     let text = format!("{envelope:?}");
-    assert!(text.contains("call: (2, 9), batch: b\"batch\"") && text.contains("Err(MessageTooLarge)"), "{text}");
+    assert!(text.contains("call: (2, 9), batch: b\"batch\"") && text.contains("Err(MESSAGE_TOO_LARGE)"), "{text}");
 }

@@ -9,7 +9,7 @@ use tidelog_core::kafka::messages::{AbortedTransaction, PartitionData};
 use tidelog_core::store::StoreCommand;
 
 use super::support::{Fixture, RECORD_BYTES};
-use super::tiered::{ENABLE, RECORDS, with_store};
+use super::tiered::{ENABLE, FETCH_WAIT, RECORDS, with_store};
 use crate::support::requests::set_config;
 use crate::support::requests::{self, batch};
 use crate::topics::changes_under_load::delete_records;
@@ -49,7 +49,7 @@ fn fetch_waits_for_the_store_as_long_as_the_broker_config_says() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
     fixture.cluster.store.holds = |_, _| true;
     for (offset, config, expected_ms) in [(0, None, 500), (1, Some("2000"), 2_000)] {
-        fixture.configure("remote.fetch.max.wait.ms", config);
+        fixture.configure(FETCH_WAIT, config);
         let started = fixture.cluster.now.mono;
         assert_eq!(size(&fixture.fetch(offset, 100)), 0);
         let waited_ms = fixture.cluster.now.mono.since(started).as_millis();
@@ -143,7 +143,10 @@ fn every_read_completes_with_a_cache_that_is_smaller_than_a_block() {
 #[test]
 fn abandoned_read_yields_a_full_cache_and_a_slow_reader_still_completes() {
     let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    fixture.configure(FETCH_WAIT, Some("1"));
+    fixture.cluster.store.holds = |_, _| true;
     assert_eq!(size(&fixture.fetch(0, 0)), 0);
+    fixture.cluster.release_store_commands();
     assert!(size(&fixture.fetch(8, 500)) > 0, "the claim would last for 1,500 ms");
     let is_served = (0..10).any(|_| {
         for _ in 0..10 {
@@ -175,11 +178,15 @@ fn seek_downloads_nothing_ahead_and_a_sequential_reader_does() {
     let before = fixture.metrics(1).store;
     fixture.fetch(0, 1_000);
     let after_seek = fixture.metrics(1).store.downloaded_bytes - before.downloaded_bytes;
-    assert!(after_seek < 3 * RECORD_BYTES as u64, "{after_seek}");
+    assert!(after_seek < 4 * RECORD_BYTES as u64, "a segment has three records: {after_seek}");
     let mut next = 1;
-    while next < 12 {
+    while next < 15 {
         // The later segments have been read ahead.
-        let records = size(&fixture.fetch(next, if next < 6 { 1_000 } else { 0 })) / RECORD_BYTES;
+        if next >= 9 {
+            fixture.cluster.store.holds = |_, _| true;
+        }
+        let records = size(&fixture.fetch(next, 1_000)) / RECORD_BYTES;
+        fixture.cluster.release_store_commands();
         assert!(records > 0, "offset {next}");
         next += records as i64;
     }
@@ -267,7 +274,9 @@ fn remote_read_lists_a_transaction_that_was_aborted_many_segments_later() {
     assert_eq!(write_plain(&mut fixture), 0, "an open transaction holds back the uploads");
     fixture.end(producer, false).unwrap();
     assert!(write_plain(&mut fixture) > 10);
+    fixture.cluster.store.holds = |_, _| true;
     assert_eq!(size(&fixture.fetch("t", 0, 1)), 0, "the offset is remote");
+    fixture.cluster.release_store_commands();
     fixture.fetch("t", 0, 1);
     let aborted = AbortedTransaction { producer_id: producer.id, first_offset: 0 };
     assert_eq!(fixture.fetch("t", 0, 1).aborted_transactions, Some(vec![aborted]));

@@ -68,6 +68,7 @@ fn store_that_protects_its_counts_is_usable() {
 #[test]
 fn hanging_store_is_reported_after_ten_review_intervals() {
     let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.configure(super::tiered::FETCH_WAIT, Some("1"));
     fixture.cluster.store.holds = |_, command| is_download(command);
     fixture.keep_reading(400);
     assert_eq!(fixture.store_status(1).0, StoreHealth::Usable);
@@ -130,6 +131,7 @@ fn missing_object_is_reported_and_moves_no_leader() {
 #[test]
 fn readers_slow_down_while_the_store_refuses_them() {
     let mut fixture = Fixture::tiered(1, &[1], |it| it.options.store.as_mut().unwrap().review_every.0 *= 4);
+    fixture.configure(super::tiered::FETCH_WAIT, Some("1"));
     fixture.cluster.store.refuses = |_, command| matches!(command, StoreCommand::Get { range: Some(_), .. });
     let conn = fixture.cluster.connect_to(ONE);
     let before = fixture.metrics(1).store.gets;

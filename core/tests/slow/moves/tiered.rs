@@ -21,6 +21,7 @@ use crate::support::test_cluster::TestCluster;
 
 pub(super) const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
 const DISABLE: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+pub(super) const FETCH_WAIT: &str = "remote.fetch.max.wait.ms";
 pub(super) const RECORDS: usize = 20;
 
 pub(super) fn with_store(cluster: &mut TestCluster) {

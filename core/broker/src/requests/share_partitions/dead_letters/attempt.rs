@@ -45,7 +45,10 @@ impl fmt::Display for Obstacle {
                 write!(f, "their records cannot be read; repair the partition, or set {DEAD_LETTER_COPY}=false")
             }
             Self::Write(ErrorCode::InvalidRecord) => {
-                f.write_str("the dead letter topic is compacted, and one has no key")
+                f.write_str("the dead letter topic is compacted, and one has no key; set cleanup.policy=delete on it")
+            }
+            Self::Write(ErrorCode::MessageTooLarge) => {
+                f.write_str("their headers are too large for the dead letter topic; raise its max.message.bytes")
             }
             Self::Write(error) => write!(f, "the write to the dead letter topic failed with {}", error.name()),
         }
@@ -106,7 +109,11 @@ impl Attempt {
         let topic = match dead_letters::topic(image, config.topic, cx.config.node, &cx.options.groups.share) {
             Ok(topic) => topic,
             Err(Unusable::Missing { may_create: true }) => {
-                let configs = [(DEAD_LETTER_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+                let configs = [
+                    (DEAD_LETTER_ENABLE, "true"),
+                    ("cleanup.policy", "delete"),
+                    ("message.timestamp.type", "CreateTime"),
+                ];
                 let configs = BTreeMap::from(configs.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 metadata::create_topic(cx, waiter, config.topic.to_owned(), configs);
                 return Ok(Self { waiter, source, target: source, letters, stage: Stage::Creating });
