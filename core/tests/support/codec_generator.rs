@@ -281,8 +281,7 @@ fn message_file(api: &Api) -> String {
         line!(out);
         declare(out, item, api.served);
         line!(out);
-        let constants: Vec<_> = item.fields.iter().filter(|field| field.default.is_some()).collect();
-        if !constants.is_empty() {
+        if item.members().any(|field| field.default.is_some()) {
             line!(out, "impl Default for {} {{", item.name);
             line!(out, "    fn default() -> Self {{");
             line!(out, "        Self {{");
@@ -323,7 +322,7 @@ fn is_local(api: &Api, field: &Field) -> bool {
 
 fn declare(out: &mut String, item: &Struct, served: Versions) {
     line!(out, "/// {}", item.doc);
-    let default = if item.fields.iter().all(|field| field.default.is_none()) { ", Default" } else { "" };
+    let default = if item.members().all(|field| field.default.is_none()) { ", Default" } else { "" };
     line!(out, "#[derive(Clone, Debug, PartialEq{default})]");
     if item.non_exhaustive {
         line!(out, "#[non_exhaustive]");

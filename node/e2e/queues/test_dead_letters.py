@@ -24,7 +24,7 @@ def test_rejected_and_exhausted_records_reach_the_dead_letter_topic() -> None:
         consumer.close()
         broker.assert_healthy()
 
-    def letter(value, offset, count, message):
+    def letter(value: bytes, offset: bytes, count: bytes, message: bytes) -> object:
         names = ("topic", "partition", "offset", "group", "delivery.count", "message")
         values = (b"jobs", b"0", offset, b"jobs", count, message)
         return value, value, [(f"__dlq.errors.{name}", it) for name, it in zip(names, values, strict=True)]

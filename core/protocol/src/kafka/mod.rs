@@ -6,6 +6,7 @@
 
 // Generated, and compared byte for byte by a test.
 #[rustfmt::skip]
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 mod api;
 pub mod batch;
 pub mod compress;

@@ -1,5 +1,7 @@
 //! Dead letter topics (KIP-1191).
 
+#![allow(clippy::disallowed_macros, reason = "the network's filter is a function without state")]
+
 use std::cell::Cell;
 
 use tidelog_core::broker::SharePartitionMetrics;

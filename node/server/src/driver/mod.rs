@@ -325,6 +325,16 @@ impl Driver {
         self.step_framed(input, None)
     }
 
+    fn take_events(&mut self, now: Instant) {
+        for event in &self.out.events {
+            if let Event::Chartered { cluster, .. } = event {
+                self.users.set_cluster(*cluster);
+            }
+        }
+        self.elections.count(&self.out.events);
+        self.event_log.log_step(self.out.events.drain(..), now, &*self.machine);
+    }
+
     /// Like [`Self::step`], with the raw frame of a request for the recorder.
     fn step_framed(&mut self, input: Input, frame: Option<&Bytes>) -> Option<Halt> {
         let now = step_time(self.clock.now(), self.last_step, self.alarm);
@@ -336,13 +346,7 @@ impl Driver {
         if let Some(recorder) = &mut self.recorder {
             recorder.outcome(&self.out);
         }
-        for event in &self.out.events {
-            if let Event::Chartered { cluster, .. } = event {
-                self.users.set_cluster(*cluster);
-            }
-        }
-        self.elections.count(&self.out.events);
-        self.event_log.log_step(self.out.events.drain(..), now.mono, &*self.machine);
+        self.take_events(now.mono);
         let direct = take_direct_responses(&mut self.out.effects);
         let mut halt = None;
         // The disk is idle until it gets the next journal block, so that goes ahead of the responses to the last one.

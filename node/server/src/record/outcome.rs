@@ -116,31 +116,7 @@ fn effect(digest: &mut Digest, effect: &Effect) {
         }
         Effect::Compute { job, job_input } => {
             digest.words(&[6, job.0]);
-            match job_input {
-                Job::FindTimestamp { batches, from, at_least } => {
-                    digest.words(&[0, from.0 as u64, at_least.0 as u64]);
-                    digest.bytes(batches);
-                }
-                Job::FindMaxTimestamp { batches, from } => {
-                    digest.words(&[1, from.0 as u64]);
-                    digest.bytes(batches);
-                }
-                Job::LastOffsets { batches, last } => {
-                    digest.words(&[2, last.keys() as u64]);
-                    digest.bytes(batches);
-                }
-                Job::Compact { batches, survivors } => {
-                    digest.words(&[3, survivors.tombstones_to.0 as u64, survivors.to.0 as u64]);
-                    digest.bytes(batches);
-                }
-                Job::Recompress { batch, compressor, bytes_max } => {
-                    digest.words(&[4, compressor.codec() as u64, compressor.level() as u64, *bytes_max as u64]);
-                    digest.bytes(&batch.bytes());
-                }
-                Job::DeadLetters(_) => digest.words(&[7]),
-                Job::Group(_) => digest.words(&[5]),
-                Job::Digest { bytes, block_bytes } => digest.words(&[6, bytes.len() as u64, (*block_bytes).into()]),
-            }
+            compute(digest, job_input);
         }
         Effect::Store { op, command } => {
             digest.words(&[12, op.0]);
@@ -158,6 +134,34 @@ fn effect(digest: &mut Digest, effect: &Effect) {
             digest.words(&[8, kind]);
             digest.bytes(reason.as_bytes());
         }
+    }
+}
+
+fn compute(digest: &mut Digest, job: &Job) {
+    match job {
+        Job::FindTimestamp { batches, from, at_least } => {
+            digest.words(&[0, from.0 as u64, at_least.0 as u64]);
+            digest.bytes(batches);
+        }
+        Job::FindMaxTimestamp { batches, from } => {
+            digest.words(&[1, from.0 as u64]);
+            digest.bytes(batches);
+        }
+        Job::LastOffsets { batches, last } => {
+            digest.words(&[2, last.keys() as u64]);
+            digest.bytes(batches);
+        }
+        Job::Compact { batches, survivors } => {
+            digest.words(&[3, survivors.tombstones_to.0 as u64, survivors.to.0 as u64]);
+            digest.bytes(batches);
+        }
+        Job::Recompress { batch, compressor, bytes_max } => {
+            digest.words(&[4, compressor.codec() as u64, compressor.level() as u64, *bytes_max as u64]);
+            digest.bytes(&batch.bytes());
+        }
+        Job::DeadLetters(_) => digest.words(&[7]),
+        Job::Group(_) => digest.words(&[5]),
+        Job::Digest { bytes, block_bytes } => digest.words(&[6, bytes.len() as u64, (*block_bytes).into()]),
     }
 }
 

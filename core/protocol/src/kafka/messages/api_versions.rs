@@ -5,21 +5,12 @@
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// Lists the API versions and features that a broker supports.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Default)]
 pub struct ApiVersionsRequest {
     /// The client's name. From version 3.
     pub client_software_name: String,
     /// The client's version. From version 3.
     pub client_software_version: String,
-}
-
-impl Default for ApiVersionsRequest {
-    fn default() -> Self {
-        Self {
-            client_software_name: String::new(),
-            client_software_version: String::new(),
-        }
-    }
 }
 
 impl Wire for ApiVersionsRequest {
