@@ -81,11 +81,9 @@ fn lookup_that_times_out_fails_its_queued_partitions() {
 fn configs_of_many_topics_are_described_in_slices() {
     let mut harness = Harness::new();
     let ResponseBody::DescribeConfigs(one) = describe_topic(&mut harness, 1).response() else { panic!("another API") };
-    assert_eq!(
-        one.results[0].configs.len(),
-        DEFINITIONS.iter().filter(|config| config.level() <= crate::level::FeatureLevel::FIRST).count()
-    );
-    let count = 2 * SLICE_UNITS.div_ceil(4 + DEFINITIONS.len()) + 1;
+    let configs = DEFINITIONS.iter().filter(|config| config.level() <= crate::level::FeatureLevel::FIRST).count();
+    assert_eq!(one.results[0].configs.len(), configs);
+    let count = 2 * SLICE_UNITS.div_ceil(4 + configs) + 1;
     describe_topic(&mut harness, count).assert_empty();
     harness.advance(5).assert_empty();
     let ResponseBody::DescribeConfigs(all) = harness.advance(5).response() else { panic!("another API") };
