@@ -22,6 +22,7 @@ pub mod peer;
 pub mod record;
 
 mod audit;
+mod buffer_pool;
 mod compat;
 mod inbox;
 mod link;

@@ -261,6 +261,7 @@ fn start_machine(
     links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
+    let pool = disk.pool.clone();
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
     start_store(has_store, network.store, &directory, &inbox, &mut driver).map_err(thread_error)?;
@@ -285,7 +286,7 @@ fn start_machine(
         peer_tls: network.peer_tls,
         admin_tls: network.admin_tls.clone(),
     };
-    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
+    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget), pool);
     drop(entered);
     runtime.spawn(space.run());
     info!("{fd_budget}");

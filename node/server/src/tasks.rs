@@ -12,11 +12,12 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::admin::{self, Admin};
+use crate::buffer_pool::BufferPool;
 use crate::host::TcpListener;
 use crate::inbox::Inbox;
 use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
 use crate::metrics::{Counters, Scraper};
-use crate::net::{ClientSocket, FramePool, Listener, Port, RequestMemory, Slots};
+use crate::net::{ClientSocket, Listener, Port, RequestMemory, Slots};
 use crate::peer::Links;
 use crate::sasl::settings::ConnectionLimits;
 use crate::tls::{PeerTls, ServerTls};
@@ -81,11 +82,11 @@ impl NetworkTasks {
         inbox: &Inbox,
         counters: Counters,
         bounds: Bounds,
+        pool: BufferPool,
     ) -> Self {
         let slots = Slots::new(bounds.connections, &sockets.client_limits);
         let shutdown = Arc::new(Notify::new());
         let (sender, port) = watch::channel(Port::NotYetOpen);
-        let pool = FramePool::default();
         tokio::spawn(pool.clone().release_unused());
         let listener = Listener {
             sockets: sockets.clients,

@@ -14,6 +14,7 @@ use tidelog_service::durability::is_data_discarded;
 
 use super::counts::Counts;
 use super::space;
+use crate::buffer_pool::BufferPool;
 use crate::platform::platform;
 
 /// The I/O mode of a handle.
@@ -41,6 +42,8 @@ pub struct Files {
     /// The first error of a background sync, which had no command to report it to.
     writeback_error: OnceLock<String>,
     counts: Arc<Counts>,
+    /// The memory for reads.
+    pub(super) pool: BufferPool,
 }
 
 #[derive(Debug)]
@@ -68,6 +71,7 @@ impl Files {
             direct_refused: AtomicBool::new(is_data_discarded()),
             writeback_error: OnceLock::new(),
             counts: Arc::default(),
+            pool: BufferPool::default(),
         })
     }
 

@@ -31,6 +31,8 @@ use std::time::{Duration, Instant};
 use tidelog_core::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use tidelog_core::id::{FileId, FileKind, OpId};
 
+use crate::buffer_pool::BufferPool;
+
 pub use counts::Counts;
 pub(crate) use executor::is_full;
 
@@ -252,6 +254,8 @@ pub struct Disk {
     readers: usize,
     submitted: AtomicUsize,
     counts: Arc<Counts>,
+    /// The memory for reads, which the network tasks share.
+    pub(crate) pool: BufferPool,
 }
 
 impl Disk {
@@ -276,6 +280,7 @@ impl Disk {
             readers,
             submitted: AtomicUsize::new(0),
             counts: Arc::clone(files.counts()),
+            pool: files.pool.clone(),
         };
         for (lane, inbox) in inboxes {
             let worker = Worker {

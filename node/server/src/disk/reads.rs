@@ -21,9 +21,30 @@ const SPAN_BYTES: u64 = 96 * 1024;
 /// The most memory that a read reserves before it knows how much of its ranges exists.
 const RESERVE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
+/// The result of a read while it grows. The bytes after `filled` are left over from earlier reads.
+struct Buffer {
+    bytes: Vec<u8>,
+    filled: usize,
+}
+
+impl Buffer {
+    fn new(files: &Files, expected: u64) -> Self {
+        Self { bytes: files.pool.read_buffer(expected.min(RESERVE_BYTES_MAX) as usize), filled: 0 }
+    }
+
+    fn finish(mut self) -> Bytes {
+        self.bytes.truncate(self.filled);
+        // The result of a read beyond the end of its file would otherwise hold far more memory than its length.
+        if self.filled < self.bytes.capacity() / 2 {
+            self.bytes.shrink_to_fit();
+        }
+        self.bytes.into()
+    }
+}
+
 /// Reads a range, or as much of it as the file has.
 pub(super) fn read(files: &Files, range: FileRange) -> Result<Bytes, DiskError> {
-    let mut bytes = Vec::new();
+    let mut bytes = Buffer::new(files, range.len);
     let result = files.get(range.file).and_then(|open| {
         append(&open, &range, &mut bytes, &mut || {
             if range.len > READAHEAD_THRESHOLD_BYTES {
@@ -31,7 +52,7 @@ pub(super) fn read(files: &Files, range: FileRange) -> Result<Bytes, DiskError> 
             }
         })
     });
-    result.map(|_| bytes.into()).map_err(|error| file_error("reading", range.file, &error))
+    result.map(|_| bytes.finish()).map_err(|error| file_error("reading", range.file, &error))
 }
 
 /// Returns the ranges concatenated, ending with the first one that is cut short by the end of its file.
@@ -39,7 +60,7 @@ pub(super) fn read_ranges(files: &Files, ranges: &[FileRange]) -> Result<Bytes, 
     // In a bulk file, the kernel's readahead would load the batches of other partitions.
     let open = |file: FileId| if file.is_bulk() { files.get_random(file) } else { files.get(file) };
     let total = ranges.iter().fold(0_u64, |total, range| total.saturating_add(range.len));
-    let mut bytes = Vec::with_capacity(total.min(RESERVE_BYTES_MAX) as usize);
+    let mut bytes = Buffer::new(files, total);
     let mut is_announced = false;
     for (nth, range) in ranges.iter().enumerate() {
         // At the first range that must wait for the disk, announce the others, so that it works on them in parallel.
@@ -55,7 +76,7 @@ pub(super) fn read_ranges(files: &Files, ranges: &[FileRange]) -> Result<Bytes, 
             break;
         }
     }
-    Ok(bytes.into())
+    Ok(bytes.finish())
 }
 
 /// Returns the ranges to prefetch for a command.
@@ -107,31 +128,29 @@ fn announce(file: &File, range: &FileRange) {
     }
 }
 
-/// Appends a range of `file` to `bytes`. Returns false if the file ends before the range does. Calls `on_miss` before
+/// Appends a range of `file` to `buffer`. Returns false if the file ends before the range does. Calls `on_miss` before
 /// it waits for the disk.
-fn append(file: &File, range: &FileRange, bytes: &mut Vec<u8>, on_miss: &mut dyn FnMut()) -> io::Result<bool> {
+fn append(file: &File, range: &FileRange, buffer: &mut Buffer, on_miss: &mut dyn FnMut()) -> io::Result<bool> {
     // The file's length only limits the memory, which is not worth a system call for a short range.
     let is_short = range.len <= SPAN_BYTES && i64::try_from(range.at.saturating_add(range.len)).is_ok();
     let available = if is_short { range.len } else { range.len.min(file.metadata()?.len().saturating_sub(range.at)) };
-    let (start, wanted) = (bytes.len(), usize::try_from(available).map_err(io::Error::other)?);
-    if bytes.capacity() == 0 {
-        // The allocator can provide zeroed memory without writing to it.
-        *bytes = vec![0; wanted];
-    }
-    bytes.resize(start + wanted, 0);
-    let mut filled = platform().read_cached(file, &mut bytes[start..], range.at);
+    let wanted = usize::try_from(available).map_err(io::Error::other)?;
+    let end = buffer.filled + wanted;
+    buffer.bytes.resize(end.max(buffer.bytes.len()), 0);
+    let bytes = &mut buffer.bytes[buffer.filled..end];
+    let mut filled = platform().read_cached(file, bytes, range.at);
     if filled < wanted {
         on_miss();
     }
     while filled < wanted {
-        match file.read_at(&mut bytes[start + filled..], range.at + filled as u64) {
+        match file.read_at(&mut bytes[filled..], range.at + filled as u64) {
             Ok(0) => break,
             Ok(more) => filled += more,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
-    bytes.truncate(start + filled);
+    buffer.filled += filled;
     Ok(filled as u64 == range.len)
 }
 

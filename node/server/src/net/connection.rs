@@ -35,7 +35,7 @@ pub(super) async fn serve(established: Established, peer: String, conn: ConnId, 
     let Established { transport: Transport { mut read, write }, frames, identity, authenticator } = established;
     let (inbox, memory, counters) = (shared.inbox.clone(), shared.memory.clone(), &shared.counters);
     let (arrivals, completions) = request_timer(counters);
-    let output = writer::Output::new(write, completions);
+    let output = writer::Output::new(write, completions, memory.pool.clone());
     let (link, gate, queue) = Link::new();
     let weak_queue = link.downgrade();
     debug!(%conn, peer, "client connection opened");

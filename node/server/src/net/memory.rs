@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::frame_pool::FramePool;
+use crate::buffer_pool::BufferPool;
 
 /// The bytes that one permit stands for. Counting in KiB keeps totals within a semaphore's range.
 const PERMIT_BYTES: usize = 1024;
@@ -21,12 +21,12 @@ pub(crate) struct RequestMemory {
     pub(super) frames: Arc<Semaphore>,
     /// For complete requests that are queued for the driver.
     pub(super) inbox: Arc<Semaphore>,
-    pub(super) pool: FramePool,
+    pub(super) pool: BufferPool,
 }
 
 impl RequestMemory {
     /// Creates the budgets. Both sizes are in bytes.
-    pub(crate) fn new(frames: u32, inbox: u32, pool: FramePool) -> Self {
+    pub(crate) fn new(frames: u32, inbox: u32, pool: BufferPool) -> Self {
         Self { frames: memory_budget(frames), inbox: memory_budget(inbox), pool }
     }
 }

@@ -13,7 +13,6 @@
 mod authenticator;
 mod claims;
 mod connection;
-mod frame_pool;
 mod large_messages;
 mod listener;
 mod log_limit;
@@ -29,7 +28,6 @@ mod timing;
 mod transport;
 mod writer;
 
-pub(crate) use frame_pool::{FramePool, LargeFrame};
 pub(crate) use listener::{ClientSocket, Listener, Port};
 pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
 #[cfg(not(madsim))]

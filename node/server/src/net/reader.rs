@@ -16,13 +16,13 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::authenticator::Authenticator;
-use super::frame_pool::LargeFrame;
 use super::large_messages::is_large_request;
 use super::memory::{RequestMemory, reserve_memory};
 use super::secrets::decode_without_secrets;
 use super::session::Session;
 use super::timing::Arrivals;
 use super::transport::ReadHalf;
+use crate::buffer_pool::LargeFrame;
 use crate::host::run_blocking;
 use crate::limits::{CONNECTION_IDLE_MAX, FRAME_BYTES_FREE, FRAME_STALLED_MAX, READ_BYTES, READ_BYTES_MIN};
 use crate::link::{Gate, Outgoing};

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use tidelog_core::id::RequestId;
 use tidelog_core::kafka::Response;
 use tokio::io::AsyncWriteExt;
@@ -17,6 +17,7 @@ use super::Pending;
 use super::large_messages::is_large_response;
 use super::timing::Completions;
 use super::transport::WriteHalf;
+use crate::buffer_pool::BufferPool;
 use crate::host::run_blocking;
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
 use crate::link::{DirectWrite, Gate, Outgoing};
@@ -26,15 +27,20 @@ pub(super) struct Output {
     socket: WriteHalf,
     pending: Pending,
     completions: Completions,
+    pool: BufferPool,
+    /// The large pieces in `pending`, which go to the pool once they are sent.
+    large: Vec<Bytes>,
 }
 
 impl Output {
-    pub(super) fn new(socket: WriteHalf, completions: Completions) -> Arc<Mutex<Self>> {
-        Arc::new(Mutex::new(Self { socket, pending: Pending::default(), completions }))
+    pub(super) fn new(socket: WriteHalf, completions: Completions, pool: BufferPool) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self { socket, pending: Pending::default(), completions, pool, large: Vec::new() }))
     }
 
     fn push(&mut self, id: RequestId, response: &Response) {
-        self.pending.extend(response.encode());
+        let pieces = response.encode();
+        self.large.extend(pieces.iter().filter(|piece| BufferPool::is_worth_recycling(piece)).cloned());
+        self.pending.extend(pieces);
         self.completions.responded(id, response);
     }
 
@@ -44,6 +50,7 @@ impl Output {
                 return Err(io::ErrorKind::WriteZero.into());
             }
         }
+        self.large.drain(..).for_each(|piece| self.pool.recycle(piece));
         timeout(CONNECTION_STALLED_MAX, self.socket.flush()).await?
     }
 }
@@ -116,10 +123,14 @@ pub(super) async fn run(
 mod tests {
     use super::*;
 
+    fn output_to(socket: tokio::io::DuplexStream) -> Arc<Mutex<Output>> {
+        Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1, BufferPool::default())
+    }
+
     #[tokio::test]
     async fn writer_reports_each_of_several_queued_flushes() {
         let (socket, _client) = tokio::io::duplex(64);
-        let output = Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1);
+        let output = output_to(socket);
         let (link, gate, queue) = crate::link::Link::new();
         link.flush();
         link.flush();
@@ -136,7 +147,7 @@ mod tests {
         use tokio::io::AsyncReadExt;
 
         let (socket, mut client) = tokio::io::duplex(4_096);
-        let output = Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1);
+        let output = output_to(socket);
         let (link, gate, queue) = crate::link::Link::new();
         let mut expected = Vec::new();
         for (correlation_id, groups) in [(1, 1), (2, 6_000), (3, 1)] {
@@ -167,7 +178,7 @@ mod tests {
         let expected: Vec<u8> = (1..=4).flat_map(|id| response(id).encode().concat()).collect();
         // The socket accepts the first response and a part of the second.
         let (socket, mut client) = tokio::io::duplex(expected.len() / 3);
-        let output = Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1);
+        let output = output_to(socket);
         let (link, gate, queue) = crate::link::Link::new();
         let link = link.with_socket(&output);
         for id in 1..=4 {

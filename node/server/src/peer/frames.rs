@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use crate::buffer_pool::{BufferPool, LargeFrame};
 use crate::limits::{PEER_FRAME_BYTES_AHEAD, READ_BYTES, READ_BYTES_MIN};
-use crate::net::{FramePool, LargeFrame};
 
 /// The size of a frame's length prefix, in bytes.
 const PREFIX: usize = 4;
@@ -22,11 +22,11 @@ pub(super) struct Frames {
     buffer: BytesMut,
     /// The current frame, if it is in the pool instead of `buffer`.
     large: Option<LargeFrame>,
-    pool: FramePool,
+    pool: BufferPool,
 }
 
 impl Frames {
-    pub(super) fn new(pool: FramePool) -> Self {
+    pub(super) fn new(pool: BufferPool) -> Self {
         Self { buffer: BytesMut::new(), large: None, pool }
     }
 

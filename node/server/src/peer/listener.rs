@@ -31,11 +31,12 @@ use super::dialer::prepare;
 use super::frames::{Frames, TooLong};
 use super::hello::{self, Caller, HandshakeError, PeerIdentity, Rejection};
 use super::registry::Registry;
+use crate::buffer_pool::BufferPool;
 use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::metrics::{Direction, PeerConnections};
-use crate::net::{Acceptor, FramePool, PortSlot, PortSlots, reserve_memory};
+use crate::net::{Acceptor, PortSlot, PortSlots, reserve_memory};
 use crate::tls::{self, PeerTls, Stream};
 
 /// The most distinct faults that get a counter of their own.
@@ -55,7 +56,7 @@ pub(super) struct PeerListener {
     pub(super) inbox: Inbox,
     /// The memory budget for envelopes that are queued for the driver.
     pub(super) budget: Arc<Semaphore>,
-    pub(super) pool: FramePool,
+    pub(super) pool: BufferPool,
     pub(super) registry: Arc<Registry>,
     pub(super) shared: Arc<Mutex<Shared>>,
     /// The total number of faults, for the metrics endpoint.

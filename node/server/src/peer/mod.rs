@@ -27,10 +27,11 @@ use tidelog_service::warn;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::buffer_pool::BufferPool;
 use crate::host::{TcpListener, spawn_inline};
 use crate::inbox::Inbox;
 use crate::metrics::{Counters, PeerConnections};
-use crate::net::{FramePool, memory_budget};
+use crate::net::memory_budget;
 use crate::node_keys::NodeKeys;
 use crate::peer_settings::{Contacts, peer_address};
 use crate::tls::PeerTls;
@@ -98,7 +99,7 @@ impl Links {
         tls: Option<&PeerTls>,
         inbox: &Inbox,
         connections_max: usize,
-        (inbox_bytes_max, pool): (u32, FramePool),
+        (inbox_bytes_max, pool): (u32, BufferPool),
         counters: &Counters,
     ) -> JoinHandle<()> {
         let Self { registry, new_links, keys } = self;

@@ -85,7 +85,7 @@ pub async fn run<M: Machine>(
     }
     inbox.send(Message::WhenReady(ready));
     let driving = tokio::spawn(drive(driver, messages));
-    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, BOUNDS);
+    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, BOUNDS, Default::default());
     let stop = tasks.stop();
     tokio::spawn(async move {
         // Fails only if the signal handler cannot be installed.
