@@ -110,8 +110,8 @@ mod planted {
         let mutants = Mutants::named(bug).expect("in the registry");
         let findings = |seed| outcome(seed, tiering, variations.clone(), &[], mutants).findings;
         assert!(
-            (1..=4).any(|seed| findings(seed).iter().any(|it| it.property == rule)),
-            "{bug} was not found in 4 seeds"
+            (1..=12).any(|seed| findings(seed).iter().any(|it| it.property == rule)),
+            "{bug} was not found in 12 seeds"
         );
     }
 

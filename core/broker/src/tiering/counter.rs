@@ -207,8 +207,8 @@ impl Counter {
         if rounds.awaits_first_upload && !state.has_uploads {
             return Some(Request::Command(CounterChange::BeginUploads));
         }
-        // A full store takes the ticket only after deletions.
-        let only_compares = self.failed_puts >= PUT_ATTEMPTS && rounds.wanted > rounds.compared;
+        // A full store takes the ticket only after deletions. Those need a current store, so an adoption must not wait.
+        let only_compares = !is_doubted && self.failed_puts >= PUT_ATTEMPTS && rounds.wanted > rounds.compared;
         let has_lost_reason = |ticket: Ticket| ticket.adoption.map_or(is_doubted, |it| Some(it) != adoption);
         if self.ticket.is_some_and(has_lost_reason) {
             self.ticket = None;

@@ -8,7 +8,7 @@ use tidelog_core::kafka::ErrorCode::{InvalidRequest, KafkaStorageError};
 use tidelog_core::kafka::messages::{DeleteTopicsRequest, UnregisterBrokerRequest};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::remote::restore::Histories;
-use tidelog_core::store::names::{Object, parse_in_topic};
+use tidelog_core::store::names::{Count, Object, parse_in_topic};
 use tidelog_core::store::{StoreCommand, StoreError, StoreHealth};
 
 use super::support::Fixture;
@@ -154,6 +154,21 @@ fn takeover_begins_a_history_beside_the_abandoned_one() {
     }
     assert_eq!(fixture.histories(), [(0, fixture.tiered_end()), (0, abandoned)]);
     assert_eq!((fixture.store_status(1).0, fixture.stored_counts()), (StoreHealth::Usable, 1));
+}
+
+#[test]
+fn takeover_stores_its_count_although_earlier_counts_were_refused() {
+    let mut fixture = Fixture::tiered(1, &[1], |_| {});
+    fixture.cluster.store.refuses = |_, it| matches!(it, StoreCommand::Put { name, .. } if name.contains("!counter/"));
+    fixture.write(RECORDS);
+    fixture.pass(10_000);
+    let own = fixture.objects().into_keys().find(|name| name.contains("!counter/")).unwrap();
+    let foreign = format!("{}/{}", own.rsplit_once('/').unwrap().0, Count { number: 1_000, random: 7 });
+    fixture.cluster.store.objects.insert(foreign, Bytes::new());
+    fixture.until_store(StoreHealth::Ahead);
+    fixture.cluster.store.refuses = |_, _| false;
+    assert_eq!(fixture.take_over(false), Ok(()));
+    fixture.until_store(StoreHealth::Usable);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use tidelog_core::kafka::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_core::time::Instant;
 use tidelog_properties::{Details, Fact, Subject};
 
 use super::hooks::{Context, Oracle, Received, Responded};
@@ -22,6 +23,9 @@ use crate::workload::session_reader::{CLIENT_ID, DELETED, DELETED_ID, Partition}
 
 const RULE: &str = "session-withholds";
 const SPIN_RULE: &str = "fetch-spins";
+
+/// When a fetch arrived, in virtual time and by the broker's clock.
+type Arrival = (u64, Instant);
 
 /// Completes the sentence "The response ...".
 struct Problem(String);
@@ -53,7 +57,7 @@ struct Session {
     epoch: i32,
     partitions: BTreeMap<Partition, Known>,
     /// The request in progress, when it arrived, and the replicas at that time.
-    pending: Option<(FetchRequest, u64, BTreeMap<Partition, Replica>)>,
+    pending: Option<(FetchRequest, Arrival, BTreeMap<Partition, Replica>)>,
 }
 
 pub(super) struct FetchSessionsOracle {
@@ -237,9 +241,10 @@ impl Session {
     }
 }
 
-/// Checks that an idle fetch has waited. Half of its time suffices, because a broker's clock may run fast.
-fn check_wait(cx: &mut Context<'_>, sent: &Responded<'_>, request: &FetchRequest, since: u64) {
-    let waited_ms = (cx.now - since) / 1_000;
+/// Checks that an idle fetch has waited for at least half of its time, by the broker's clock, which may leap.
+fn check_wait(cx: &mut Context<'_>, sent: &Responded<'_>, request: &FetchRequest, (since, arrived): Arrival) {
+    let Some(process) = &sent.hosts[cx.node.0 as usize - 1].process else { return };
+    let waited_ms = process.clock.read(cx.now).mono.since(arrived).as_millis();
     if waited_ms >= u64::from(request.max_wait_ms.unsigned_abs()) / 2 {
         return;
     }
@@ -274,18 +279,18 @@ impl Oracle for FetchSessionsOracle {
         {
             let session = self.sessions.entry((cx.node, received.conn)).or_default();
             let partitions = session.partitions.keys().cloned().chain(requested(request).map(|(it, _)| it));
-            session.pending = Some((request.clone(), cx.now, replicas(received.broker, partitions)));
+            session.pending = Some((request.clone(), (cx.now, received.mono), replicas(received.broker, partitions)));
         }
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
         let ResponseBody::Fetch(response) = &sent.response.body else { return };
         let Some(session) = self.sessions.get_mut(&(cx.node, sent.conn)) else { return };
-        let Some((request, since, before)) = session.pending.take() else { return };
+        let Some((request, arrival @ (since, _), before)) = session.pending.take() else { return };
         let checked = session.advance(&request, response).and_then(|has_results| {
             let has_topic = session.partitions.keys().any(|(name, id, _)| name != DELETED && *id != DELETED_ID);
             if has_results && has_topic && is_idle(response) {
-                check_wait(cx, sent, &request, since);
+                check_wait(cx, sent, &request, arrival);
             }
             // Other oracles check the fetches without a session.
             if !has_results || session.id == 0 {

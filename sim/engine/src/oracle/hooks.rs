@@ -13,7 +13,7 @@ use tidelog_core::peer::{GroupMessage, SnapshotMessage};
 use tidelog_core::security::Identity;
 use tidelog_core::store::StoreCommand;
 use tidelog_core::store::names::Count;
-use tidelog_core::time::{Now, Timestamp};
+use tidelog_core::time::{Instant, Now, Timestamp};
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
 use tidelog_properties::producers::Offer;
@@ -228,8 +228,9 @@ pub(crate) struct Received<'a> {
     pub(crate) id: RequestId,
     pub(crate) request: &'a Request,
     pub(crate) broker: &'a Broker,
-    /// The broker's own wall clock.
+    /// The broker's own clocks.
     pub(crate) wall: Timestamp,
+    pub(crate) mono: Instant,
     pub(crate) topics: &'a [TopicSpec],
     /// Resolves a partition to its Raft group with the broker's metadata.
     pub(crate) raft_groups: Groups<'a>,

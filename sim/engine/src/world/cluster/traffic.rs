@@ -58,7 +58,8 @@ pub(crate) fn observe_request(
         _ => None,
     };
     let raft_groups = &raft_groups(broker, topics);
-    let received = Received { conn, id, request, broker, wall, topics, raft_groups, batches: batches.as_deref() };
+    let mono = process.clock.read(rt.now).mono;
+    let received = Received { conn, id, request, broker, wall, mono, topics, raft_groups, batches: batches.as_deref() };
     oracles.notify(rt.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_request(cx, &received));
     clients.record.incarnations().on_request((broker_index, host.incarnation), broker, conn, id, request);
 }

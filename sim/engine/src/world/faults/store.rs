@@ -221,10 +221,13 @@ impl Store {
             && !self.shared.objects.contains_key(name)
             && self.hits(rt, "damaged_upload", self.spec.damaged_uploads)
         {
-            // The host reads the object back. Its attempt to repair it fails, so the damaged one stays.
+            // The host reads the object back. On a server, its attempt to repair it fails, so the damaged one stays.
+            // A store whose mount can go is a folder, in which a file gets its name only after it was read back.
             let mut damaged = bytes.to_vec();
             damaged[self.rng.below(bytes.len() as u64) as usize] ^= 0x10;
-            self.shared.objects.insert(name.clone(), damaged.into());
+            if self.spec.own_stores == 0 {
+                self.shared.objects.insert(name.clone(), damaged.into());
+            }
             notify(rt, oracles, node, StoreChange::PutElsewhere(name, bytes));
             rt.disturbances.add(Disturbance::StoreFailure(node), rt.now);
             Err(StoreError::Failed("the stored object differs from the upload".to_owned()))
