@@ -29,6 +29,7 @@ use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::broker;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
+use tidelog_service::{info, warn};
 
 use self::listeners::Protocol;
 #[doc(hidden)]
@@ -38,7 +39,7 @@ pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 #[doc(hidden)]
-pub use self::unused::{add_misspelled, log_unused, log_unused_of};
+pub use self::unused::add_misspelled;
 pub use self::values::KafkaSettings;
 use self::values::integer;
 use crate::cluster::Cluster;
@@ -55,6 +56,24 @@ pub struct ParsedSettings {
 
 #[doc(hidden)]
 pub use ParsedSettings as Told;
+
+/// Like [`log_unused_of`], but cannot warn of values that tidelog does not enforce.
+#[doc(hidden)]
+pub fn log_unused(unused: &[String]) {
+    log_unused_of(&KafkaSettings::default(), unused);
+}
+
+/// Logs the keys that were ignored.
+#[doc(hidden)]
+pub fn log_unused_of(settings: &KafkaSettings, unused: &[String]) {
+    let (warnings, harmless) = unused::explain(settings, unused);
+    for warning in warnings {
+        warn!("{warning}");
+    }
+    if !harmless.is_empty() {
+        info!("ignoring settings that tidelog does not use: {}", harmless.join(", "));
+    }
+}
 
 /// Returns whether the value is invalid for a setting that release 0.4.0 ignored. It must not stop the broker.
 fn has_tolerated_invalid_value(key: &str, value: &str) -> bool {

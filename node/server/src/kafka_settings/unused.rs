@@ -5,7 +5,6 @@
 
 use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::controller::configs::{self, unsupported};
-use tidelog_service::{info, warn};
 use tidelog_spi::definition::nearest;
 
 use super::values::KafkaSettings;
@@ -77,39 +76,34 @@ fn reason(name: &str, value: &str) -> Option<String> {
     (!value.is_empty() && !value.eq_ignore_ascii_case(config.value)).then(|| config.reason.to_owned())
 }
 
-/// Like [`log_unused_of`], but cannot warn of values that tidelog does not enforce.
-pub fn log_unused(unused: &[String]) {
-    log_unused_of(&KafkaSettings::default(), unused);
-}
-
-/// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
-pub fn log_unused_of(settings: &KafkaSettings, unused: &[String]) {
+/// Returns the warnings for keys that were ignored, and the keys that need none. One that Kafka does not know either
+/// gets a warning, because it is likely a mistake.
+pub(super) fn explain<'a>(settings: &KafkaSettings, unused: &'a [String]) -> (Vec<String>, Vec<&'a str>) {
+    let mut warnings = Vec::new();
     let known = startup::kafka_names();
     let mut keys: Vec<&str> = unused.iter().map(String::as_str).collect();
     for (prefix, reason) in REPLACED {
         let matching: Vec<&str> = keys.extract_if(.., |key| key.starts_with(prefix)).collect();
         if !matching.is_empty() {
-            warn!("ignoring {}: {reason}", matching.join(", "));
+            warnings.push(format!("ignoring {}: {reason}", matching.join(", ")));
         }
     }
     let mut harmless = Vec::new();
     for key in keys {
         let name = without_listener(key, &known);
         if let Some(reason) = reason(name, settings.get(key).unwrap_or_default()) {
-            warn!("{key} is not enforced: {reason}");
+            warnings.push(format!("{key} is not enforced: {reason}"));
         } else if setting(key).is_some() {
-            warn!("{key} has an invalid value and will be ignored");
+            warnings.push(format!("{key} has an invalid value and will be ignored"));
         } else if known.contains(&name) || name == "delegation.token.secret.key" {
             harmless.push(key);
         } else if let Some(suggestion) = intended_key(key, &known) {
-            warn!("{key} is unknown and will be ignored; did you mean {suggestion}?");
+            warnings.push(format!("{key} is unknown and will be ignored; did you mean {suggestion}?"));
         } else {
-            warn!("{key} is unknown and will be ignored");
+            warnings.push(format!("{key} is unknown and will be ignored"));
         }
     }
-    if !harmless.is_empty() {
-        info!("ignoring settings that tidelog does not use: {}", harmless.join(", "));
-    }
+    (warnings, harmless)
 }
 
 /// Adds the misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
