@@ -1,8 +1,6 @@
 //! Dead letter topics (KIP-1191).
 
-#![allow(clippy::disallowed_macros, reason = "the network's filter is a function without state")]
-
-use std::cell::Cell;
+use std::sync::OnceLock;
 
 use tidelog_core::broker::SharePartitionMetrics;
 use tidelog_core::event::Event;
@@ -225,7 +223,8 @@ fn next_leader_writes_the_letter_that_was_lost_or_unconfirmed() {
 
 #[test]
 fn next_leader_keeps_the_letter_although_its_metadata_lacks_the_config() {
-    thread_local!(static STALE: Cell<NodeId> = const { Cell::new(NodeId(0)) });
+    // The network's filter cannot capture a variable.
+    static STALE: OnceLock<NodeId> = OnceLock::new();
     let mut queue = without_topic(3, |_| {});
     queue.configure(NAME, "");
     queue.pass(500);
@@ -234,20 +233,20 @@ fn next_leader_keeps_the_letter_although_its_metadata_lacks_the_config() {
         let groups = queue.cluster.nodes[node].broker.status().groups;
         *node != leader && !groups.iter().any(|it| it.group == RaftGroupId::CONTROLLER && it.serving)
     };
-    STALE.set((1..=3).map(NodeId).find(is_follower).unwrap());
+    let stale = *STALE.get_or_init(|| (1..=3).map(NodeId).find(is_follower).unwrap());
     // One follower gets only the entries of partitions, so it wins the next election.
     queue.cluster.loses = |_, to, envelope| {
         let mut appends = envelope.messages.iter().filter(|it| !it.raft.entries.is_empty());
-        appends.any(|it| (it.group == RaftGroupId::CONTROLLER) == (to == STALE.get()))
+        appends.any(|it| (it.group == RaftGroupId::CONTROLLER) == (Some(&to) == STALE.get()))
     };
     queue.configure(NAME, DLQ);
     reject_one(&mut queue);
     let stopped = queue.cluster.stop(leader);
     queue.cluster.lose(leader);
     queue.cluster.loses =
-        |_, to, it| to == STALE.get() && it.messages.iter().any(|it| it.group == RaftGroupId::CONTROLLER);
+        |_, to, it| Some(&to) == STALE.get() && it.messages.iter().any(|it| it.group == RaftGroupId::CONTROLLER);
     queue.pass(RETRY_MS);
-    assert_eq!((queue.leader("t"), metrics(&mut queue).dead_letters_pending), (STALE.get(), 1));
+    assert_eq!((queue.leader("t"), metrics(&mut queue).dead_letters_pending), (stale, 1));
     queue.cluster.loses = |_, _, _| false;
     queue.cluster.start_again(leader, stopped);
     queue.pass(RETRY_MS);
