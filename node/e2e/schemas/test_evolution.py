@@ -82,6 +82,10 @@ def test_each_version_reads_the_records_of_all_versions(node: Node, schema_type:
     failures.report(replace(cases[0], text="\n".join(texts)))
 
 
+def test_field_that_is_renamed_twice_while_its_record_becomes_a_branch(node: Node) -> None:
+    test_each_version_reads_the_records_of_all_versions(node, "AVRO", 35)
+
+
 def test_declared_columns_convert_the_types_of_debezium(node: Node, schema_type: str, seed: int) -> None:
     generator = Generator(schema_type, seed)
     fields = [generator.field(0, name) for name in DEBEZIUM]

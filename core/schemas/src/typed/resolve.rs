@@ -187,7 +187,12 @@ impl Resolver {
         self.has_mismatch |= slot.is_none();
         let part = slot.map(|slot| {
             let same = known.filter(|branch| is_similar(&branch.name, &wanted[slot].name));
-            let versions: Vec<&Shape> = same.map(|branch| &branch.shape).chain([writer]).collect();
+            // A version from before the record became a branch may have the aliases of its fields.
+            let earlier = versions.iter().copied().filter(|version| match (version, writer) {
+                (Shape::Struct(version), Shape::Struct(own)) => is_same_type(version, own),
+                _ => false,
+            });
+            let versions: Vec<&Shape> = same.map(|branch| &branch.shape).chain([writer]).chain(earlier).collect();
             Part { slot, origin: Origin::Branch, reading: self.value(writer, &wanted[slot].shape, &versions) }
         });
         Reading::Struct(part.into_iter().collect())
