@@ -18,7 +18,8 @@ from .test_differential import SEEDS, VALUES, Failures
 
 COLUMN_TYPES = dict.fromkeys(DEBEZIUM, "DECIMAL(13, 4)") | {name: it[1] for name, it in DEBEZIUM_TIMES.items()}
 
-pytestmark = [pytest.mark.parametrize("seed", SEEDS), pytest.mark.parametrize("schema_type", FORMATS)]
+# With Avro, seed 35 renames a field twice while its record becomes a branch of a union.
+pytestmark = [pytest.mark.parametrize("seed", sorted({*SEEDS, 35})), pytest.mark.parametrize("schema_type", FORMATS)]
 
 
 @pytest.fixture(scope="module")
@@ -80,10 +81,6 @@ def test_each_version_reads_the_records_of_all_versions(node: Node, schema_type:
             assert_same([generator.read(versions[-1], it, "connect") for it in records], [it["value"] for it in found])
     texts = [f"Version {number}, from record {(number - 1) * VALUES}:\n{it.text}" for number, it in enumerate(cases, 1)]
     failures.report(replace(cases[0], text="\n".join(texts)))
-
-
-def test_field_that_is_renamed_twice_while_its_record_becomes_a_branch(node: Node) -> None:
-    test_each_version_reads_the_records_of_all_versions(node, "AVRO", 35)
 
 
 def test_declared_columns_convert_the_types_of_debezium(node: Node, schema_type: str, seed: int) -> None:

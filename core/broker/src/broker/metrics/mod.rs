@@ -252,7 +252,7 @@ impl Broker {
             store.pending_bytes += sizes.pending_bytes;
             // A segment that waits for its copy lag must not raise the alert on stalled uploads.
             let pending = log.extents().filter(|extent| log.remote.end().is_none_or(|end| extent.end > end));
-            if crate::tiering::has_reached_copy_lag(&config, pending, Some(self.now.wall)) {
+            if crate::tiering::has_reached_copy_lag(&config, pending, self.stamp()) {
                 let age_ms = sizes.pending_since.map_or(0, |since| self.now.wall.0.saturating_sub(since.0));
                 store.pending_age = store.pending_age.max(Duration::from_millis(age_ms.max(0).cast_unsigned()));
             }
