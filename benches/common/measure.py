@@ -124,9 +124,11 @@ def cold_read(topic: Topic, partitions: Sequence[int], ranges: list[range]) -> F
     cluster = topic.cluster
     disk.evict(cluster.directory)
     operations = disk.device_reads(cluster.directory)
+    cpu = cluster.cpu_seconds()
     read, started = cluster.counter("io", "read_bytes"), time.monotonic()
     size = KIB * sum(consume(topic, dict.fromkeys(partitions, offsets)) for offsets in ranges)
     return {"read": size / 1e6 / (time.monotonic() - started),
+            "read_cpu": (cluster.cpu_seconds() - cpu) / size * 1e9,
             "read_bytes": (cluster.counter("io", "read_bytes") - read) / size,
             "read_operations": (disk.device_reads(cluster.directory) - operations) / size * 1e6}
 

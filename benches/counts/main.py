@@ -1,11 +1,11 @@
-"""Counts what tidelog builds spend on Produce requests with 16 KiB batches. benches/README.md gives the method."""
+"""Counts what tidelog builds spend on Produce requests. benches/README.md gives the method."""
 
 import argparse
 import contextlib
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from harness.report import print_table
@@ -13,9 +13,10 @@ from harness.report import print_table
 from benches.common import BenchmarkError, measure
 from benches.common.arguments import pair, within
 from benches.common.client import Producer, Topic
-from benches.common.cluster import Cluster, System, named_systems
+from benches.common.cluster import Cluster, System, named_systems, raise_open_file_limit
 from benches.common.protocol import KIB, Batch
 from benches.common.usage import produce_requests
+from benches.defaults.connections import Connections
 
 from .valgrind import CALLGRIND, DHAT, ValgrindCluster
 
@@ -42,15 +43,26 @@ def new_topic(cluster: Cluster, options: argparse.Namespace) -> Iterator[Topic]:
         yield topic
 
 
-def new_producer(topic: Topic, options: argparse.Namespace) -> Producer:
-    return Producer(topic, Batch(KIB, BATCH_KIB * KIB), options.mb * 1e6)
+@contextlib.contextmanager
+def new_load(topic: Topic, options: argparse.Namespace) -> Iterator[Callable[[], None]]:
+    """Connects the clients, and yields the function that writes the load."""
+    def write_records() -> None:
+        connections.run(options.seconds)
+        topic.cluster.finish_writes()
 
+    def write_batches() -> None:
+        topic.records += producer.run()
+        topic.cluster.finish_writes()
+        if producer.attempts > 1:
+            print(f"Warning: the counts include {producer.attempts - 1} retries of the producer.", file=sys.stderr)
 
-def write(producer: Producer) -> None:
-    producer.topic.records += producer.run()
-    producer.topic.cluster.finish_writes()
-    if producer.attempts > 1:
-        print(f"Warning: the counts include {producer.attempts - 1} retries of the producer.", file=sys.stderr)
+    with contextlib.ExitStack() as stack:
+        if options.connections:
+            connections = Connections(topic, options.connections, stack)
+            yield write_records
+        else:
+            producer = Producer(topic, Batch(KIB, BATCH_KIB * KIB), options.mb * 1e6)
+            yield write_batches
 
 
 def keep(cluster: Cluster, pattern: str, directory: Path | None) -> None:
@@ -63,31 +75,32 @@ def keep(cluster: Cluster, pattern: str, directory: Path | None) -> None:
 
 def callgrind(system: System, directory: Path, options: argparse.Namespace) -> Counts:
     cluster = ValgrindCluster(system, directory, options.brokers, CALLGRIND)
-    with new_topic(cluster, options) as topic:
-        producer = new_producer(topic, options)
+    with new_topic(cluster, options) as topic, new_load(topic, options) as write:
+        requests = produce_requests(cluster)
+        records = topic.records
         cluster.monitor("instrumentation", "on")
-        write(producer)
+        write()
         counts = cluster.callgrind_counts()
         keep(cluster, "callgrind.1-*", options.keep)
         topic.verify()
-        requests = produce_requests(cluster)
-        yield from ((key, count, requests, topic.records * KIB) for key, count in counts.items())
+        requests = produce_requests(cluster) - requests
+        yield from ((key, count, requests, (topic.records - records) * KIB) for key, count in counts.items())
 
 
 def dhat(system: System, directory: Path, options: argparse.Namespace) -> Counts:
     """DHAT cannot reset its counts, so those of a run without the load are subtracted."""
-    copied = []
+    runs = []
     for has_load in False, True:
         cluster = ValgrindCluster(system, directory, options.brokers, DHAT)
-        with new_topic(cluster, options) as topic:
-            producer = new_producer(topic, options)
+        with new_topic(cluster, options) as topic, new_load(topic, options) as write:
             if has_load:
-                write(producer)
+                write()
             topic.verify()
             requests = produce_requests(cluster)
-            copied.append(cluster.copied_bytes())
+            runs.append((cluster.copied_bytes(), requests, topic.records * KIB))
             keep(cluster, "dhat", options.keep)
-    yield "copied", copied[1] - copied[0], requests, topic.records * KIB
+    copied, requests, size = (loaded - idle for idle, loaded in zip(*runs))
+    yield "copied", copied, requests, size
 
 
 def device(system: System, directory: Path, options: argparse.Namespace) -> Counts:
@@ -112,6 +125,9 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add("--partitions", type=within(1, 1000), default=100, help="write to this many partitions")
     add("--brokers", type=int, choices=(1, 3), default=1, help="replicate to this many brokers")
     add("--mb", type=within(1, 100_000), default=500, help="write this many MB under valgrind")
+    add("--connections", type=within(0, 10_000), default=0,
+        help="send single records on this many connections instead, and leave out `device`")
+    add("--seconds", type=within(1, 600), default=10, help="send single records for this long")
     add("--device-mb", type=within(1, 100_000), default=1000, help="write this many MB in `device`, twice")
     add("--only", nargs="+", choices=RUNS, default=list(RUNS), help="do only these runs")
     add("--keep", type=Path, metavar="DIR", help="copy the files of callgrind and DHAT to this directory")
@@ -124,6 +140,9 @@ def main(parser: argparse.ArgumentParser) -> int:
     systems = named_systems(options.builds, options.config)
     if set(options.only) != {"device"} and not (shutil.which("valgrind") and shutil.which("vgdb")):
         raise BenchmarkError("valgrind or its vgdb is not on the PATH; install valgrind, or pass --only device")
+    if options.connections:
+        options.only = [it for it in options.only if it != "device"]
+    raise_open_file_limit()
     per_request: dict[str, dict[str, float]] = {it.name: {} for it in systems}
     per_gb: dict[str, dict[str, float]] = {it.name: {} for it in systems}
     with tempfile.TemporaryDirectory(prefix="tidelog-counts-", dir=options.dir) as directory:

@@ -19,6 +19,7 @@ METRICS = {
     "switches": "Context switches per request",
     "calls": "Read and write calls per request",
     "read": "Cold read, MB/s",
+    "read_cpu": "Broker CPU of a cold read, s/GB",
     "read_bytes": "Bytes read from disk per byte consumed",
     "read_operations": "Read operations of the device per MB",
     "follow_cpu": "Broker CPU, ms per second",

@@ -20,6 +20,7 @@ METRICS = {
     "elections": "Leader elections",
     "retries": "Producer retries",
     "read": "Cold read, MB/s",
+    "read_cpu": "Broker CPU of a cold read, s/GB",
     "read_bytes": "Bytes read from disk per byte consumed",
     "read_operations": "Read operations of the device per MB",
     "p50": "Median latency, ms",
