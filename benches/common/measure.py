@@ -133,6 +133,27 @@ def cold_read(topic: Topic, partitions: Sequence[int], ranges: list[range]) -> F
             "read_operations": (disk.device_reads(cluster.directory) - operations) / size * 1e6}
 
 
+def lagging_read(topic: Topic, seconds: float) -> Figures:
+    """Writes 50 MB/s to partition 0 of a topic without records there, and reads each batch 100 ms after it."""
+    batch = Batch(KIB, 256 * KIB)
+    interval = batch.value_bytes / 50e6
+    behind = round(0.1 / interval)
+    count = max(2 * behind, round(seconds / interval))
+    cluster = topic.cluster
+    with cluster.connect() as connection:
+        producer_id = retry(connection.init_producer_id)
+        before = cluster.counter("io", "rchar")
+        started = time.monotonic()
+        for number in range(count):
+            time.sleep(max(0, started + number * interval - time.monotonic()))
+            connection.send_produce(topic.name, [batch.encode(0, producer_id, number)])
+            connection.receive_produce()
+            if number >= behind and not connection.fetch(topic.name, {0: (number - behind) * batch.count}, 1)[0]:
+                raise BenchmarkError("the consumer received no records")
+    topic.records += count * batch.count
+    return {"file_reads": (cluster.counter("io", "rchar") - before) / ((count - behind) * batch.value_bytes)}
+
+
 def cold_seeks(topic: Topic, offsets: range) -> Figures:
     """Fetches each offset of partition 0. After a restart, it looks up the timestamp that each Fetch returned."""
     cluster, by_offset, by_time, timestamps = topic.cluster, [], [], {}

@@ -276,9 +276,9 @@ class Connection:
         check(code)
         return offset, found
 
-    def fetch(self, topic: str, offsets: dict[int, int]) -> dict[int, memoryview]:
-        """Fetches with the default limits of Kafka's Java consumer."""
-        partitions = array([struct.pack(">iqi", partition, offset, MIB) for partition, offset in offsets.items()])
+    def fetch(self, topic: str, offsets: dict[int, int], limit: int = MIB) -> dict[int, memoryview]:
+        """Fetches up to `limit` bytes of each partition. The default limits are those of Kafka's Java consumer."""
+        partitions = array([struct.pack(">iqi", partition, offset, limit) for partition, offset in offsets.items()])
         response = self.call(FETCH, struct.pack(">iiiib", -1, 500, 1, 50 * MIB, 0), array([string(topic) + partitions]))
         response.topic()
         records = {}

@@ -10,10 +10,10 @@ from harness import http_request
 from . import Figures, disk
 from .cluster import JIT_THREADS, Cluster
 
-DRIVER_THREAD = "driver"
 #: The lines of a thread's status with its voluntary and its other context switches.
 SWITCHES = re.compile(r"ctxt_switches:\s*(\d+)")
-PRODUCE_REQUESTS = re.compile(r'^tidelog_requests_total\{api="Produce"\} (\d+)$', re.MULTILINE)
+PRODUCE_REQUESTS = 'tidelog_requests_total{api="Produce"}'
+STEP_CPU = "tidelog_step_cpu_seconds_sum"
 #: The share of a core below which brokers count as idle, and the longest wait for that in seconds.
 IDLE_CPU, IDLE_TIMEOUT = 0.2, 10
 
@@ -24,7 +24,7 @@ class Usage:
 
     cpu: float
     jit_cpu: float
-    driver_cpu: float
+    step_cpu: float
     device_bytes: int
     written_bytes: int
     switches: int
@@ -38,7 +38,7 @@ class Usage:
         return cls(
             cpu=cluster.cpu_seconds(),
             jit_cpu=cluster.thread_cpu_seconds(JIT_THREADS),
-            driver_cpu=cluster.thread_cpu_seconds(DRIVER_THREAD),
+            step_cpu=metric(cluster, STEP_CPU),
             device_bytes=disk.device_bytes(cluster.directory),
             written_bytes=cluster.counter("io", "write_bytes"),
             switches=sum(int(it) for status in cluster.thread_files("status") for it in SWITCHES.findall(status)),
@@ -59,8 +59,8 @@ class Usage:
             figures["written"] = (now.written_bytes - self.written_bytes) / size / len(cluster.ports)
         if kind == "kafka":
             figures["jit"] = (now.jit_cpu - self.jit_cpu) / size * 1e9
-        if kind == "tidelog":
-            figures["driver"] = 100 * (now.driver_cpu - self.driver_cpu) / cpu
+        if step_cpu := now.step_cpu - self.step_cpu:
+            figures["steps"] = step_cpu / size * 1e9
         if requests := now.requests - self.requests:
             figures["request_kib"] = size / 1024 / requests
             figures["switches"] = (now.switches - self.switches) / requests
@@ -68,11 +68,16 @@ class Usage:
         return figures
 
 
-def produce_requests(cluster: Cluster) -> int:
+def metric(cluster: Cluster, series: str) -> float:
+    """Returns the sum of a series over the brokers, or 0 if they do not have it."""
     if cluster.system.kind != "tidelog":
         return 0
     pages = (http_request("GET", f"http://{it.admin_address}/metrics")[1] for it in cluster.brokers)
-    return sum(int(count) for page in pages for count in PRODUCE_REQUESTS.findall(page))
+    return sum(float(value) for page in pages for value in re.findall(rf"(?m)^{re.escape(series)} (\S+)$", page))
+
+
+def produce_requests(cluster: Cluster) -> int:
+    return round(metric(cluster, PRODUCE_REQUESTS))
 
 
 def wait_until_idle(clusters: list[Cluster]) -> None:

@@ -24,7 +24,7 @@ BATCH_KIB = 16
 #: The title of each count, and the name and the size of its unit per GB.
 COUNTS = {
     "instructions": ("Instructions", "millions", 1e6),
-    "driver": ("Instructions of the driver thread", "millions", 1e6),
+    "driver": ("Instructions in steps", "millions", 1e6),
     "allocations": ("Allocations", "thousands", 1e3),
     "calls": ("System calls", "thousands", 1e3),
     "copied": ("Bytes copied in user space", "MB", 1e6),

@@ -11,7 +11,6 @@ import harness
 
 from benches.common import BenchmarkError
 from benches.common.cluster import Cluster, System
-from benches.common.usage import DRIVER_THREAD
 
 CALLGRIND = ("--tool=callgrind", "--callgrind-out-file=callgrind", "--instr-atstart=no", "--collect-systime=yes",
              "--separate-threads=yes", "--separate-recs=1", "--compress-strings=no", "--dump-line=no")
@@ -23,7 +22,8 @@ ALLOCATIONS = re.compile(r"^cfn=(?:malloc|calloc|realloc|posix_memalign)\ncalls=
 CLOCK_READS = re.compile(r"^cfn=(?:__)?clock_gettime(?:@.*)?\ncalls=(\d+)", re.MULTILINE)
 #: Instructions and system calls. callgrind leaves out trailing zeros.
 TOTALS = re.compile(r"^totals: (\d+) ?(\d*)", re.MULTILINE)
-THREADS = re.compile(r"Thread (\d+): status = .*\(lwpid (\d+)\)")
+#: The instructions of the calls that run the driver, on any thread.
+DRIVER = re.compile(r"^cfn=tidelog_server::driver::Driver::handle\ncalls=.*\n\S+ (\d+)", re.MULTILINE)
 
 
 class Broker(harness.Broker):
@@ -48,24 +48,22 @@ class ValgrindCluster(Cluster):
         broker.environment["GLIBC_TUNABLES"] = TUNABLES
         return broker
 
-    def monitor(self, *command: str) -> list[str]:
-        """Sends a command to the valgrind of each broker, and returns the responses."""
-        return [harness.run("vgdb", f"--vgdb-prefix={broker.directory}/vgdb", f"--pid={pid}", *command)
-                for broker, pid in zip(self.brokers, self.pids)]
+    def monitor(self, *command: str) -> None:
+        """Sends a command to the valgrind of each broker."""
+        for broker, pid in zip(self.brokers, self.pids):
+            harness.run("vgdb", f"--vgdb-prefix={broker.directory}/vgdb", f"--pid={pid}", *command)
 
     def callgrind_counts(self) -> collections.Counter[str]:
         """Returns the counts since the instrumentation was turned on, summed over the brokers."""
         self.monitor("dump")
         counts: collections.Counter[str] = collections.Counter()
-        for broker, pid, threads in zip(self.brokers, self.pids, self.monitor("v.info", "scheduler")):
-            drivers = {int(number) for number, task in THREADS.findall(threads)
-                       if Path(f"/proc/{pid}/task/{task}/comm").read_text().startswith(DRIVER_THREAD)}
+        for broker in self.brokers:
             for file in broker.directory.glob("callgrind.1-*"):
                 text = file.read_text()
                 if not (totals := TOTALS.search(text)):
                     raise BenchmarkError(f"{file} has no totals")
                 counts["instructions"] += int(totals[1])
-                counts["driver"] += int(totals[1]) if int(file.name.partition("-")[2]) in drivers else 0
+                counts["driver"] += sum(map(int, DRIVER.findall(text)))
                 counts["calls"] += int(totals[2] or 0) - sum(map(int, CLOCK_READS.findall(text)))
                 counts["allocations"] += sum(map(int, ALLOCATIONS.findall(text)))
         return counts

@@ -20,7 +20,7 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     add = parser.add_argument
     add("builds", nargs="+", type=pair, metavar="NAME=EXECUTABLE", help="compare the first build with the others")
     add("--kafka", type=Path, metavar="DIR", help="also measure Apache Kafka from these jars, under the name Kafka")
-    add("--sections", default="one,three,replay,latency,scale", help="run these sections, or `custom`")
+    add("--sections", default="one,three,replay,lag,latency,scale", help="run these sections, or `custom`")
     add("--only", type=pair, action="append", default=[], metavar="SECTION=NAME,...",
         help="choose the systems of a section; otherwise `scale` measures the first, and the others measure all")
     add("--config", type=pair, action="append", default=[], metavar="NAME=KEY=VALUE", help="set a broker setting")

@@ -7,7 +7,8 @@ from pathlib import Path
 from benches.common.report import COUNTS, DISK, SINK, Results, cell, markdown, ratio, select
 
 TITLES = {"one": "One broker", "three": "Three brokers on one disk", "replay": "Replay of 100 partitions",
-          "latency": "Latency, idle cost and restart", "scale": "A growing partition", "custom": "Custom load"}
+          "lag": "A consumer that lags", "latency": "Latency, idle cost and restart",
+          "scale": "A growing partition", "custom": "Custom load"}
 METRICS = {
     "write": "Written to disk, MB/s",
     "acknowledged": "Acknowledged, MB/s",
@@ -23,6 +24,7 @@ METRICS = {
     "read_cpu": "Broker CPU of a cold read, s/GB",
     "read_bytes": "Bytes read from disk per byte consumed",
     "read_operations": "Read operations of the device per MB",
+    "file_reads": "Bytes read from files per byte consumed",
     "p50": "Median latency, ms",
     "p99": "p99 latency, ms",
     "idle": "Idle CPU, % of a core",

@@ -107,6 +107,16 @@ def replay(section: Section) -> None:
         delete_topics(topics)
 
 
+def lag(section: Section) -> None:
+    """Only tidelog caches batches itself. The idle partitions have filled that cache before."""
+    section.systems = [it for it in section.systems if it.kind == "tidelog"]
+    section.start(1)
+    for topic in section.write("1,000 idle partitions", Load(1000, 16), section.size / 10):
+        for _ in range(section.options.rounds):
+            figures = measure.lagging_read(Topic(topic.cluster, 1), section.options.seconds)
+            section.record("100 ms behind, beside 1,000 idle partitions", topic.cluster.system.name, figures)
+
+
 def latency(section: Section) -> None:
     """Measures latency before and after a bulk load, then idle cost, then restarts."""
     section.start(1)
@@ -178,4 +188,4 @@ def custom(section: Section) -> None:
     section.repeat(dataclasses.replace(load, retention_bytes=options.retention_mib << 20), section.size)
 
 
-SECTIONS = {it.__name__: it for it in (one, three, replay, latency, scale, custom)}
+SECTIONS = {it.__name__: it for it in (one, three, replay, lag, latency, scale, custom)}
