@@ -1,6 +1,7 @@
 //! What a real node was told, told again to a bare broker: every effect is the same, byte for byte.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 
 use tidelog::cluster::Cluster;
@@ -43,12 +44,11 @@ fn create(client: &mut Client, replicas: i16) {
     });
 }
 
-/// Has a record acknowledged by one of the nodes.
-fn produce(clients: &mut [Client], partition: i32, value: &str) {
+fn produce_request(partition: i32, value: &str) -> RequestBody {
     let mut batch = Builder::new();
     batch.push(Timestamp(1_000), Some(b"key"), Some(value.as_bytes()), &[]);
     let data = PartitionProduceData { index: partition, records: Some(batch.build().into()) };
-    let request = RequestBody::Produce(ProduceRequest {
+    RequestBody::Produce(ProduceRequest {
         acks: -1,
         timeout_ms: 30_000,
         topic_data: vec![TopicProduceData {
@@ -57,7 +57,12 @@ fn produce(clients: &mut [Client], partition: i32, value: &str) {
             ..TopicProduceData::default()
         }],
         ..ProduceRequest::default()
-    });
+    })
+}
+
+/// Has a record acknowledged by one of the nodes.
+fn produce(clients: &mut [Client], partition: i32, value: &str) {
+    let request = produce_request(partition, value);
     let is_acknowledged = |client: &mut Client| {
         let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
         answer.responses[0].partition_responses[0].error_code == 0
@@ -124,6 +129,28 @@ fn a_bare_broker_does_what_the_node_did() {
 }
 
 #[test]
+fn pipelined_requests_share_steps_and_are_replayed_in_them() {
+    const REQUESTS: usize = 2_000;
+    let scratch = Scratch::new();
+    let file = scratch.join("recording");
+    let server = run(&recorded(&scratch.join("data"), &file));
+    let mut client = Client::connect(server.address());
+    create(&mut client, 1);
+    let request = produce_request(0, "wave");
+    for _ in 0..REQUESTS / 100 {
+        let (headers, frames): (Vec<_>, Vec<_>) = (0..100).map(|_| client.encode(9, &request)).unzip();
+        client.stream.write_all(&frames.concat()).expect("send the requests");
+        for header in &headers {
+            client.receive(header);
+        }
+    }
+    drop(client);
+    stop(server);
+    let replayed = again(&file);
+    assert!(!replayed.cut && replayed.steps < REQUESTS as u64, "{replayed:?}");
+}
+
+#[test]
 fn bare_brokers_do_what_a_cluster_did() {
     let scratch = Scratch::new();
     let list = [1, 2, 3].map(|node| format!("{node}@{}", free_address()));
@@ -183,7 +210,7 @@ fn a_recording_that_is_changed_or_cut_is_told() {
         other => panic!("{other:?}"),
     }
     let mut other = whole;
-    other[15] ^= 1;
+    other[15] ^= 0x40;
     assert!(matches!(replay(&other[..]), Err(ReplayError::Format)));
 }
 

@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use tidelog_protocol::security::ScramCredentials;
 
-use crate::disk::{DiskCommand, DiskResult, DiskSpace};
+use crate::disk::{DiskCommand, DiskOutput, DiskResult, DiskSpace};
 use crate::event::Event;
 use crate::halt::Halt;
 use crate::id::{ConnId, JobId, NodeId, OpId, RequestId};
-use crate::kafka::{Request, Response};
+use crate::kafka::batch::{Check, views};
+use crate::kafka::{ApiKey, Request, RequestBody, Response};
 use crate::membership::PeerTable;
-use crate::peer::Envelope;
+use crate::peer::{Envelope, MessageKind};
 use crate::security::Identity;
 use crate::store::{StoreCommand, StoreResult};
 use crate::time::Instant;
@@ -106,6 +107,80 @@ pub enum Input {
         /// The request's result.
         result: StoreResult,
     },
+}
+
+impl Input {
+    /// Whether the input may share a [step](crate::broker::Broker::step_batch) with others. These inputs carry the
+    /// records, and need little time each.
+    #[doc(hidden)]
+    pub fn is_batchable(&self) -> bool {
+        use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse};
+        match self {
+            Self::Request { request, .. } => matches!(request.header.api_key, ApiKey::Produce | ApiKey::Fetch),
+            // A replica notices its new role when it is settled, so it must not win and lose an election in one step.
+            Self::Peer { envelope, .. } => {
+                let mut kinds = envelope.messages.iter().map(|message| message.raft.kind);
+                kinds.all(|kind| matches!(kind, Append | AppendResponse | Heartbeat | HeartbeatResponse))
+                    && envelope.copies.is_empty()
+                    && envelope.formation.is_none()
+            }
+            Self::DiskDone { .. } | Self::Flushed { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// The size of the records that a batchable input may add to the journal.
+    pub(crate) fn record_bytes(&self) -> usize {
+        match self {
+            Self::Request { request: Request { body: RequestBody::Produce(produce), .. }, .. } => {
+                let partitions = produce.topic_data.iter().flat_map(|topic| &topic.partition_data);
+                partitions.filter_map(|partition| partition.records.as_ref()).map(|records| records.len()).sum()
+            }
+            Self::Peer { envelope, .. } => {
+                let entries = envelope.messages.iter().flat_map(|message| &message.raft.entries);
+                entries.map(|entry| entry.data.len()).sum()
+            }
+            _ => 0,
+        }
+    }
+}
+
+/// An input, and the work on it that another thread has done for the broker. That work changes no result of a step.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct PreparedInput {
+    input: Input,
+    /// The size of the whole batches with a correct CRC at the start of a disk read.
+    verified_bytes: usize,
+}
+
+impl PreparedInput {
+    /// Verifies the batches of a disk read. Those of any other input are verified when it is decoded.
+    #[inline]
+    pub fn new(input: Input) -> Self {
+        let verified_bytes = match &input {
+            Input::DiskDone { result: Ok(DiskOutput::Read(bytes)), .. } => {
+                views(bytes.clone(), Check::Crc).map_while(Result::ok).map(|batch| batch.bytes().len()).sum()
+            }
+            _ => 0,
+        };
+        Self { input, verified_bytes }
+    }
+
+    /// Leaves all work to the broker.
+    pub(crate) fn unverified(input: Input) -> Self {
+        Self { input, verified_bytes: 0 }
+    }
+
+    pub fn input(&self) -> &Input {
+        &self.input
+    }
+
+    /// Returns the input and the size of its verified batches.
+    #[inline]
+    pub fn into_parts(self) -> (Input, usize) {
+        (self.input, self.verified_bytes)
+    }
 }
 
 /// An action that the host must perform for the broker.

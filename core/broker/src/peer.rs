@@ -14,8 +14,10 @@ mod status;
 mod transactions;
 
 use bytes::{BufMut, Bytes};
+use crc32c::crc32c;
 use prost::Message as _;
 
+use crate::batch_entry::stated_crc;
 use crate::formation::Message;
 use crate::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
@@ -382,7 +384,7 @@ impl Envelope {
     ///
     /// # Errors
     ///
-    /// Fails if the frame is malformed or was written by a newer version.
+    /// Fails if the frame is malformed, has a large batch with a wrong CRC, or was written by a newer version.
     pub fn decode(frame: Bytes, newest: FeatureLevel) -> Result<Self, BadEnvelope> {
         if frame.len() < 6 || frame.len() > ENVELOPE_BYTES_MAX as usize {
             return Err(BadEnvelope::Truncated);
@@ -523,6 +525,11 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
             data: payloads.take(entry.length)?,
         });
     }
+    // A follower derives the journal's checksums from those of large batches, as the leader does.
+    if entries.iter().any(|it| stated_crc(&it.context, &it.data).is_some_and(|crc| crc != crc32c(&it.data))) {
+        let (group, index) = (message.group, message.index);
+        return Err(BadEnvelope::Header(format!("a batch of Raft group {group} after entry {index} has a wrong CRC")));
+    }
     Ok(GroupMessage {
         group: RaftGroupId(message.group),
         from: ReplicaId(message.from),
@@ -546,10 +553,31 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
 mod tests {
     use super::*;
     use crate::id::Offset;
+    use crate::kafka::batch::Builder;
+    use crate::partition::entry::{EntryHead, EntryKind};
+    use crate::time::Timestamp;
 
     fn message(bytes: usize) -> GroupMessage {
         let entry = RaftEntry { data: Bytes::from(vec![7; bytes]), ..RaftEntry::default() };
         GroupMessage { raft: RaftMessage { entries: vec![entry], ..RaftMessage::default() }, ..GroupMessage::default() }
+    }
+
+    #[test]
+    fn large_batch_with_a_wrong_crc_is_rejected() {
+        let mut builder = Builder::new();
+        builder.push(Timestamp(1), None, Some(&[7; 4_000]), &[]);
+        let decode = |kind, data: &[u8]| {
+            let mut message = message(0);
+            message.raft.entries[0].context = EntryHead { kind, stamp: Timestamp(1), rolls: None }.encode();
+            message.raft.entries[0].data = data.to_vec().into();
+            let frame = Envelope { messages: vec![message], ..Envelope::default() }.encode().concat();
+            Envelope::decode(Bytes::from(frame).slice(4..), FeatureLevel::NEWEST)
+        };
+        let mut data = builder.build().to_vec();
+        assert!(decode(EntryKind::Produce, &data).is_ok());
+        data[3_000] ^= 1;
+        assert!(decode(EntryKind::Produce, &data).unwrap_err().to_string().contains("wrong CRC"));
+        assert!(decode(EntryKind::Groups, &data).is_ok(), "other entries have no CRC of their own");
     }
 
     #[test]

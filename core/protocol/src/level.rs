@@ -112,7 +112,23 @@ impl FeatureLevel {
     ///
     /// # Panics
     /// If the level is above [`Self::NEWEST`].
+    #[inline]
     pub const fn formats(self) -> Formats {
+        const COUNT: usize = FeatureLevel::NEWEST.0 as usize + 1;
+        const ALL: [Formats; COUNT] = {
+            let mut all = [OLDEST; COUNT];
+            let mut level = 0;
+            while level < COUNT {
+                all[level] = FeatureLevel(level as u32).define_formats();
+                level += 1;
+            }
+            all
+        };
+        assert!(self.0 <= Self::NEWEST.0, "unsupported feature level");
+        ALL[self.0 as usize]
+    }
+
+    const fn define_formats(self) -> Formats {
         match self.0 {
             0 => Formats { envelope: 2, checkpoint: 1, image: 2, command: 2, formation: 2, log: 1, ..OLDEST },
             1 => Formats { envelope: 3, checkpoint: 2, image: 3, command: 3, formation: 3, log: 1, ..OLDEST },
@@ -148,25 +164,29 @@ impl FeatureLevel {
                 groups: true,
                 retention: true,
             },
-            5 => Formats { envelope: 7, image: 4, command: 5, formation: 7, ..Self::RETENTION.formats() },
-            6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.formats() },
-            7 => Formats { envelope: 9, image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.formats() },
-            8 => Formats { envelope: 10, formation: 10, ..Self::SECURITY.formats() },
+            5 => Formats { envelope: 7, image: 4, command: 5, formation: 7, ..Self::RETENTION.define_formats() },
+            6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.define_formats() },
+            7 => Formats { envelope: 9, image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.define_formats() },
+            8 => Formats { envelope: 10, formation: 10, ..Self::SECURITY.define_formats() },
             9 => Formats {
                 envelope: 11,
                 checkpoint: 4,
                 image: 6,
                 command: 7,
                 formation: 11,
-                ..Self::BULK_FILES.formats()
+                ..Self::BULK_FILES.define_formats()
             },
-            10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.formats() },
-            11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.formats() },
-            12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.formats() },
-            13 => Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.formats() },
-            14 => Formats { envelope: 16, image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.formats() },
-            15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.formats() },
-            16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.formats() },
+            10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.define_formats() },
+            11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.define_formats() },
+            12 => Formats { envelope: 14, image: 8, command: 9, formation: 14, ..Self::SHARE_GROUPS.define_formats() },
+            13 => {
+                Formats { envelope: 15, image: 9, command: 10, formation: 15, ..Self::MEMBER_GOSSIP.define_formats() }
+            }
+            14 => {
+                Formats { envelope: 16, image: 10, command: 11, formation: 16, ..Self::TIERED_STORAGE.define_formats() }
+            }
+            15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.define_formats() },
+            16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.define_formats() },
             _ => panic!("unsupported feature level"),
         }
     }

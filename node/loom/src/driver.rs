@@ -1,6 +1,7 @@
 //! A stub of the server's driver, which checks how it is called.
 
 use loom::cell::UnsafeCell;
+use real_std::collections::VecDeque;
 
 use crate::inbox::{Kind, Message};
 use crate::time::{self, Duration, Instant};
@@ -32,32 +33,47 @@ pub(crate) struct Driver {
     messages_left: usize,
     next_sequences: [usize; 2],
     alarm: Option<Instant>,
+    has_started: bool,
     has_stopped: bool,
 }
 
 impl Driver {
     /// Creates a driver that stops on request, or once it has handled this many messages and waits for no alarm.
     pub(crate) fn new(messages_left: usize, alarm: Option<Instant>) -> Self {
-        Self { machine: UnsafeCell::new(()), messages_left, next_sequences: [0; 2], alarm, has_stopped: false }
-    }
-
-    pub(crate) fn start(&mut self) -> Option<Ended> {
-        None
-    }
-
-    pub(crate) fn handle(&mut self, message: Option<Message>) -> Option<Ended> {
-        self.machine.with_mut(|_| assert!(!self.has_stopped, "the driver runs after it has stopped"));
-        if let Some(Message { kind, sender, sequence, .. }) = message {
-            assert_eq!(sequence, self.next_sequences[sender], "a message is lost or out of order");
-            self.next_sequences[sender] += 1;
-            self.messages_left -= 1;
-            self.has_stopped = kind == Kind::Stop;
-            if kind == Kind::SetAlarm {
-                self.alarm = Some(time::LATER);
-            }
-        } else {
-            assert!(self.alarm.take().is_some_and(|alarm| alarm <= Instant::now()), "the alarm is not due");
+        Self {
+            machine: UnsafeCell::new(()),
+            messages_left,
+            next_sequences: [0; 2],
+            alarm,
+            has_started: false,
+            has_stopped: false,
         }
+    }
+
+    pub(crate) fn wake(&mut self) -> Option<Ended> {
+        self.run(|driver| {
+            if real_std::mem::replace(&mut driver.has_started, true) {
+                assert!(driver.alarm.take().is_some_and(|alarm| alarm <= Instant::now()), "the alarm is not due");
+            }
+        })
+    }
+
+    pub(crate) fn handle(&mut self, messages: &mut VecDeque<Message>) -> Option<Ended> {
+        let Message { kind, sender, sequence, .. } = messages.pop_front().expect("the driver gets a message");
+        self.run(|driver| {
+            assert_eq!(sequence, driver.next_sequences[sender], "a message is lost or out of order");
+            driver.next_sequences[sender] += 1;
+            driver.messages_left -= 1;
+            driver.has_stopped = kind == Kind::Stop;
+            if kind == Kind::SetAlarm {
+                driver.alarm = Some(time::LATER);
+            }
+        })
+    }
+
+    fn run(&mut self, step: impl FnOnce(&mut Self)) -> Option<Ended> {
+        self.machine.with_mut(|_| assert!(!self.has_stopped, "the driver runs after it has stopped"));
+        step(self);
         self.has_stopped |= self.messages_left == 0 && self.alarm.is_none_or(|alarm| alarm == time::NEVER);
         self.has_stopped.then_some(Ended::Stopped)
     }

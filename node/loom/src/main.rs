@@ -8,14 +8,16 @@
 //! - Only one thread runs the driver at a time, and none after it has stopped.
 //! - All threads end, and the messages that were not handled are dropped.
 
-// The included files name `std`. This makes that name mean this crate, which replaces `sync` and `time`.
+// The included files name `std` and `tokio`. Here both mean this crate, which replaces `sync`, `task` and `time`.
 extern crate self as std;
+extern crate self as tokio;
 extern crate std as real_std;
 
 mod driver;
 #[path = "../../server/src/host/queue.rs"]
 mod host;
 mod sync;
+mod task;
 #[path = "../../server/src/thread.rs"]
 mod thread;
 mod time;
@@ -28,6 +30,9 @@ use time::Instant;
 
 mod inbox {
     use crate::sync::Arc;
+
+    /// Small, so that the scripts exceed it.
+    pub(crate) const BATCH_MESSAGES_MAX: usize = 2;
 
     #[derive(Clone, Copy, PartialEq, Debug)]
     pub(crate) enum Kind {
@@ -64,20 +69,21 @@ mod inline_tasks {
 enum Call {
     Send(Kind),
     Defer(Kind),
-    RunDeferred(usize),
+    SendAndRun(Kind),
 }
 
 /// What a network thread or a disk thread may do.
-const SCRIPTS: [&[Call]; 7] = {
-    use Call::{Defer, RunDeferred, Send};
+const SCRIPTS: [&[Call]; 8] = {
+    use Call::{Defer, Send, SendAndRun};
     use Kind::{Input, SetAlarm, Stop};
     [
         &[Send(Input)],
-        &[Defer(Input), RunDeferred(2)],
-        &[Defer(Input), Defer(Input), RunDeferred(1)],
-        &[Send(Input), Defer(Input), RunDeferred(2)],
-        &[Defer(SetAlarm), RunDeferred(2)],
-        &[Defer(Stop), RunDeferred(2)],
+        &[SendAndRun(Input)],
+        &[Defer(Input), Defer(Input)],
+        &[Send(Input), Defer(Input)],
+        &[Defer(Input), SendAndRun(Input)],
+        &[Defer(SetAlarm)],
+        &[Defer(Stop)],
         &[Send(Stop)],
     ]
 };
@@ -95,15 +101,17 @@ fn run(scripts: [&'static [Call]; 2], alarm: Option<Instant>) {
                 match *call {
                     Call::Send(kind) => _ = sender.send(message(kind)),
                     Call::Defer(kind) => _ = sender.defer(message(kind)),
-                    Call::RunDeferred(count_max) => sender.run_deferred(count_max),
+                    Call::SendAndRun(kind) => sender.send_and_run(message(kind), 1),
                 }
             }
         })
     });
-    let messages = scripts.concat().iter().filter(|call| !matches!(call, Call::RunDeferred(_))).count();
+    let task = loom::thread::spawn(move || task::run(sender.run_deferred(inbox::BATCH_MESSAGES_MAX)));
+    let messages = scripts.concat().len();
     assert_eq!(thread::drive(Driver::new(messages, alarm), &receiver), Ended::Stopped);
     drop(receiver);
-    for thread in threads {
+    task::stop();
+    for thread in threads.into_iter().chain([task]) {
         thread.join().expect("a sender does not panic");
     }
     assert_eq!(sync::Arc::strong_count(&count), 1, "a message is left in the queue");

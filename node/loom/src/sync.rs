@@ -3,6 +3,7 @@
 use real_std::ops::{Deref, DerefMut};
 pub(crate) use real_std::sync::{Arc, LockResult, PoisonError};
 
+pub(crate) use crate::task::Notify;
 use crate::time::{self, Duration, Instant};
 
 pub(crate) struct Mutex<T>(loom::sync::Mutex<T>);

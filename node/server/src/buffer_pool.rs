@@ -13,7 +13,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use memmap2::MmapMut;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::Notify;
@@ -105,12 +105,12 @@ impl BufferPool {
     }
 
     /// Keeps the memory of `bytes` for later reads, if it is the last slice of a read's buffer.
-    pub(crate) fn recycle(&self, mut bytes: Bytes) {
-        if !bytes.is_unique() {
-            return;
+    pub(crate) fn recycle(&self, bytes: Bytes) {
+        let Ok(mut bytes) = bytes.try_into_mut() else { return };
+        // Keeping the bytes saves zeroing them, but the conversion would move a slice that starts later.
+        if buffer_size(bytes.capacity()) != Some(bytes.capacity()) {
+            bytes.clear();
         }
-        // The conversion would otherwise move the bytes to the start.
-        bytes.advance(bytes.len());
         let mut vector = Vec::from(bytes);
         if buffer_size(vector.capacity()) == Some(vector.capacity()) {
             vector.resize(vector.capacity(), 0);

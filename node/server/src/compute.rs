@@ -8,7 +8,7 @@ use tidelog_core::compute::Job;
 use tidelog_core::effect::Input;
 use tidelog_core::id::JobId;
 
-use crate::inbox::{Inbox, Message};
+use crate::inbox::Inbox;
 use crate::limits::COMPUTE_THREADS;
 
 const THREAD: &str = "compute";
@@ -35,7 +35,7 @@ impl Compute {
                     let _panic_guard = inbox.report_panics(THREAD);
                     while let Some((job, input)) = next(&queue) {
                         let output = input.run();
-                        inbox.send(Message::Input(Input::Computed { job, output }));
+                        inbox.input(Input::Computed { job, output });
                     }
                 };
                 std::thread::Builder::new().name(THREAD.to_owned()).spawn(work)

@@ -11,7 +11,7 @@ use tidelog_core::id::{FileKind, OpId};
 use crate::disk::Report;
 use crate::disk::space::fill_ballast;
 use crate::host::{disk_space, run_blocking};
-use crate::inbox::{Inbox, Message};
+use crate::inbox::Inbox;
 use crate::metrics::SyncDurations;
 
 /// How often the node measures the free disk space.
@@ -69,7 +69,7 @@ impl SpaceMonitor {
         let mut reported = self.reported.lock().expect("the lock is not poisoned");
         let space = disk_space(&self.directory)?;
         if reported.replace(space) != Some(space) {
-            self.inbox.send(Message::Input(Input::DiskSpace(space)));
+            self.inbox.input(Input::DiskSpace(space));
         }
         Some(space)
     }

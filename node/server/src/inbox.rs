@@ -1,17 +1,13 @@
 //! The driver's message queue.
 //!
-//! A thread with short work for an idle driver runs the driver itself, which saves two thread switches per request.
-
-use std::future::poll_fn;
-use std::pin::pin;
+//! A thread with short work for an idle driver runs the driver itself, which saves two thread switches per request. A
+//! network thread first reads the other connections that are ready, so that their requests share a step.
 
 use bytes::Bytes;
 use tidelog_core::broker::{MetricsScan, Status};
 use tidelog_core::disk::DiskResult;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId, OpId, RequestId};
-use tidelog_core::kafka::Request;
-use tidelog_core::peer::Envelope;
+use tidelog_core::effect::{Input, PreparedInput};
+use tidelog_core::id::{ConnId, NodeId, OpId};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
 
@@ -23,21 +19,21 @@ use crate::link::Link;
 /// The largest frame that its network thread passes to the broker itself. While the driver's thread handles a larger
 /// one, the network thread can read and validate the next.
 const INLINE_FRAME_BYTES_MAX: usize = 128 * 1024;
-/// The most messages that a network thread handles before it returns to its other connections.
-const INLINE_MESSAGES_MAX: usize = 32;
+/// The most messages in one step, and the most that a network thread handles before it returns to its connections.
+pub(crate) const BATCH_MESSAGES_MAX: usize = 256;
+/// The most messages that the journal's thread handles, while the next block waits for it.
+const JOURNAL_MESSAGES_MAX: usize = 8;
 
 /// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// An input that is passed to the broker as it is.
-    Input(Input),
+    /// An input that is passed to the broker as it is. The permit of an envelope accounts for its memory until then.
+    Input(Box<PreparedInput>, Option<OwnedSemaphorePermit>),
     /// A client connected. Its responses go to `link`.
     Opened { conn: ConnId, peer: String, link: Link },
-    /// A client request. `permit` accounts for its memory until the broker has taken it. `frame` is set only while
-    /// recording.
-    Request { conn: ConnId, id: RequestId, request: Box<Request>, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
-    /// An envelope from another broker. `permit` accounts for its memory until the broker has taken it.
-    Peer { from: NodeId, envelope: Envelope, permit: OwnedSemaphorePermit },
+    /// An [`Input::Request`] from `conn`. `permit` accounts for its memory until the broker has taken it. `frame` is
+    /// set only while recording.
+    Request { conn: ConnId, input: Box<PreparedInput>, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
     /// A client connection closed. This is the last message about it.
     Closed { conn: ConnId },
     /// A query for the broker's status. Its cost grows with the numbers of partitions and consumer groups.
@@ -58,6 +54,19 @@ pub(crate) enum Message {
     Panicked(&'static str),
     /// The node cannot listen on the client port, or cannot join its peers. Holds the error message.
     PortLost(String),
+}
+
+impl From<Input> for Message {
+    fn from(input: Input) -> Self {
+        Self::Input(Box::new(PreparedInput::new(input)), None)
+    }
+}
+
+impl Message {
+    /// Whether the message may share a step with its neighbours.
+    pub(crate) fn is_batchable(&self) -> bool {
+        matches!(self, Self::Input(input, _) | Self::Request { input, .. } if input.input().is_batchable())
+    }
 }
 
 /// The sending side of the driver's message queue.
@@ -84,21 +93,19 @@ impl Inbox {
         self.sender.send(message)
     }
 
-    /// Like [`Self::send`], for a message about records from a frame of `frame_bytes`. Must be called inside
-    /// [`Self::run_reader`].
+    /// Passes an input to the broker, unless the driver has stopped.
+    pub(crate) fn input(&self, input: Input) {
+        self.send(Message::from(input));
+    }
+
+    /// Like [`Self::send`], for a message about records from a frame of `frame_bytes`.
     pub(crate) fn send_frame(&self, message: Message, frame_bytes: usize) -> bool {
         if frame_bytes <= INLINE_FRAME_BYTES_MAX { self.sender.defer(message) } else { self.sender.send(message) }
     }
 
-    /// Runs the reader of a connection. Whenever it waits, the driver handles the frames that it has sent.
-    pub(crate) async fn run_reader<T>(&self, reader: impl Future<Output = T>) -> T {
-        let mut reader = pin!(reader);
-        poll_fn(|cx| {
-            let poll = reader.as_mut().poll(cx);
-            self.sender.run_deferred(INLINE_MESSAGES_MAX);
-            poll
-        })
-        .await
+    /// Runs the driver for the small frames, until the runtime stops.
+    pub(crate) async fn run_deferred(self) {
+        self.sender.run_deferred(BATCH_MESSAGES_MAX).await;
     }
 
     /// Sends a query and waits for its reply. Returns `None` if the driver has stopped or does not respond in time.
@@ -126,13 +133,11 @@ impl Drop for PanicGuard {
 
 impl Report for Inbox {
     fn done(&self, op: OpId, result: DiskResult) {
-        self.send(Message::Input(Input::DiskDone { op, result }));
+        self.input(Input::DiskDone { op, result });
     }
 
     fn small_block_done(&self, op: OpId, result: DiskResult) {
-        self.sender.defer(Message::Input(Input::DiskDone { op, result }));
-        // The next block waits for this thread, so it handles nothing else.
-        self.sender.run_deferred(1);
+        self.sender.send_and_run(Input::DiskDone { op, result }.into(), JOURNAL_MESSAGES_MAX);
     }
 
     fn panicked(&self, thread: &'static str) {

@@ -260,9 +260,9 @@ fn start_machine(
     let (peers, mut links) = peer::queues(options.node, directory.directory(), contacts, machine.emits_peers());
     links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
-    let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
+    let worker = Arc::clone(&counters.worker);
     let pool = disk.pool.clone();
-    let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
+    let mut driver = Driver::new(options.node, machine, peers, disk, compute, &counters, port_signal);
     driver.set_data_dir(directory.path());
     start_store(has_store, network.store, &directory, &inbox, &mut driver).map_err(thread_error)?;
     let audit = access.audit.as_ref().map(|file| Arc::clone(&file.queue));

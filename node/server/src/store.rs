@@ -18,7 +18,7 @@ use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use tidelog_service::warn;
 use tidelog_store::Store;
 
-use crate::inbox::{Inbox, Message};
+use crate::inbox::Inbox;
 
 const READ_THREADS: usize = 16;
 const WRITE_THREADS: usize = 8;
@@ -130,7 +130,7 @@ impl Shared {
     fn report(&self, op: OpId, result: StoreResult) {
         let was_pending = self.pending().remove(&op).is_some();
         if was_pending {
-            self.inbox.send(Message::Input(Input::StoreDone { op, result }));
+            self.inbox.input(Input::StoreDone { op, result });
         }
     }
 }
@@ -211,10 +211,14 @@ mod tests {
             let (inbox, messages) = Inbox::new(false);
             let threads = StoreThreads::start(Store::open(&StoreConfig::folder(folder.path())), &inbox, deadline);
             let next = move || loop {
-                match messages.try_recv() {
-                    Some(Message::Input(Input::StoreDone { op, result })) => break (op.0, result),
-                    _ => std::thread::yield_now(),
+                let mut taken = std::collections::VecDeque::new();
+                messages.take(&mut taken, 1);
+                if let Some(crate::inbox::Message::Input(input, _)) = taken.pop_front()
+                    && let (Input::StoreDone { op, result }, _) = input.into_parts()
+                {
+                    break (op.0, result);
                 }
+                std::thread::yield_now();
             };
             (threads.expect("the threads start"), next)
         };

@@ -88,6 +88,7 @@ impl NetworkTasks {
         let shutdown = Arc::new(Notify::new());
         let (sender, port) = watch::channel(Port::NotYetOpen);
         tokio::spawn(pool.clone().release_unused());
+        tokio::spawn(inbox.clone().run_deferred());
         let listener = Listener {
             sockets: sockets.clients,
             inbox: inbox.clone(),

@@ -1,11 +1,12 @@
 //! The event loop of the driver's thread.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use crate::driver::{Driver, Ended};
 use crate::host::{Handler, Receiver};
-use crate::inbox::Message;
+use crate::inbox::{BATCH_MESSAGES_MAX, Message};
 
 /// A driver, which other threads run while its own sleeps.
 struct Running {
@@ -22,8 +23,8 @@ impl Running {
 }
 
 impl Handler<Message> for Running {
-    fn handle(&mut self, message: Message) -> bool {
-        self.run(|driver| driver.handle(Some(message)));
+    fn handle(&mut self, messages: &mut VecDeque<Message>) -> bool {
+        self.run(|driver| driver.handle(messages));
         self.ended.is_none()
     }
 
@@ -35,23 +36,29 @@ impl Handler<Message> for Running {
 /// Runs the driver until the broker stops.
 pub(crate) fn drive(driver: Driver, inbox: &Receiver<Message>) -> Ended {
     let mut running = Box::new(Running { driver, ended: None });
-    running.run(Driver::start);
+    running.run(Driver::wake);
+    let mut messages = VecDeque::new();
     let mut messages_until = Instant::now();
     let ended = loop {
         if let Some(ended) = running.ended.take() {
             break ended;
         }
         let is_due = running.driver.time_until_alarm() == Some(Duration::ZERO);
-        match next(inbox, is_due, messages_until) {
-            Some(message) => running.run(|driver| driver.handle(Some(message))),
-            None if is_due => {
-                let started = Instant::now();
-                running.run(|driver| driver.handle(None));
-                messages_until = Instant::now() + started.elapsed();
-            }
-            None => running = inbox.lend(running),
+        if !messages.is_empty() && may_delay_alarm(is_due, messages_until) {
+            running.handle(&mut messages);
+            continue;
         }
+        if is_due {
+            let started = Instant::now();
+            running.run(Driver::wake);
+            messages_until = Instant::now() + started.elapsed();
+        } else {
+            running = inbox.lend(running);
+        }
+        let count_max = BATCH_MESSAGES_MAX - messages.len();
+        inbox.take(&mut messages, count_max);
     };
+    drop(messages);
     let (disk, compute) = running.driver.finish();
     if ended.is_orderly() {
         disk.finish();
@@ -62,27 +69,22 @@ pub(crate) fn drive(driver: Driver, inbox: &Receiver<Message>) -> Ended {
     ended
 }
 
-/// Returns the next message, unless the alarm comes first.
+/// Returns whether queued messages come before the alarm.
 ///
 /// A due alarm normally takes priority, so that a busy inbox cannot delay it. Until `messages_until`, queued messages
 /// take priority instead, so that an alarm that is always due cannot starve them.
-fn next(inbox: &Receiver<Message>, is_alarm_due: bool, messages_until: Instant) -> Option<Message> {
-    if is_alarm_due && Instant::now() >= messages_until { None } else { inbox.try_recv() }
+fn may_delay_alarm(is_alarm_due: bool, messages_until: Instant) -> bool {
+    !is_alarm_due || Instant::now() < messages_until
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::channel;
 
     #[test]
     fn overdue_alarm_does_not_starve_messages() {
-        let (sender, inbox) = channel();
-        assert!(sender.send(Message::Kill));
         let now = Instant::now();
-        assert!(next(&inbox, true, now).is_none(), "a due alarm takes priority");
-        let later = now + Duration::from_secs(3600);
-        assert!(matches!(next(&inbox, true, later), Some(Message::Kill)));
-        assert!(next(&inbox, true, later).is_none(), "the inbox is empty");
+        assert!(!may_delay_alarm(true, now), "a due alarm takes priority");
+        assert!(may_delay_alarm(true, now + Duration::from_secs(3600)) && may_delay_alarm(false, now));
     }
 }

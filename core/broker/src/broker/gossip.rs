@@ -1,7 +1,7 @@
 //! The periodic exchange of leaders, ISRs and broker statuses, and the broker's reactions to it: fencing brokers that
 //! are down, and moving leadership away from a full disk or an impaired object store.
 
-use super::{Broker, PAUSE_THRESHOLD};
+use super::Broker;
 use crate::cluster::handover;
 use crate::collections::SharedSort;
 use crate::controller::command::Command;
@@ -13,7 +13,6 @@ use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::peer::members::MembersStatus;
 use crate::peer::{BrokerStatus, Envelope};
-use crate::time::Duration;
 
 impl Broker {
     /// Returns whether this broker has no disk space for more records.
@@ -50,14 +49,6 @@ impl Broker {
             own.store = Default::default();
         }
         Some(&mut envelope.status.get_or_insert_with(|| Box::new(own)).members)
-    }
-
-    /// Counts the time since the previous step towards the silence of the other brokers. A pause of this process does
-    /// not count, because their messages may be waiting unread.
-    pub(super) fn count_silence(&mut self, gap: Duration) {
-        if gap < PAUSE_THRESHOLD && self.cluster.level() >= FeatureLevel::BROKER_STATE {
-            self.cluster.peers.advance(gap);
-        }
     }
 
     /// Runs one gossip round.

@@ -50,7 +50,8 @@ impl Broker {
         }
         // Catching up is required only once. A replica that starts later does not make the broker unready again.
         // The quorum also depends on a voter that a move has just added, or has yet to remove.
-        let votes = |group, raft: &RaftGroup| raft.votes() && !raft.is_stopped() && self.is_moving(group);
+        let is_moving = |group| self.replicas.image().is_some_and(|image| image.move_of(group).is_some());
+        let votes = |group, raft: &RaftGroup| raft.votes() && !raft.is_stopped() && is_moving(group);
         let is_needed = |group, raft| here(&group) || (votes(group, raft) && !self.is_lost(group));
         let behind = self.replicas.iter().filter(|(group, it)| !it.has_caught_up() && is_needed(*group, &it.raft));
         let mut behind = behind.map(|(group, _)| name_of(group));
@@ -59,10 +60,6 @@ impl Broker {
             (Some(group), 0) => format!("{group} to catch up with its leader"),
             (Some(group), more) => format!("{group} and {more} more to catch up with their leaders"),
         }
-    }
-
-    fn is_moving(&self, group: RaftGroupId) -> bool {
-        self.replicas.image().is_some_and(|image| image.move_of(group).is_some())
     }
 
     /// Returns whether a partition with a local replica can never elect a leader, because a majority of its voters was

@@ -13,7 +13,7 @@ use crate::event::Event;
 use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::batch::crc::append_batch;
-use crate::kafka::{ApiKey, ErrorCode, Request, RequestBody};
+use crate::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader};
 use crate::log::Fetch;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::peer::TxnMessage;
@@ -26,11 +26,10 @@ use crate::time::Duration;
 const MARKER_BYTES: usize = 78;
 
 impl Broker {
-    pub(super) fn request(&mut self, conn: ConnId, id: RequestId, request: Request, out: &mut Effects) {
+    /// Starts a request, and takes its contents.
+    pub(super) fn request(&mut self, conn: ConnId, id: RequestId, request: &mut Request, out: &mut Effects) {
         let Request { header, body, bytes, batches } = request;
-        if !self.connections.enqueue(conn, id, u64::from(bytes), out) {
-            return;
-        }
+        let Some(session) = self.connections.enqueue(conn, id, u64::from(*bytes), out) else { return };
         if !matches!(self.phase, Phase::Running) || self.awaits_security_state() {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
@@ -50,8 +49,9 @@ impl Broker {
             let patience = Duration(self.config.settings.election_timeout_max().0.saturating_mul(elections));
             self.connections.close_after_repeated_lookups(conn, since, self.now.mono, patience);
         }
-        let caller = Caller::new(conn, id, header, self.connections.session(conn));
-        self.with_requests(out, |requests, cx| requests.start(cx, caller, body, bytes, batches));
+        let header = RequestHeader { client_id: header.client_id.take(), ..*header };
+        let caller = Caller::new(conn, id, header, session);
+        self.with_requests(out, |requests, cx| requests.start(cx, caller, body, *bytes, std::mem::take(batches)));
     }
 
     /// Resumes a pending request with the outcome of one of its actions.
@@ -66,23 +66,25 @@ impl Broker {
         out: &mut Effects,
         work: impl FnOnce(&mut Requests, &mut Cx<'_>) -> T,
     ) -> T {
-        let mut asks = Vec::new();
-        let result = self.handle(out, &mut asks, work);
-        asks.reverse();
-        while let Some(ask) = asks.pop() {
-            if let Some((waiter, outcome)) = self.execute(ask, out) {
-                let mut more = Vec::new();
-                self.handle(out, &mut more, |requests, cx| requests.resume(cx, waiter, outcome));
-                asks.extend(more.into_iter().rev());
+        // A stack, with the next action on top.
+        let mut actions = std::mem::take(&mut self.actions);
+        let result = self.handle(out, &mut actions, work);
+        actions.reverse();
+        while let Some(action) = actions.pop() {
+            if let Some((waiter, outcome)) = self.execute(action, out) {
+                let earlier = actions.len();
+                self.handle(out, &mut actions, |requests, cx| requests.resume(cx, waiter, outcome));
+                actions[earlier..].reverse();
             }
         }
+        self.actions = actions;
         result
     }
 
     fn handle<T>(
         &mut self,
         out: &mut Effects,
-        asks: &mut Vec<Action>,
+        actions: &mut Vec<Action>,
         work: impl FnOnce(&mut Requests, &mut Cx<'_>) -> T,
     ) -> T {
         let view = BrokerView {
@@ -106,7 +108,7 @@ impl Broker {
             traffic: &mut self.traffic,
             buckets: &mut self.buckets,
             disk_space: self.disk_space,
-            actions: asks,
+            actions,
             out,
         };
         self.requests.balance_fetch_memory();
@@ -114,8 +116,8 @@ impl Broker {
     }
 
     /// Executes a handler's action. Returns its outcome if that is available immediately.
-    fn execute(&mut self, ask: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
-        match ask {
+    fn execute(&mut self, action: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
+        match action {
             Action::Propose { group, waiter, batch, transaction } => {
                 self.propose(group, waiter, batch, transaction);
                 None
@@ -184,7 +186,7 @@ impl Broker {
             let rolls = records_rolls.then_some(ends);
             let head = EntryHead { kind: transaction.map_or(EntryKind::Produce, EntryKind::TxnProduce), stamp, rolls };
             let data_crc = append_batch(0, &data, data.len());
-            replica.raft.propose_with_crc(waiter.into(), head.encode(), data, data_crc);
+            replica.raft.propose_with_crc(waiter.into(), self.entry_heads.encode(head), data, data_crc);
         }
     }
 

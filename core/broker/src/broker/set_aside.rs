@@ -112,14 +112,6 @@ impl Broker {
         }
     }
 
-    /// Handles a finished read of a log for which no request waits.
-    pub(super) fn set_aside_read(&mut self, group: RaftGroupId, read: ReadId, result: Result<Vec<Bytes>, ReadError>) {
-        let is_own = |it: &&mut SetAside| it.group == group && matches!(it.step, Step::Reading(own) if own == read);
-        if let Some(copy) = self.set_aside.as_mut().filter(is_own) {
-            copy.read(result);
-        }
-    }
-
     pub(super) fn set_aside_done(&mut self, result: DiskResult, out: &mut Effects) {
         let Some(copy) = &mut self.set_aside else { return };
         match (std::mem::replace(&mut copy.step, Step::Idle), result) {
@@ -139,6 +131,13 @@ impl Broker {
 }
 
 impl SetAside {
+    /// Handles a finished read of a log for which no request waits.
+    pub(super) fn read_done(&mut self, group: RaftGroupId, read: ReadId, result: Result<Vec<Bytes>, ReadError>) {
+        if self.group == group && matches!(self.step, Step::Reading(own) if own == read) {
+            self.read(result);
+        }
+    }
+
     /// Takes the next piece of the log. The copy of the log ends at its end, or at damage.
     fn read(&mut self, result: Result<Vec<Bytes>, ReadError>) {
         let mut piece = result.unwrap_or_default();

@@ -348,6 +348,7 @@ impl Broker {
         part: Part,
         tag: u64,
         result: DiskResult,
+        verified_bytes: usize,
         out: &mut Effects,
     ) {
         if self.replicas.disk_ended(group) {
@@ -363,7 +364,7 @@ impl Broker {
             }
             return;
         }
-        let (done, bytes_needed) = self.replicas.log_done(group, tag, result);
+        let (done, bytes_needed) = self.replicas.log_done(group, tag, result, verified_bytes);
         for done in done {
             if matches!(done, log::Done::Read(..) | log::Done::ReadCommitted(..)) {
                 self.storage.journal().expect_readers();
@@ -372,8 +373,8 @@ impl Broker {
                 log::Done::Read(read, result) => {
                     if let Some(waiter) = self.reads.remove(&(group, read)) {
                         self.resume(waiter, requests::Outcome::ReadDone(read, result.map(Into::into)), out);
-                    } else {
-                        self.set_aside_read(group, read, result);
+                    } else if let Some(copy) = &mut self.set_aside {
+                        copy.read_done(group, read, result);
                     }
                 }
                 log::Done::ReadCommitted(read, result) => {
@@ -435,7 +436,7 @@ impl Broker {
         let files = &mut self.storage.files;
         let of_formation = self.cluster.disk_commands(files).into_iter();
         let mut commands: Vec<_> = of_formation.map(|(tag, command)| (Owner::Formation(tag), command)).collect();
-        let of_groups = self.replicas.disk_commands(&self.config, free_space, files, out).into_iter();
+        let of_groups = self.replicas.disk_commands(self.now.mono, &self.config, free_space, files, out).into_iter();
         commands.extend(of_groups.map(|(group, part, tag, command)| (Owner::Group(group, part, tag), command)));
         if let Some(journal) = &mut self.storage.journal {
             let mut wanted = Vec::new();

@@ -116,6 +116,8 @@ fn get_groups(cursor: &mut Cursor<'_>, len: usize) -> Option<Vec<RaftGroupId>> {
 }
 
 fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) {
+    meta.reserve(4 + ENTRY_HEADER_BYTES as usize * entries.len());
+    payload.reserve(2 * entries.len());
     meta.extend_from_slice(&length(entries.len()).to_le_bytes());
     for entry in entries {
         meta.extend_from_slice(&entry.index.0.to_le_bytes());
@@ -131,7 +133,10 @@ fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) 
 pub(super) fn payload_crc(entries: &[Entry], known: &DataCrcs) -> u32 {
     entries.iter().fold(0, |crc, Entry { index, term, context, data, .. }| {
         let crc = crc32c::crc32c_append(crc, context);
-        let Some(&data_crc) = known.get(&(*index, *term)) else { return crc32c::crc32c_append(crc, data) };
+        let Ok(position) = known.binary_search_by_key(&(*index, *term), |(entry, _)| *entry) else {
+            return crc32c::crc32c_append(crc, data);
+        };
+        let (_, data_crc) = known[position];
         debug_assert_eq!(data_crc, crc32c::crc32c(data), "the known CRC of an entry is wrong");
         combine(crc, data_crc, data.len())
     })

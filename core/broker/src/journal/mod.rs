@@ -93,8 +93,8 @@ type Locations = BTreeMap<(RaftGroupId, Index), (Term, FileRange)>;
 /// An element of [`Locations`].
 type Location = ((RaftGroupId, Index), (Term, FileRange));
 
-/// The CRC-32C of the data of some entries of a group.
-pub(crate) type DataCrcs = BTreeMap<(Index, Term), u32>;
+/// The CRC-32C of the data of some entries of a group. An element that is out of order may be overlooked.
+pub(crate) type DataCrcs = Vec<((Index, Term), u32)>;
 
 /// A bulk file that the journal no longer needs.
 #[derive(Debug)]

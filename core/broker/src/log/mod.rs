@@ -261,7 +261,7 @@ pub struct Log {
     /// The state blob version last used. It never decreases, because an older one may not represent the log.
     version: u32,
     /// The [defensive branches](crate::coverage::DEFENSIVE) that the owner has yet to report.
-    reached: BTreeSet<&'static str>,
+    pub(crate) reached: BTreeSet<&'static str>,
 }
 
 /// The operations that the log currently supports.
@@ -346,11 +346,6 @@ impl Log {
     /// Enables planted bugs. Must be called before the log is used.
     pub(crate) fn plant(&mut self, mutants: Mutants) {
         self.mutants = mutants;
-    }
-
-    /// Takes one of the defensive branches that the log has reached since they were last taken.
-    pub(crate) fn take_reached(&mut self) -> Option<&'static str> {
-        self.reached.pop_first()
     }
 
     /// Sets the maximum segment size.

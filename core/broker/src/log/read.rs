@@ -67,6 +67,16 @@ pub(super) struct Reads {
     /// The number of in-flight reads per file.
     outstanding: BTreeMap<FileId, u64>,
     cached_index: Option<(FileId, IndexFile)>,
+    /// Where the last fetch from a file ended. Its consumer continues there, usually between two index entries.
+    cursor: Option<Cursor>,
+}
+
+/// The start of a batch in a segment.
+#[derive(Clone, Copy, Debug)]
+struct Cursor {
+    file: FileId,
+    offset: Offset,
+    position: u64,
 }
 
 #[derive(Debug)]
@@ -121,6 +131,7 @@ impl Reads {
         self.pending.clear();
         self.queued.clear();
         self.cached_index = None;
+        self.cursor = None;
     }
 
     pub(super) fn release(&mut self, file: FileId) {
@@ -178,7 +189,13 @@ impl Log {
         }
     }
 
-    pub(super) fn read_done(&mut self, id: ReadId, file: FileId, result: DiskResult) -> Option<Done> {
+    pub(super) fn read_done(
+        &mut self,
+        id: ReadId,
+        file: FileId,
+        result: DiskResult,
+        verified_bytes: usize,
+    ) -> Option<Done> {
         self.reads.release(file);
         let Pending { mut goal, need } = self.reads.pending.remove(&id).expect("a completed read was pending");
         if self.obsolete.contains(&file) || self.removable.contains(&file) {
@@ -196,7 +213,7 @@ impl Log {
             _ if is_overtaken && !self.mutants.planted(Mutant::ReadNotRestartedAfterDrop) => {
                 Outcome::Failed(ReadError::OutOfRange)
             }
-            Ok(output) => self.advance(&mut goal, &need, bytes_of(output)),
+            Ok(output) => self.advance(&mut goal, &need, bytes_of(output), verified_bytes),
             Err(error) => Outcome::Failed(ReadError::Disk(error)),
         };
         if let Outcome::Failed(error) = &outcome {
@@ -229,7 +246,8 @@ impl Log {
         }
     }
 
-    fn advance(&mut self, goal: &mut Goal, need: &Need, bytes: Bytes) -> Outcome {
+    fn advance(&mut self, goal: &mut Goal, need: &Need, bytes: Bytes, verified_bytes: usize) -> Outcome {
+        let verified_bytes = if self.mutants.planted(Mutant::DamageServed) { usize::MAX } else { verified_bytes };
         if (bytes.len() as u64) < need.len {
             return need.damaged("the file is truncated");
         }
@@ -253,11 +271,11 @@ impl Log {
                 }
             }
             Purpose::Batches(range) => match goal {
-                Goal::Fetch(fetch) => self.take_batches(fetch, need, range, &bytes),
+                Goal::Fetch(fetch) => self.take_batches(fetch, need, range, &bytes, verified_bytes),
                 // The bytes may come from a segment that compaction has replaced.
                 Goal::Committed(read) if read.replacements != self.replacements => self.plan_committed(read),
                 Goal::Committed(read) => {
-                    let outcome = self.take_batches(&mut read.fetch, need, range, &bytes);
+                    let outcome = self.take_batches(&mut read.fetch, need, range, &bytes, verified_bytes);
                     self.continue_committed(read, outcome)
                 }
                 Goal::Find(search) => self.scan(search, need, range, bytes),
@@ -269,9 +287,15 @@ impl Log {
     }
 
     /// Extracts the requested batches from bytes of a segment, and continues past an offset gap and into the tail.
-    fn take_batches(&self, fetch: &mut Fetch, need: &Need, range: BatchRange, bytes: &Bytes) -> Outcome {
-        let check = if self.mutants.planted(Mutant::DamageServed) { Check::Header } else { Check::Crc };
-        match collect(fetch, need, range, bytes, check) {
+    fn take_batches(
+        &mut self,
+        fetch: &mut Fetch,
+        need: &Need,
+        range: BatchRange,
+        bytes: &Bytes,
+        verified_bytes: usize,
+    ) -> Outcome {
+        match collect(fetch, need, range, bytes, verified_bytes, &mut self.reads.cursor) {
             Outcome::Missing(next) => {
                 test_assert!(
                     self.checks,
@@ -312,25 +336,29 @@ impl Log {
             return Outcome::Batches(batches);
         }
         let segment = self.segment_of(fetch.from).expect("every offset of the log is in a segment");
-        let entries = match self.index_of(segment) {
-            Ok(entries) => entries,
-            Err(need) => return Outcome::Need(need),
+        let file = segment.file.expect("batches below the tail are in a file");
+        let end = segment.written;
+        let (offset, position, skipped_max) = match self.reads.cursor {
+            Some(cursor) if (cursor.file, cursor.offset) == (file, fetch.from) && cursor.position < end => {
+                (cursor.offset, cursor.position, 0)
+            }
+            _ => match self.index_of(segment).map(|entries| entries[floor(entries, fetch.from)]) {
+                Ok(entry) => (entry.offset, entry.position, self.settings.index_interval_bytes),
+                Err(need) => return Outcome::Need(need),
+            },
         };
-        let entry = entries[floor(entries, fetch.from)];
         test_assert!(
             self.checks,
-            segment.sparse || entry.offset <= fetch.from,
+            segment.sparse || offset <= fetch.from,
             "the first batch of a segment has an index entry"
         );
-        test_assert!(self.checks, entry.position < segment.written, "a batch leaves the tail only after it is written");
-        let end = segment.written;
+        test_assert!(self.checks, position < end, "a batch leaves the tail only after it is written");
         let gaps = if self.mutants.planted(Mutant::GapIsDamage) { None } else { segment.gaps() };
-        let wanted = self.settings.index_interval_bytes.saturating_add(fetch.chunk_bytes());
         Outcome::Need(Need {
-            file: segment.file.expect("batches below the tail are in a file"),
-            at: entry.position,
-            len: wanted.min(end - entry.position),
-            purpose: Purpose::Batches(BatchRange { expect: entry.offset, end, gaps }),
+            file,
+            at: position,
+            len: skipped_max.saturating_add(fetch.chunk_bytes()).min(end - position),
+            purpose: Purpose::Batches(BatchRange { expect: offset, end, gaps }),
         })
     }
 }
@@ -370,8 +398,16 @@ fn validate_index(log: &Log, index: &Companion, content: IndexFile) -> Result<In
     }
 }
 
-/// Extracts the requested batches from `bytes`, or returns the next range to read.
-fn collect(fetch: &Fetch, need: &Need, mut range: BatchRange, bytes: &Bytes, check: Check) -> Outcome {
+/// Extracts the requested batches from `bytes`, and moves `cursor` behind them, or returns the next
+/// range to read.
+fn collect(
+    fetch: &Fetch,
+    need: &Need,
+    mut range: BatchRange,
+    bytes: &Bytes,
+    verified_bytes: usize,
+    cursor: &mut Option<Cursor>,
+) -> Outcome {
     let mut at = 0_u64;
     let mut start = None;
     let mut left = fetch.max_bytes;
@@ -413,7 +449,8 @@ fn collect(fetch: &Fetch, need: &Need, mut range: BatchRange, bytes: &Bytes, che
                 }
                 return fetch.more(need, need.at + at, range, total as u64);
             };
-            if let Some(Err(damage)) = views(bytes.slice_ref(batch), check).next() {
+            let is_verified = at as usize + total <= verified_bytes;
+            if !is_verified && let Some(Err(damage)) = views(bytes.slice_ref(batch), Check::Crc).next() {
                 if start.is_some() {
                     break;
                 }
@@ -425,6 +462,7 @@ fn collect(fetch: &Fetch, need: &Need, mut range: BatchRange, bytes: &Bytes, che
         range.expect = Offset(header.last_offset().saturating_add(1));
     }
     let Some(start) = start else { return Outcome::Batches(Vec::new()) };
+    *cursor = Some(Cursor { file: need.file, offset: range.expect, position: need.at + at });
     let batches = bytes.slice(start as usize..at as usize);
     // A slice keeps its whole buffer in memory, while only its own bytes count against the fetch's budget.
     Outcome::Batches(vec![if 2 * batches.len() < bytes.len() { Bytes::copy_from_slice(&batches) } else { batches }])

@@ -95,6 +95,11 @@ impl Log {
     /// # Panics
     /// If no command with this tag is in flight.
     pub fn done(&mut self, tag: u64, result: DiskResult) -> Vec<Done> {
+        self.done_verified(tag, result, 0)
+    }
+
+    /// Like [`Self::done`]. The batches in the first `verified_bytes` of a read are known to have a correct CRC.
+    pub(crate) fn done_verified(&mut self, tag: u64, result: DiskResult, verified_bytes: usize) -> Vec<Done> {
         let Some(result) = self.translate_result(tag, result) else { return Vec::new() };
         let op = self.ops.remove(&tag).expect("a command with this tag is in flight");
         if self.condition == Condition::Failed {
@@ -114,7 +119,7 @@ impl Log {
                 self.map_read_done(file, stored, result);
                 Vec::new()
             }
-            Op::Read { id, file } => self.read_done(id, file, result).into_iter().collect(),
+            Op::Read { id, file } => self.read_done(id, file, result, verified_bytes).into_iter().collect(),
             Op::CompactionRead { .. } | Op::CompactionAllocate { .. } | Op::CompactionWrite => {
                 match self.compaction_done(&op, result) {
                     Ok(()) => Vec::new(),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::compaction::{self, Goal};
+use crate::batch_entry::{PRODUCE, TXN_PRODUCE};
 use crate::coordinator::sequence::{TxnSequence, WireSequence};
 use crate::id::{Offset, ProducerId};
 use crate::kafka::batch::Marker;
@@ -50,6 +51,22 @@ pub(crate) struct EntryHead {
     pub(crate) rolls: Option<bool>,
 }
 
+/// Encodes headers, and shares the bytes of equal ones. The batches of one millisecond usually have the same.
+#[derive(Debug, Default)]
+pub(crate) struct HeadEncoder(Option<(EntryHead, Bytes)>);
+
+impl HeadEncoder {
+    pub(crate) fn encode(&mut self, head: EntryHead) -> Bytes {
+        if let Some((last, bytes)) = &self.0
+            && *last == head
+        {
+            return bytes.clone();
+        }
+        let bytes = head.encode();
+        self.0.insert((head, bytes)).1.clone()
+    }
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 struct Wire {
     #[prost(uint32, tag = "1")]
@@ -90,13 +107,13 @@ impl EntryHead {
         let rolls = self.rolls.map_or(0, |rolls| 1 + u32::from(rolls));
         let of = |kind| Wire { kind, stamp: self.stamp.0, rolls, ..Wire::default() };
         let wire = match self.kind {
-            EntryKind::Produce => of(1),
+            EntryKind::Produce => of(PRODUCE),
             EntryKind::Command => of(2),
             EntryKind::Groups => of(3),
             EntryKind::LogStart(offset) => Wire { log_start: offset.0, ..of(4) },
             EntryKind::Compact(goal) => Wire { compact: Some(goal.into()), ..of(5) },
             EntryKind::ExpireProducers => of(6),
-            EntryKind::TxnProduce(sequence) => Wire { sequence: Some(sequence.into()), ..of(7) },
+            EntryKind::TxnProduce(sequence) => Wire { sequence: Some(sequence.into()), ..of(TXN_PRODUCE) },
             EntryKind::Marker(Marker { producer_id, producer_epoch, committed, coordinator_epoch, .. }, sequence) => {
                 let marker =
                     WireMarker { producer: producer_id.0, epoch: producer_epoch.into(), committed, coordinator_epoch };
@@ -119,13 +136,13 @@ impl EntryHead {
         }
         let Wire { kind, stamp, rolls, log_start, compact, sequence, marker, write, mut tier } = head;
         let kind = match (kind, compact, sequence, marker, write) {
-            (1, None, None, None, None) => EntryKind::Produce,
+            (PRODUCE, None, None, None, None) => EntryKind::Produce,
             (2, None, None, None, None) => EntryKind::Command,
             (3, None, None, None, None) => EntryKind::Groups,
             (4, None, None, None, None) if log_start >= 0 => EntryKind::LogStart(Offset(log_start)),
             (5, Some(goal), None, None, None) => EntryKind::Compact(Goal::of(&goal)?),
             (6, None, None, None, None) => EntryKind::ExpireProducers,
-            (7, None, Some(sequence), None, None) => EntryKind::TxnProduce(sequence.into()),
+            (TXN_PRODUCE, None, Some(sequence), None, None) => EntryKind::TxnProduce(sequence.into()),
             (
                 8,
                 None,

@@ -71,9 +71,10 @@ pub struct RaftGroup {
     proposals: Vec<(Token, Option<u32>, Entry)>,
     /// Whether a leader keeps them instead of appending them, for the cut of a backup.
     pub(crate) holds_proposals: bool,
-    /// Those CRCs, until the entries are appended to the journal.
-    data_crcs: journal::DataCrcs,
-    pending: BTreeMap<Index, (Term, Token)>,
+    /// The known CRCs of the entries that the next [`Self::pump`] appends to the journal.
+    pub(crate) data_crcs: journal::DataCrcs,
+    /// The appended proposals, in the order of their indexes.
+    pending: VecDeque<(Index, Term, Token)>,
     reads: Vec<Token>,
     rounds: BTreeMap<u64, Vec<Token>>,
     next_round: u64,
@@ -204,7 +205,7 @@ impl RaftGroup {
             proposals: Vec::new(),
             holds_proposals: false,
             data_crcs: journal::DataCrcs::new(),
-            pending: BTreeMap::new(),
+            pending: VecDeque::new(),
             reads: Vec::new(),
             rounds: BTreeMap::new(),
             next_round: 1,
@@ -492,6 +493,7 @@ impl RaftGroup {
     /// committed entries and completed reads to `output`.
     pub fn pump(&mut self, journal: &mut Journal, events: &mut Effects, output: &mut Output) {
         if self.frozen {
+            self.data_crcs.clear();
             return;
         }
         self.update_role(events, output);
@@ -504,6 +506,7 @@ impl RaftGroup {
             self.pump_once(journal, events, output);
             self.update_role(events, output);
         }
+        self.data_crcs.clear();
         self.release_reads(output);
     }
 
@@ -606,13 +609,14 @@ impl RaftGroup {
         }
         let records = entries.iter().map(entry_to_journal).collect();
         self.raw.mut_store().append(entries);
-        journal.append_with_crcs(self.setup.group, records, truncate, hard, &std::mem::take(&mut self.data_crcs))
+        journal.append_with_crcs(self.setup.group, records, truncate, hard, &self.data_crcs)
     }
 
     /// Adds committed entries to `output`, each with its token if it was proposed here. Returns the configuration
     /// changes among them.
     fn emit_committed(&mut self, committed: Vec<Entry>, output: &mut Output) -> Vec<Entry> {
         let mut changes = Vec::new();
+        output.committed.reserve(committed.len());
         for entry in committed {
             let change = entry.get_entry_type() != EntryType::EntryNormal;
             if change {
@@ -629,9 +633,11 @@ impl RaftGroup {
                 term <= self.term(),
                 "a replica adopts the term of a leader before it takes its entries"
             );
-            let token = match self.pending.remove(&index) {
-                Some((proposed, token)) if proposed == term => Some(token),
-                Some((_, token)) => {
+            let is_pending = self.pending.front().is_some_and(|(first, ..)| *first == index);
+            let pending = if is_pending { self.pending.pop_front() } else { None };
+            let token = match pending {
+                Some((_, proposed, token)) if proposed == term => Some(token),
+                Some((.., token)) => {
                     output.lost.push(token);
                     None
                 }
@@ -672,7 +678,7 @@ impl RaftGroup {
             }
             events.event(Event::Deposed { group: self.setup.group, term });
             self.role = Role::Following;
-            output.lost.extend(std::mem::take(&mut self.pending).into_values().map(|(_, token)| token));
+            output.lost.extend(std::mem::take(&mut self.pending).into_iter().map(|(.., token)| token));
             if self.setup.mutants.planted(Mutant::DeposedReadsDropped) {
                 self.rounds.clear();
             }
@@ -696,7 +702,7 @@ impl RaftGroup {
 
     /// Shuts the replica down. Returns its pending proposals as lost, and its pending reads as unreadable.
     pub fn abandon(self) -> Output {
-        let pending = self.pending.into_values().map(|(_, token)| token);
+        let pending = self.pending.into_iter().map(|(.., token)| token);
         let rounds = self.rounds.into_values().flatten();
         let confirmed = self.confirmed.into_iter().flat_map(|(_, tokens)| tokens);
         Output {

@@ -5,6 +5,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
@@ -26,6 +27,8 @@ pub(super) struct Window {
     starts: VecDeque<u64>,
     /// The same total for the next entry.
     end: u64,
+    /// The last entry that [`Self::detach`] has visited.
+    detached: Index,
     /// The index, term and configuration of the latest durable checkpoint.
     checkpoint: Option<(Index, Term, ConfState)>,
     /// The member that most recently needed a snapshot.
@@ -36,6 +39,8 @@ pub(super) struct Window {
 
 /// The memory overhead of one entry, in addition to its context and data.
 const ENTRY_BYTES: u64 = 96;
+/// The largest data that [`Window::detach`] copies.
+const DETACHED_BYTES_MAX: usize = 4096;
 /// How long a snapshot request stays active. This spans several heartbeats.
 const SNAPSHOT_REQUEST_TICKS: u32 = 50;
 
@@ -52,6 +57,7 @@ impl Window {
             entries: VecDeque::with_capacity(entries.len()),
             starts: VecDeque::with_capacity(entries.len()),
             end: 0,
+            detached: Index(0),
             checkpoint: None,
             snapshot_requester: Cell::new(0),
             request_ticks_left: Cell::new(0),
@@ -109,6 +115,18 @@ impl Window {
     /// Releases the entries up to and including `to`.
     pub(super) fn release(&mut self, to: Index) {
         self.release_while(to, |_| true);
+    }
+
+    /// Copies the small entries up to `to`. Each is a slice of a buffer from the network, and would keep all of that in
+    /// memory, for hours if its partition is slow.
+    pub(super) fn detach(&mut self, to: Index) {
+        let position = |index: Index| index.0.saturating_sub(self.base.0.0).min(self.entries.len() as u64) as usize;
+        let range = position(self.detached.min(to))..position(to);
+        for entry in self.entries.range_mut(range).filter(|entry| entry.data.len() <= DETACHED_BYTES_MAX) {
+            entry.context = Bytes::copy_from_slice(&entry.context);
+            entry.data = Bytes::copy_from_slice(&entry.data);
+        }
+        self.detached = to;
     }
 
     /// Releases entries, at most up to `to`, until the rest take at most `keep_bytes`.
@@ -221,15 +239,12 @@ impl Storage for Window {
         let skip = usize::try_from(low - self.base.0.0 - 1).expect("an in-memory offset fits in a usize");
         let count = usize::try_from(high.saturating_sub(low)).expect("an in-memory count fits in a usize");
         let mut size = 0u64;
-        let mut entries = Vec::new();
-        for entry in self.entries.iter().skip(skip).take(count) {
+        let wanted = self.entries.iter().skip(skip).take(count);
+        let fitting = wanted.clone().take_while(|entry| {
             size += (entry.data.len() + entry.context.len() + 16) as u64;
-            if !entries.is_empty() && size > limit {
-                break;
-            }
-            entries.push(entry.clone());
-        }
-        Ok(entries)
+            size <= limit
+        });
+        Ok(wanted.take(fitting.count().max(1)).cloned().collect())
     }
 
     fn term(&self, index: u64) -> Result<u64> {
@@ -277,5 +292,25 @@ impl Window {
             "an active snapshot request must name a member"
         );
         ticks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn detached_entries_do_not_keep_their_buffer() {
+        let buffer = Bytes::from(vec![7; 65_536]);
+        let (context, data) = (buffer.slice(..10), buffer.slice(10..110));
+        let entry = move |index| Entry { index, context: context.clone(), data: data.clone(), ..Entry::default() };
+        let entries = (1..=3).map(entry).collect();
+        let mut window = Window::new(HardState::default(), ConfState::default(), (Index(0), Term(0)), entries);
+        window.detach(Index(2));
+        assert!(!buffer.is_unique(), "the last entry is not applied");
+        window.release(Index(1));
+        window.detach(Index(3));
+        assert!(buffer.is_unique());
+        assert_eq!(window.entry(Index(3)).map(|entry| &entry.data[..]), Some(&[7; 100][..]));
     }
 }

@@ -43,7 +43,9 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
     match action {
         PinAction::Hold(is_on) => {
             let held = std::mem::replace(&mut replicas.hold, Hold { is_on, groups: BTreeSet::new() }).groups;
-            replicas.dirty.extend(held.into_iter().filter(|group| replicas.running.contains_key(group)));
+            for group in held {
+                replicas.touch(group);
+            }
         }
         PinAction::Pin { run, groups } => {
             let groups = groups.unwrap_or_else(|| led(replicas).map(|(group, _)| group).collect());

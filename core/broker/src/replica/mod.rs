@@ -8,6 +8,7 @@
 //! [`repair`] replaces damaged files, and [`suspended`] handles Raft groups whose journal data was lost.
 
 pub(crate) mod backup;
+mod batch_cache;
 mod check;
 mod checkpoint_body;
 mod compaction;
@@ -31,6 +32,7 @@ pub(crate) mod suspended;
 mod tick_round;
 mod transfer;
 mod unerased;
+mod work_set;
 
 use compaction::Horizon;
 use erasure::ErasedBelow;
@@ -121,6 +123,8 @@ pub(crate) struct Replica {
     /// The Raft configuration of the checkpoint in flight.
     conf: Conf,
     applied_bytes: u64,
+    /// The bytes of recent batches that the log may keep in memory.
+    cache_bytes: u64,
     mutants: Mutants,
     /// Whether the assertions for tests are on.
     checks: bool,
@@ -195,6 +199,7 @@ impl Replica {
             conf: checkpoint_conf.clone(),
             checkpoint_conf,
             applied_bytes: 0,
+            cache_bytes: 0,
             mutants,
             checks,
             transfer: Transfer::default(),

@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::batch_cache::{self, BatchCache};
 use super::compaction::Compactions;
 use super::erasure::Eraser;
 use super::follower_lag::FollowerLag;
@@ -22,6 +23,7 @@ use super::scrub::Scrubber;
 use super::suspended::Suspended;
 use super::tick_round::TickRound;
 use super::transfer::{Pulls, Throttles};
+use super::work_set::WorkSet;
 use super::{Checkpoint, Cx, Recovering, Replica, Tokens};
 use crate::config::Config;
 use crate::controller::image::Image;
@@ -39,6 +41,7 @@ use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{ReplicatedState, Unknown};
 use crate::peer::{GroupMessage, SnapshotMessage};
+use crate::time::Instant;
 
 /// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
 /// operation uses them.
@@ -134,9 +137,9 @@ pub(crate) struct Replicas {
     pub(super) compactions: Compactions,
     pub(super) quiescence: Quiescence,
     /// The replicas that must be settled in this step.
-    pub(super) dirty: BTreeSet<RaftGroupId>,
+    pub(super) dirty: WorkSet,
     /// The replicas that may have disk commands to emit.
-    pub(super) disk_pending: BTreeSet<RaftGroupId>,
+    pub(super) disk_pending: WorkSet,
     /// The replicas whose Raft configuration may differ from the metadata image. Only leaders act on this.
     pub(super) reconfiguring: BTreeSet<RaftGroupId>,
     /// The replicas that wait for a journal write to become durable.
@@ -144,7 +147,7 @@ pub(crate) struct Replicas {
     /// The replicas queued for a scrub. They are scrubbed one at a time.
     pub(super) scrubs: BTreeSet<RaftGroupId>,
     pub(crate) scrubber: Scrubber,
-    /// The replicas that are downloading a snapshot. Finished downloads are removed lazily.
+    /// The replicas that are downloading or installing a snapshot. Those that have finished are removed lazily.
     pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,
     pub(crate) hold: super::backup::Hold,
@@ -156,8 +159,7 @@ pub(crate) struct Replicas {
     pub(crate) follower_lag: FollowerLag,
     /// The total size of all replicas' in-memory Raft entries.
     pub(super) window_bytes: u64,
-    /// The largest share of the batch cache that a log may still hold.
-    tail_share_max: u64,
+    pub(super) batch_cache: BatchCache,
     /// The value of `window_bytes` above which entries are trimmed next.
     pub(super) window_full_at: u64,
     /// The number of journal files in use when [`Self::release_journal`] last ran.
@@ -285,8 +287,9 @@ impl Replicas {
         } else {
             return None;
         };
-        let groups = [&mut self.dirty, &mut self.disk_pending, &mut self.awaiting_journal, &mut self.ticking];
-        for groups in groups.into_iter().chain([&mut self.reconfiguring, &mut self.scrubs]) {
+        self.dirty.remove(group);
+        self.disk_pending.remove(group);
+        for groups in [&mut self.awaiting_journal, &mut self.ticking, &mut self.reconfiguring, &mut self.scrubs] {
             groups.remove(&group);
         }
         self.loads.update(group, None);
@@ -333,6 +336,7 @@ impl Replicas {
     /// Collects the pending disk commands of all replicas.
     pub(crate) fn disk_commands(
         &mut self,
+        now: Instant,
         config: &Config,
         free_space: Option<u64>,
         files: &mut FileIds,
@@ -340,43 +344,32 @@ impl Replicas {
     ) -> Vec<GroupCommand> {
         let mut commands = Vec::new();
         let mut wanted = Vec::new();
-        let tail_bytes = config.settings.tail_bytes / (self.running.len() as u64).max(1);
         while let Some(group) = self.disk_pending.pop_first() {
-            let log = if let Some(replica) = self.running.get_mut(&group) {
+            let (log, cache_bytes) = if let Some(replica) = self.running.get_mut(&group) {
                 self.ticking.insert(group);
                 replica.transfer.commands(files, &mut wanted);
                 commands.extend(wanted.drain(..).map(|(tag, command)| (group, Part::Download, tag, command)));
                 replica.machine.log.expect_readers(replica.has_readers());
-                &mut replica.machine.log
+                (&mut replica.machine.log, replica.cache_bytes)
             } else if let Some(recovering) = self.recovering.get_mut(&group) {
-                &mut recovering.machine.log
+                (&mut recovering.machine.log, 0)
             } else {
                 continue;
             };
             log.set_free_space(free_space.unwrap_or(u64::MAX));
             log.commands(files, &mut wanted);
-            while let Some(point) = log.take_reached() {
+            while let Some(point) = log.reached.pop_first() {
                 out.event(Event::Sometimes(point));
             }
             // Do this after `commands`, which discards the unwritten data of expired segments.
-            log.evict_tail(tail_bytes);
+            log.evict_tail(cache_bytes);
             self.reclaimer.add_candidates(log.take_freed_bulk_files(), false);
             self.queue_job(group);
             self.loads.update(group, self.running.get(&group).map(Box::as_ref));
             commands.extend(wanted.drain(..).map(|(tag, command)| (group, Part::Log, tag, command)));
         }
-        self.trim_idle_tails(tail_bytes);
+        self.batch_cache.evict(&mut self.running, config.settings.tail_bytes, now);
         commands
-    }
-
-    /// Makes idle logs release cached batches when new replicas have reduced each log's `share` of the cache. It waits
-    /// for a reduction by an eighth, so that adding replicas one by one takes linear time.
-    fn trim_idle_tails(&mut self, share: u64) {
-        self.tail_share_max = self.tail_share_max.max(share);
-        if self.tail_share_max - share > share / 8 {
-            self.running.values_mut().for_each(|replica| replica.machine.log.evict_tail(share));
-            self.tail_share_max = share;
-        }
     }
 
     /// Makes the replicas that pin the oldest journal files release them. Runs on each tick, and whenever the number of
@@ -481,17 +474,9 @@ impl Replicas {
         assert!(self.messages.is_empty(), "no outgoing message is left queued");
     }
 
-    /// Asserts between steps that no log caches more than the whole budget, except for unwritten data.
+    /// Asserts between steps that the cached batches fit their budget.
     pub(crate) fn check_tails(&self, tail_bytes: u64) {
-        for (group, replica) in &self.running {
-            let log = &replica.machine.log;
-            let cached = log.tail_bytes();
-            assert!(
-                cached <= tail_bytes.max(log.unwritten_bytes()),
-                "Raft group {group} caches {cached} bytes of batches, of which only {} are unwritten",
-                log.unwritten_bytes()
-            );
-        }
+        batch_cache::check(&self.running, tail_bytes);
     }
 
     /// Asserts between steps that all pending work is in a queue that will complete it.

@@ -2,6 +2,7 @@
 //! until they have no more work, and returns the outcomes for the requests that wait on them.
 
 use super::{Cx, Replicas};
+use crate::batch_entry::stated_crc;
 use crate::config::Config;
 use crate::coverage;
 use crate::disk::DiskResult;
@@ -199,7 +200,18 @@ impl Replicas {
         if replica.should_drop(&message.raft, cx.config.settings.window_bytes) {
             return;
         }
-        match replica.raft.receive(from, message) {
+        // `Envelope::decode` has verified these CRCs.
+        let known = replica.raft.data_crcs.len();
+        for (entry, nth) in message.raft.entries.iter().zip(1..) {
+            let id = (Index(message.raft.index.0.saturating_add(nth)), entry.term);
+            replica.raft.data_crcs.extend(stated_crc(&entry.context, &entry.data).map(|crc| (id, crc)));
+        }
+        let result = replica.raft.receive(from, message);
+        if result.is_err() {
+            // An invalid message may name the entries of a valid one.
+            replica.raft.data_crcs.truncate(known);
+        }
+        match result {
             // A message from a non-member is normal during a configuration change, which members learn of at different
             // times.
             Ok(()) | Err(Refused::Stranger) => {}
@@ -250,7 +262,9 @@ impl Replicas {
             committed.extend(uncommitted);
             let committed = replica.take_applicable(committed);
             if !committed.is_empty() {
+                let cached = replica.machine.log.tail_bytes();
                 applied = replica.apply(committed, cx.journal, cx.out);
+                self.batch_cache.add(replica, replica.machine.log.tail_bytes().saturating_sub(cached), cx.now.mono);
                 self.newer = replica.unknown.map(|entry| (group, Some(entry))).or(self.newer);
                 replica.applied(cx.out, &mut output);
                 if replica.raft.has_work() || replica.repair.waits() {
@@ -326,9 +340,15 @@ impl Replicas {
 
     /// Delivers a disk result to a replica's log. Returns the log's completions, and the size of the failed allocation
     /// if the disk is full.
-    pub(crate) fn log_done(&mut self, group: RaftGroupId, tag: u64, result: DiskResult) -> (Vec<log::Done>, u64) {
+    pub(crate) fn log_done(
+        &mut self,
+        group: RaftGroupId,
+        tag: u64,
+        result: DiskResult,
+        verified_bytes: usize,
+    ) -> (Vec<log::Done>, u64) {
         let Some(log) = self.log_mut(group) else { return (Vec::new(), 0) };
-        let done = (log.done(tag, result), log.refused());
+        let done = (log.done_verified(tag, result, verified_bytes), log.refused());
         self.disk_pending.insert(group);
         done
     }

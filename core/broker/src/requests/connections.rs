@@ -52,7 +52,8 @@ pub(crate) enum Reply {
 struct InFlight {
     id: RequestId,
     bytes: u64,
-    reply: Option<Reply>,
+    /// Set if the request is complete, but must wait for an earlier one or for a quota.
+    reply: Option<Box<Reply>>,
     /// The reply waits because of a quota.
     is_held: bool,
 }
@@ -113,24 +114,28 @@ impl Connection {
         out.push(Effect::Close { conn, reason });
     }
 
+    /// Ends the oldest request in flight with its reply.
+    #[inline]
+    fn send_first(&mut self, conn: ConnId, reply: Reply, out: &mut Effects) {
+        let InFlight { id, bytes, .. } = self.in_flight.pop_front().expect("a request is in flight");
+        self.bytes -= bytes;
+        self.completed_bytes += bytes;
+        match reply {
+            Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
+            Reply::Flush(response) => {
+                self.flushes.push_back(response.api_key);
+                out.push(Effect::Respond { conn, id, response });
+                out.push(Effect::Flush { conn });
+            }
+            Reply::NoResponse => {}
+            Reply::Close(reason) => self.close(conn, reason, out),
+        }
+    }
+
     /// Sends the responses at the head of the queue.
     fn send_due(&mut self, conn: ConnId, mutants: Mutants, out: &mut Effects) {
-        while self.in_flight.front().is_some_and(InFlight::is_due) {
-            let Some(InFlight { id, bytes, reply: Some(reply), .. }) = self.in_flight.pop_front() else {
-                break;
-            };
-            self.bytes -= bytes;
-            self.completed_bytes += bytes;
-            match reply {
-                Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
-                Reply::Flush(response) => {
-                    self.flushes.push_back(response.api_key);
-                    out.push(Effect::Respond { conn, id, response });
-                    out.push(Effect::Flush { conn });
-                }
-                Reply::NoResponse => {}
-                Reply::Close(reason) => return self.close(conn, reason, out),
-            }
+        while let Some(reply) = self.in_flight.front_mut().filter(|it| !it.is_held).and_then(|it| it.reply.take()) {
+            self.send_first(conn, *reply, out);
         }
         if self.is_ending && self.in_flight.is_empty() && !self.closing {
             return self.close(conn, "the broker has no controller, so the client should try another".to_owned(), out);
@@ -314,17 +319,21 @@ impl Connections {
         self.open.values().map(|connection| connection.in_flight.len() as u64).sum()
     }
 
-    /// Registers a new request. Returns false if the connection is closing or closed, in which case the caller must
-    /// drop the request.
-    pub(crate) fn enqueue(&mut self, conn: ConnId, id: RequestId, bytes: u64, out: &mut Effects) -> bool {
-        let Some(connection) = self.open.get_mut(&conn).filter(|it| !it.closing && !it.is_ending) else {
-            return false;
-        };
+    /// Registers a new request, and returns its client. Returns `None` if the connection is closing or closed, in which
+    /// case the caller must drop the request.
+    pub(crate) fn enqueue(
+        &mut self,
+        conn: ConnId,
+        id: RequestId,
+        bytes: u64,
+        out: &mut Effects,
+    ) -> Option<Arc<Session>> {
+        let connection = self.open.get_mut(&conn).filter(|it| !it.closing && !it.is_ending)?;
         connection.bytes += bytes;
         connection.in_flight.push_back(InFlight { id, bytes, reply: None, is_held: false });
         let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= connection.window();
         connection.change_mute(conn, out, |it| it.muted |= full);
-        true
+        Some(Arc::clone(&connection.session))
     }
 
     /// Completes a request, and sends every response that is no longer blocked by an earlier request.
@@ -332,10 +341,11 @@ impl Connections {
         let Some(connection) = self.open.get_mut(&conn) else {
             return;
         };
-        let Some(in_flight) = connection.in_flight.iter_mut().find(|in_flight| in_flight.id == id) else {
+        let Some(position) = connection.in_flight.iter().position(|in_flight| in_flight.id == id) else {
             assert!(connection.closing, "request {id:?} was completed twice");
             return;
         };
+        let in_flight = &mut connection.in_flight[position];
         assert!(in_flight.reply.is_none(), "request {id:?} was completed twice");
         if connection.is_overdue
             && let Reply::Respond(response) = &reply
@@ -344,7 +354,11 @@ impl Connections {
             connection.is_overdue = false;
             connection.is_ending |= has_failed;
         }
-        in_flight.reply = Some(reply);
+        if position == 0 && !in_flight.is_held {
+            connection.send_first(conn, reply, out);
+        } else {
+            in_flight.reply = Some(Box::new(reply));
+        }
         connection.send_due(conn, self.mutants, out);
     }
 
@@ -355,7 +369,7 @@ impl Connections {
 
     /// Whether the host is due to report a flush, or the closing of the connection. Used by invariant checks.
     pub(crate) fn is_flushing(&self, conn: ConnId) -> bool {
-        let is_unsent = |in_flight: &InFlight| matches!(in_flight.reply, Some(Reply::Flush(_)));
+        let is_unsent = |in_flight: &InFlight| matches!(in_flight.reply.as_deref(), Some(Reply::Flush(_)));
         self.open
             .get(&conn)
             .is_some_and(|it| it.closing || !it.flushes.is_empty() || it.in_flight.iter().any(is_unsent))
@@ -444,7 +458,7 @@ mod tests {
         }
 
         fn enqueue(&mut self, id: u64, bytes: u64) -> bool {
-            self.0.enqueue(CONN, RequestId(id), bytes, &mut self.1)
+            self.0.enqueue(CONN, RequestId(id), bytes, &mut self.1).is_some()
         }
 
         fn reply(&mut self, id: u64, reply: Reply) -> &mut Self {

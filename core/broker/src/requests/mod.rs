@@ -357,20 +357,27 @@ pub(crate) struct Cx<'a> {
 }
 
 impl Cx<'_> {
-    /// Turns a handler's result into the response for one client. Every result must pass through here.
-    fn response(&mut self, caller: &Caller, mut body: ResponseBody) -> Response {
+    /// Adapts a handler's result to one client. Every result must pass through here.
+    fn complete(&mut self, caller: &Caller, body: &mut ResponseBody) {
         if let Some(details) = &caller.audited {
-            audit::results(self, caller, details, &body);
+            audit::results(self, caller, details, body);
         }
-        authorize::finish(self, caller, &mut body);
-        listeners::rewrite_addresses(self, caller, &mut body);
-        throttle::finish(self, caller, &mut body);
-        Response::to(&caller.header, body)
+        authorize::finish(self, caller, body);
+        listeners::rewrite_addresses(self, caller, body);
+        throttle::finish(self, caller, body);
+    }
+
+    /// Returns the [completed](Self::complete) response to a request.
+    #[inline]
+    fn response(&mut self, caller: &Caller, body: ResponseBody) -> Response {
+        let mut response = Response::to(&caller.header, body);
+        self.complete(caller, &mut response.body);
+        response
     }
 
     fn respond(&mut self, caller: &Caller, body: impl Into<ResponseBody>) {
-        let response = self.response(caller, body.into());
-        self.connections.reply(caller.conn, caller.id, Reply::Respond(response), self.out);
+        let reply = Reply::Respond(self.response(caller, body.into()));
+        self.connections.reply(caller.conn, caller.id, reply, self.out);
     }
 
     /// Closes the connection because the broker has no metadata image yet.
@@ -420,11 +427,11 @@ impl Requests {
         &mut self,
         cx: &mut Cx<'_>,
         mut caller: Caller,
-        mut body: RequestBody,
+        body: &mut RequestBody,
         bytes: u32,
         batches: Vec<Result<Batch, ErrorCode>>,
     ) {
-        match &mut body {
+        match body {
             RequestBody::Produce(request) => throttle::charge_produce(cx, &caller, bytes, request.timeout_ms),
             RequestBody::Fetch(request) => throttle::limit_fetch(cx, &caller, request),
             _ => {}
@@ -438,7 +445,7 @@ impl Requests {
 
     /// Passes a request to its handler.
     #[expect(clippy::too_many_lines, reason = "one arm for each API")]
-    fn dispatch(&mut self, cx: &mut Cx<'_>, caller: Caller, request: Authorized) {
+    fn dispatch(&mut self, cx: &mut Cx<'_>, caller: Caller, request: Authorized<'_>) {
         let (body, batches) = request.into_parts();
         if let Some(message) = unsupported::disabled_group_type(cx, &body) {
             return unsupported::group_request(cx, &caller, &body, &message);

@@ -56,6 +56,52 @@ struct Pending<T> {
     reader_conn: Option<ConnId>,
 }
 
+/// An empty table with more slots than this frees them when it is used again.
+const IDLE_SLOTS_MAX: usize = 1_024;
+
+/// The requests by key. They stay in their slots, because a tree would move them whenever a neighbour comes or goes.
+#[derive(Debug)]
+struct Open<T> {
+    positions: BTreeMap<Key, usize>,
+    slots: Vec<Option<Pending<T>>>,
+    free: Vec<usize>,
+}
+
+impl<T> Open<T> {
+    #[inline]
+    fn insert(&mut self, key: Key, pending: Pending<T>) {
+        if self.positions.is_empty() && self.slots.len() > IDLE_SLOTS_MAX {
+            self.slots = Vec::new();
+            self.free = Vec::new();
+        }
+        let position = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[position] = Some(pending);
+        assert!(self.positions.insert(key, position).is_none(), "{key:?} is already pending");
+    }
+
+    fn get(&self, key: &Key) -> Option<&Pending<T>> {
+        self.slots[*self.positions.get(key)?].as_ref()
+    }
+
+    fn get_mut(&mut self, key: &Key) -> Option<&mut Pending<T>> {
+        self.slots[*self.positions.get(key)?].as_mut()
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&Key, &Pending<T>)> {
+        self.positions.iter().filter_map(|(key, position)| Some((key, self.slots[*position].as_ref()?)))
+    }
+
+    /// Forgets a key, and returns its slot for the caller to empty.
+    fn remove(&mut self, key: &Key) -> Option<&mut Option<Pending<T>>> {
+        let position = self.positions.remove(key)?;
+        self.free.push(position);
+        Some(&mut self.slots[position])
+    }
+}
+
 /// The pending requests of one handler.
 ///
 /// Invariants:
@@ -63,29 +109,34 @@ struct Pending<T> {
 /// - A read-only request is dropped when its connection closes.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
-    open: BTreeMap<Key, Pending<T>>,
+    open: Open<T>,
     deadlines: BTreeSet<(Instant, Key)>,
     readers: BTreeMap<ConnId, BTreeSet<Key>>,
 }
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self { open: BTreeMap::new(), deadlines: BTreeSet::new(), readers: BTreeMap::new() }
+        Self {
+            open: Open { positions: BTreeMap::new(), slots: Vec::new(), free: Vec::new() },
+            deadlines: BTreeSet::new(),
+            readers: BTreeMap::new(),
+        }
     }
 }
 
 impl<T: Debug> Table<T> {
     /// Adds a request that runs to completion even if its connection closes.
+    #[inline]
     pub(super) fn insert(&mut self, key: Key, request: T, deadline: Instant) {
-        self.open.insert(key, Pending { request, deadline: None, reader_conn: None });
-        self.set_deadline(key, deadline);
+        self.open.insert(key, Pending { request, deadline: Some(deadline), reader_conn: None });
+        self.deadlines.insert((deadline, key));
     }
 
     /// Adds a read-only request, which is dropped if `conn` closes.
     pub(super) fn insert_reader(&mut self, key: Key, request: T, deadline: Instant, conn: ConnId) {
-        self.open.insert(key, Pending { request, deadline: None, reader_conn: Some(conn) });
+        self.open.insert(key, Pending { request, deadline: Some(deadline), reader_conn: Some(conn) });
         self.readers.entry(conn).or_default().insert(key);
-        self.set_deadline(key, deadline);
+        self.deadlines.insert((deadline, key));
     }
 
     pub(super) fn get(&self, key: Key) -> Option<&T> {
@@ -112,7 +163,8 @@ impl<T: Debug> Table<T> {
 
     /// Removes a request and its deadline.
     pub(super) fn remove(&mut self, key: Key) -> Option<T> {
-        let Pending { request, deadline, reader_conn } = self.open.remove(&key)?;
+        let slot = self.open.remove(&key)?;
+        let &Pending { deadline, reader_conn, .. } = slot.as_ref()?;
         if let Some(deadline) = deadline {
             self.deadlines.remove(&(deadline, key));
         }
@@ -124,7 +176,7 @@ impl<T: Debug> Table<T> {
                 self.readers.remove(&conn);
             }
         }
-        Some(request)
+        Some(slot.take()?.request)
     }
 
     pub(super) fn first_deadline(&self) -> Option<(Instant, Key)> {
@@ -166,7 +218,7 @@ impl<T: Debug> Table<T> {
             let reads = |key| self.open.get(key).is_some_and(|pending| pending.reader_conn == Some(*conn));
             assert!(!keys.is_empty() && keys.iter().all(reads), "the read-only requests of {conn:?} must be pending");
         }
-        for (key, pending) in &self.open {
+        for (key, pending) in self.open.iter() {
             let waits = waits_of(&pending.request, *key);
             assert!(!waits.is_empty(), "{key:?} has nothing to wait for: {pending:?}");
             // Only disk reads that are already in progress may outlast the deadline.

@@ -29,7 +29,9 @@ use crate::coordinator::sequence::TxnSequence;
 use crate::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor};
-use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
+use crate::kafka::messages::{
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
@@ -173,24 +175,15 @@ fn batch_bytes_max(partition: &PartitionView) -> usize {
 /// One batch of a request.
 #[derive(Debug)]
 struct Part {
-    /// Zero if the request identifies topics by name.
-    id: TopicId,
-    topic: String,
+    /// The position in [`Produce::topics`].
+    topic: usize,
     partition: i32,
     slot: Slot,
 }
 
 impl Part {
-    fn name(&self) -> PartitionName<'_> {
-        (&self.topic, self.partition)
-    }
-
-    /// Checks that the partition can accept a batch that has waited in a queue.
-    fn target(&self, cx: &Cx<'_>, batch: &Batch, acks: i16) -> Result<Target, ErrorCode> {
-        if self.id != TopicId::ZERO && cx.view.image().is_none_or(|image| image.topic(self.id).is_none()) {
-            return Err(ErrorCode::UnknownTopicId);
-        }
-        Target::of(cx, self.name(), batch, acks)
+    fn name<'a>(&self, topics: &'a [TopicProduceData]) -> PartitionName<'a> {
+        (&topics[self.topic].name, self.partition)
     }
 }
 
@@ -199,7 +192,7 @@ impl Part {
 enum Sender {
     Client(Caller),
     /// A broker with dead letters, and the response to it without its result.
-    Broker(NodeId, TxnMessage),
+    Broker(NodeId, Box<TxnMessage>),
 }
 
 impl Sender {
@@ -219,6 +212,8 @@ struct Produce {
     sender: Sender,
     acks: i16,
     transactional_id: Option<String>,
+    /// The topics of the request, without their batches. An id is zero if the request identifies topics by name.
+    topics: Vec<TopicProduceData>,
     /// In request order.
     parts: Vec<Part>,
     /// The number of unfinished parts.
@@ -226,6 +221,15 @@ struct Produce {
 }
 
 impl Produce {
+    /// Checks that the partition can accept a batch that has waited in a queue.
+    fn target(&self, cx: &Cx<'_>, part: &Part, batch: &Batch) -> Result<Target, ErrorCode> {
+        let id = self.topics[part.topic].topic_id;
+        if id != TopicId::ZERO && cx.view.image().is_none_or(|image| image.topic(id).is_none()) {
+            return Err(ErrorCode::UnknownTopicId);
+        }
+        Target::of(cx, part.name(&self.topics), batch, self.acks)
+    }
+
     fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.slot {
             Slot::Proposed { group, .. } => Some(Wait::Group(Waiter::new(Kind::Produce, key, slot), group)),
@@ -267,31 +271,39 @@ impl Produces {
         if transactional_id.is_some() && cx.view.image().is_some_and(|it| it.level() < FeatureLevel::TRANSACTIONS) {
             rejected = Some(ErrorCode::TransactionalIdAuthorizationFailed);
         }
+        let parts = Vec::with_capacity(batches.len());
         let mut batches = batches.into_iter();
-        let mut produce =
-            Produce { sender: Sender::Client(caller), acks, transactional_id, parts: Vec::new(), open: 0 };
-        for mut topic in request.topic_data {
+        let sender = Sender::Client(caller);
+        let mut produce = Produce { sender, acks, transactional_id, topics: request.topic_data, parts, open: 0 };
+        for position in 0..produce.topics.len() {
+            let topic = &mut produce.topics[position];
             let mut rejected = rejected;
             if produce.sender.version() >= IDS_FROM {
                 let known = cx.view.image().and_then(|image| image.topic(topic.topic_id));
                 topic.name = known.map(|topic| topic.name.clone()).unwrap_or_default();
                 rejected = rejected.or(known.is_none().then_some(ErrorCode::UnknownTopicId));
             }
-            for partition in topic.partition_data {
-                let batch = batches.next().unwrap_or(Err(ErrorCode::InvalidRequest));
+            for partition in std::mem::take(&mut topic.partition_data) {
                 let waiter = Waiter::new(Kind::Produce, key, produce.parts.len());
-                let slot = match batch {
-                    Ok(batch) => self.admit(cx, &produce, waiter, (&topic.name, partition.index), batch, rejected),
+                let name = (produce.topics[position].name.as_str(), partition.index);
+                let slot = match batches.next().unwrap_or(Err(ErrorCode::InvalidRequest)) {
+                    Ok(batch) => self.admit(cx, &produce, waiter, name, batch, rejected),
                     Err(error) => Slot::Done(Err(rejected.unwrap_or(error))),
                 };
                 produce.open += usize::from(slot.is_open());
-                let (id, topic) = (topic.topic_id, topic.name.clone());
-                produce.parts.push(Part { id, topic, partition: partition.index, slot });
+                produce.parts.push(Part { topic: position, partition: partition.index, slot });
             }
         }
-        let deadline = cx.deadline(request.timeout_ms);
-        self.requests.insert(key, produce, deadline);
-        self.finish_if_complete(cx, key);
+        self.wait_or_respond(cx, key, produce, cx.deadline(request.timeout_ms));
+    }
+
+    #[inline]
+    fn wait_or_respond(&mut self, cx: &mut Cx<'_>, key: Key, produce: Produce, deadline: Instant) {
+        if produce.open == 0 {
+            produce.respond(cx);
+        } else {
+            self.requests.insert(key, produce, deadline);
+        }
     }
 
     /// Starts to append the dead letters in another broker's message, or in one of this broker.
@@ -302,17 +314,19 @@ impl Produces {
         else {
             return cx.actions.push(Action::Send { to: from, message: response });
         };
-        let sender = Sender::Broker(from, response);
-        let mut produce = Produce { sender, acks: ACKS_ALL, transactional_id: None, parts: Vec::new(), open: 0 };
+        let sender = Sender::Broker(from, Box::new(response));
+        let topics =
+            vec![TopicProduceData { name: topic.name.clone(), topic_id: topic.id, partition_data: Vec::new() }];
+        let mut produce =
+            Produce { sender, acks: ACKS_ALL, transactional_id: None, topics, parts: Vec::new(), open: 0 };
         let waiter = Waiter::new(Kind::Produce, key, 0);
         let slot = match batch::validate(Some(letters.clone())) {
             Ok(batch) => self.admit(cx, &produce, waiter, (&topic.name, partition), batch, None),
             Err(error) => Slot::Done(Err(error)),
         };
         produce.open = usize::from(slot.is_open());
-        produce.parts.push(Part { id: topic.id, topic: topic.name.clone(), partition, slot });
-        self.requests.insert(key, produce, cx.now.mono + cx.config.settings.request_timeout);
-        self.finish_if_complete(cx, key);
+        produce.parts.push(Part { topic: 0, partition, slot });
+        self.wait_or_respond(cx, key, produce, cx.now.mono + cx.config.settings.request_timeout);
     }
 
     /// Proposes, rejects or queues a batch that has just arrived.
@@ -336,16 +350,17 @@ impl Produces {
 
     /// Handles the result of a recompression job, and continues with the batches that it held up.
     fn recompressed(&mut self, cx: &mut Cx<'_>, waiter: Waiter, result: Result<Batch, ErrorCode>) {
-        let part = &self.requests.get(waiter.key).expect("a request outlives its jobs").parts[waiter.index()];
-        let ready = self.recompressions.computed((&part.topic, part.partition), waiter, result, cx.actions);
+        let produce = self.requests.get(waiter.key).expect("a request outlives its jobs");
+        let name = produce.parts[waiter.index()].name(&produce.topics);
+        let ready = self.recompressions.computed(name, waiter, result, cx.actions);
         for Queued { waiter, batch, plan } in ready {
             let produce = self.requests.get(waiter.key).expect("a request outlives its queued batches");
             let part = &produce.parts[waiter.index()];
             let target = match plan {
                 Plan::Reject(error) => Err(error),
-                Plan::Keep | Plan::Recompress { .. } => part.target(cx, &batch, produce.acks),
+                Plan::Keep | Plan::Recompress { .. } => produce.target(cx, part, &batch),
             };
-            let slot = produce.verify(cx, &mut self.verifications, waiter, part.name(), batch, target);
+            let slot = produce.verify(cx, &mut self.verifications, waiter, part.name(&produce.topics), batch, target);
             self.update(cx, waiter, slot);
         }
     }
@@ -362,13 +377,13 @@ impl Produces {
             // The request may have timed out.
             let Some(produce) = self.requests.get(waiter.key) else { continue };
             let part = &produce.parts[waiter.index()];
-            let target = part.target(cx, &batch, produce.acks).and_then(|target| {
+            let target = produce.target(cx, part, &batch).and_then(|target| {
                 let transaction = Some(result.map_err(|error| produce.transaction_error(error))?);
                 // A topic that was recreated in the meantime is not in the transaction.
                 let is_same = Some(target.group) == group;
                 if is_same { Ok(Target { transaction, ..target }) } else { Err(ErrorCode::UnknownTopicOrPartition) }
             });
-            let slot = produce.propose(cx, waiter, part.name(), batch, target);
+            let slot = produce.propose(cx, waiter, part.name(&produce.topics), batch, target);
             self.update(cx, waiter, slot);
         }
     }
@@ -424,8 +439,11 @@ impl Handler for Produces {
         };
         self.recompressions.release(waiter, cx.actions);
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
-        let (conn, result) = (produce.sender.conn(), result.map_err(|error| produce.transaction_error(error)));
-        let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
+        let conn = produce.sender.conn();
+        let result = result.map_err(|error| produce.transaction_error(error));
+        let Some(part) = produce.parts.get_mut(waiter.index()) else { return };
+        let name = part.name(&produce.topics);
+        let slot = &mut part.slot;
         let Slot::Proposed { group, sequence, gap_error, needed, transaction } = *slot else { return };
         let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
         let result = match result {
@@ -433,7 +451,7 @@ impl Handler for Produces {
             result => result,
         };
         if let (Err(error), Some(sequence), Some(conn)) = (&result, sequence, conn) {
-            cx.connections.rejected(conn, (topic.as_str(), *partition), sequence, *error);
+            cx.connections.rejected(conn, name, sequence, *error);
         }
         if let (Ok(AppendInfo { duplicate: false, .. }), Some(transaction), Some(conn)) = (result, transaction, conn) {
             cx.connections.appended_to(conn, transaction);
@@ -447,7 +465,9 @@ impl Handler for Produces {
             self.awaiting_replicas.insert(waiter.key);
         }
         produce.open -= usize::from(!slot.is_open());
-        self.finish_if_complete(cx, waiter.key);
+        if produce.open == 0 {
+            self.finish(cx, waiter.key);
+        }
     }
 
     #[inline]
@@ -464,13 +484,14 @@ impl Handler for Produces {
             return self.requests.set_deadline(key, cx.now.mono + cx.config.settings.tick);
         }
         let conn = produce.sender.conn();
-        for (at, Part { topic, partition, slot, .. }) in produce.parts.iter_mut().enumerate() {
+        for (at, part) in produce.parts.iter_mut().enumerate() {
+            let name = part.name(&produce.topics);
+            let slot = &mut part.slot;
             self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
             match slot {
                 Slot::Proposed { sequence, .. } | Slot::Verifying(sequence) => {
                     if let Some((sequence, conn)) = sequence.zip(conn) {
-                        let topic_partition = (topic.as_str(), *partition);
-                        cx.connections.rejected(conn, topic_partition, sequence, ErrorCode::RequestTimedOut);
+                        cx.connections.rejected(conn, name, sequence, ErrorCode::RequestTimedOut);
                     }
                     *slot = Slot::Done(Err(ErrorCode::RequestTimedOut));
                 }
@@ -553,9 +574,11 @@ impl Produce {
         let sequence = Sequence::of(waiter.key, &batch);
         let tracked = sequence.zip(self.sender.conn());
         let behind = tracked.and_then(|(sequence, conn)| cx.connections.on_batch(conn, name, sequence));
-        let target = target.and_then(|target| {
-            let early = tracked.filter(|_| behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch));
-            early.and_then(|(sequence, conn)| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
+        let target = target.and_then(|target| match tracked {
+            Some((sequence, conn)) if behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch) => {
+                cx.connections.retry_error(conn, name, sequence).map_or(Ok(target), Err)
+            }
+            _ => Ok(target),
         });
         match target {
             Ok(Target { group, partition, needed, record_bytes_max, transaction, .. }) => {
@@ -572,7 +595,9 @@ impl Produce {
                 }
             }
             Err(error) => {
-                if let Some((sequence, conn)) = tracked.filter(|_| names::validate(name.0).is_ok()) {
+                if let Some((sequence, conn)) = tracked
+                    && names::validate(name.0).is_ok()
+                {
                     cx.connections.rejected(conn, name, sequence, error);
                 }
                 Slot::Done(Err(error))
@@ -581,26 +606,37 @@ impl Produce {
     }
 
     fn respond(self, cx: &mut Cx<'_>) {
-        let Self { sender, acks, parts, .. } = self;
+        let Self { sender, acks, mut topics, parts, .. } = self;
         let caller = match sender {
             Sender::Client(caller) => caller,
             Sender::Broker(to, mut message) => {
                 if let TxnBody::DeadLettersWritten { result, .. } = &mut message.body {
                     *result = parts.iter().find_map(|part| part.slot.error()).map_or(Ok(()), Err);
                 }
-                return cx.actions.push(Action::Send { to, message });
+                return cx.actions.push(Action::Send { to, message: *message });
             }
         };
         if acks == ACKS_NONE {
-            let failed = parts.iter().find_map(|Part { topic, partition, slot, .. }| {
-                let error = slot.error()?;
+            let failed = parts.iter().find_map(|part| {
+                let error = part.slot.error()?;
+                let (topic, partition) = part.name(&topics);
                 Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });
             let reply = failed.map_or(Reply::NoResponse, Reply::Close);
             return cx.connections.reply(caller.conn, caller.id, reply, cx.out);
         }
-        let mut response = ProduceResponse::default();
-        for Part { id, topic, partition, slot } in parts {
+        let mut response = ProduceResponse { responses: Vec::with_capacity(topics.len()), ..Default::default() };
+        let per_topic = parts.len() / topics.len().max(1);
+        let mut previous = None;
+        for Part { topic: position, partition, slot } in parts {
+            if previous.replace(position) != Some(position) {
+                let TopicProduceData { name, topic_id, .. } = std::mem::take(&mut topics[position]);
+                if response.responses.last().is_none_or(|last| (last.topic_id, &last.name) != (topic_id, &name)) {
+                    let partition_responses = Vec::with_capacity(per_topic);
+                    response.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
+                }
+            }
+            let topic = response.responses.last_mut().expect("the topic has been added");
             let result = match slot {
                 Slot::Done(Ok(placed)) => success_response(cx, partition, &placed),
                 Slot::Done(Err(error)) => PartitionProduceResponse {
@@ -612,7 +648,7 @@ impl Produce {
                     current_leader: cx.view.leader_hint(
                         cx.config.node,
                         error,
-                        (&topic, partition),
+                        (&topic.name, partition),
                         &mut response.node_endpoints,
                     ),
                     ..PartitionProduceResponse::default()
@@ -622,13 +658,7 @@ impl Produce {
                     unreachable!("all batches are done before the response is built")
                 }
             };
-            match response.responses.last_mut().filter(|last| (last.topic_id, &last.name) == (id, &topic)) {
-                Some(last) => last.partition_responses.push(result),
-                None => {
-                    let partition_responses = vec![result];
-                    response.responses.push(TopicProduceResponse { name: topic, topic_id: id, partition_responses });
-                }
-            }
+            topic.partition_responses.push(result);
         }
         cx.respond(&caller, response);
     }

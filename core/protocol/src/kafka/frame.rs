@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use crate::kafka::api::{ApiKey, RequestBody, ResponseBody, SUPPORTED};
 use crate::kafka::batch::{self, Batch, Compression};
@@ -227,6 +227,7 @@ impl Response {
     ///
     /// # Panics
     /// If `body` belongs to another API.
+    #[inline]
     pub fn to(header: &RequestHeader, body: impl Into<ResponseBody>) -> Self {
         let body = body.into();
         assert_eq!(header.api_key, body.api_key(), "the response must be for the API of the request");
@@ -242,13 +243,25 @@ impl Response {
     /// Encodes the response with its length prefix. Fields that the version lacks are omitted, and records are not
     /// copied.
     pub fn encode(&self) -> Vec<Bytes> {
-        let mut w = Writer::new(self.api_version, self.api_key.is_response_header_flexible(self.api_version));
+        self.write(BytesMut::new()).into_frame()
+    }
+
+    /// Like [`Self::encode`], but starts in the capacity of the empty `buffer`, and passes the pieces to `put`. Returns
+    /// the capacity that is left.
+    #[doc(hidden)]
+    pub fn encode_in(&self, buffer: BytesMut, put: &mut dyn FnMut(Bytes)) -> BytesMut {
+        self.write(buffer).finish_frame(put)
+    }
+
+    fn write(&self, buffer: BytesMut) -> Writer {
+        let is_flexible = self.api_key.is_response_header_flexible(self.api_version);
+        let mut w = Writer::new(self.api_version, is_flexible).with_buffer(buffer);
         w.begin_frame();
         w.put(&self.correlation_id);
         w.no_tags();
         w.set_flexible(self.api_key.is_flexible(self.api_version));
         self.body.write(&mut w);
-        w.into_frame()
+        w
     }
 }
 
@@ -367,7 +380,7 @@ impl FrameReader {
         if self.buffer.len() < end {
             return Ok(None);
         }
-        let mut frame = self.buffer.split_to(end).freeze();
-        Ok(Some(frame.split_off(4)))
+        self.buffer.advance(4);
+        Ok(Some(self.buffer.split_to(end - 4).freeze()))
     }
 }

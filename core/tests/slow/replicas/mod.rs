@@ -1,6 +1,7 @@
 //! Replicas among themselves, in small clusters whose every step is checked: what they lend, copy, repair and let go of, and when.
 
 mod batch_cache;
+mod batched_inputs;
 mod bulk_files;
 mod end_segments;
 mod erasure;

@@ -1,23 +1,22 @@
-//! The driver owns the broker state machine. It feeds the broker one input at a time and executes the resulting
-//! effects.
+//! The driver owns the broker state machine. It feeds the broker its inputs, in batches if several are queued, and
+//! executes the resulting effects.
 //!
 //! It upholds the contract of [`Broker::step`]: the first input is `Wake`, a new alarm replaces the previous one, no
 //! step follows `Halt`, and nothing is sent to a connection after its `Closed`. It makes no protocol decisions.
 //!
-//! The driver does not wait for input itself. Its host calls `Driver::start`, then `Driver::handle` for each message
-//! and whenever the alarm is due, and finally `Driver::finish`.
+//! The driver does not wait for input itself. Its host calls `Driver::wake` first and whenever the alarm is due,
+//! `Driver::handle` while there are messages, and finally `Driver::finish`.
 
 mod event_log;
 mod leader_changes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tidelog_core::broker::{Broker, MetricsScan, Status};
-use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
@@ -25,16 +24,17 @@ use tidelog_core::kafka::{Response, ResponseBody};
 use tidelog_core::store::StoreCommand;
 use tidelog_core::time::{self, Instant, Now};
 use tidelog_service::debug;
+use tidelog_service::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
 
 use crate::audit::AuditQueue;
 use crate::clock::Clock;
 use crate::compute::Compute;
-use crate::host::Disk;
+use crate::host::{Disk, thread_cpu_time};
 use crate::inbox::Message;
 use crate::limits::METRICS_SLICE_MAX;
 use crate::link::Link;
-use crate::metrics::Elections;
+use crate::metrics::{Counters, Elections};
 use crate::peer::Peers;
 use crate::record::Recorder;
 use crate::sasl::UserTable;
@@ -47,6 +47,13 @@ const READY_CHECK_BACKOFF: u64 = 20;
 pub trait Machine: Send + 'static {
     /// See [`Broker::step`].
     fn step(&mut self, now: Now, input: Input, out: &mut Effects);
+    /// See [`Broker::step_batch`]. By default, a step takes one input.
+    #[doc(hidden)]
+    fn step_batch(&mut self, now: Now, inputs: &mut dyn Iterator<Item = PreparedInput>, out: &mut Effects) {
+        if let Some(input) = inputs.next() {
+            self.step(now, input.into_parts().0, out);
+        }
+    }
     /// See [`Broker::status`].
     fn status(&self) -> Status;
     /// See [`Broker::accepts_clients`].
@@ -73,6 +80,10 @@ pub trait Machine: Send + 'static {
 impl Machine for Broker {
     fn step(&mut self, now: Now, input: Input, out: &mut Effects) {
         Broker::step(self, now, input, out);
+    }
+
+    fn step_batch(&mut self, now: Now, inputs: &mut dyn Iterator<Item = PreparedInput>, out: &mut Effects) {
+        Broker::step_batch(self, now, inputs, out);
     }
 
     fn status(&self) -> Status {
@@ -149,6 +160,7 @@ pub(crate) struct Driver {
     users: Arc<UserTable>,
     event_log: EventLog,
     elections: Arc<Elections>,
+    steps: Arc<Histogram>,
     out: Effects,
 }
 
@@ -172,7 +184,7 @@ impl Driver {
         peers: Peers,
         disk: Disk,
         compute: Compute,
-        elections: Arc<Elections>,
+        counters: &Counters,
         open_port: oneshot::Sender<()>,
     ) -> Self {
         Self {
@@ -192,7 +204,8 @@ impl Driver {
             recorder: None,
             users: Arc::default(),
             event_log: EventLog::new(node),
-            elections,
+            elections: Arc::clone(&counters.elections),
+            steps: Arc::clone(&counters.steps),
             out: Effects::default(),
         }
     }
@@ -202,7 +215,7 @@ impl Driver {
         self.event_log.directory = Some(directory.to_owned());
     }
 
-    /// Sets where the broker's credentials and audit events go. Must be called before [`Self::start`].
+    /// Sets where the broker's credentials and audit events go. Must be called before the first step.
     pub(crate) fn set_security(&mut self, users: Arc<UserTable>, audit: Option<Arc<AuditQueue>>) {
         self.users = users;
         self.event_log.audit = audit;
@@ -213,7 +226,7 @@ impl Driver {
         self.store = Box::new(submit);
     }
 
-    /// Records every step. Must be called before [`Self::start`].
+    /// Records every step. Must be called before the first step.
     pub(crate) fn record(&mut self, recorder: Recorder) {
         self.recorder = Some(recorder);
     }
@@ -228,54 +241,37 @@ impl Driver {
         self.alarm.and_then(|alarm| self.origin.checked_add(Duration::from_micros(alarm.0)))
     }
 
-    /// Runs the broker's first step. Returns `Some` if the broker has stopped.
-    pub(crate) fn start(&mut self) -> Option<Ended> {
-        self.step(Input::Wake).map(Ended::Halted)
+    /// Runs the broker's first step, or that of its alarm. Returns the same as [`Self::handle`].
+    pub(crate) fn wake(&mut self) -> Option<Ended> {
+        self.alarm = None;
+        self.handle(&mut VecDeque::from([Input::Wake.into()]))
     }
 
-    /// Handles a message, or the alarm if `message` is `None`. Returns `Some` if the broker has stopped, after which
-    /// this must not be called again.
-    pub(crate) fn handle(&mut self, message: Option<Message>) -> Option<Ended> {
-        let halt = match message {
-            None => {
-                self.alarm = None;
-                self.step(Input::Wake)
-            }
-            Some(Message::Input(input)) => self.step(input),
-            Some(Message::Opened { conn, peer, link }) => {
+    /// Takes and handles the first message, and those that can share its step. Returns `Some` if the broker has
+    /// stopped, after which the driver must not be run again.
+    pub(crate) fn handle(&mut self, messages: &mut VecDeque<Message>) -> Option<Ended> {
+        let halt = match messages.pop_front()? {
+            message @ (Message::Input(..) | Message::Request { .. }) => self.step(message, messages),
+            Message::Opened { conn, peer, link } => {
                 self.links.insert(conn, link);
-                self.step(Input::Opened { conn, peer })
+                self.step(Input::Opened { conn, peer }.into(), messages)
             }
-            Some(Message::Request { conn, id, request, frame, permit }) => {
-                if let Some(link) = self.links.get(&conn) {
-                    link.request_taken();
-                }
-                let request = *request;
-                let halt = self.step_framed(Input::Request { conn, id, request }, frame.as_ref());
-                drop(permit);
-                halt
-            }
-            Some(Message::Peer { from, envelope, permit }) => {
-                let halt = self.step(Input::Peer { from, envelope });
-                drop(permit);
-                halt
-            }
-            Some(Message::Closed { conn }) => {
+            Message::Closed { conn } => {
                 self.links.remove(&conn);
-                self.step(Input::Closed { conn })
+                self.step(Input::Closed { conn }.into(), messages)
             }
-            Some(Message::Status(reply)) => respond(reply, || self.machine.status()),
-            Some(Message::Ping(reply)) => respond(reply, || ()),
-            Some(Message::WaitingFor(reply)) => respond(reply, || self.machine.waiting_for()),
-            Some(Message::Members(reply)) => respond(reply, || self.peers.members()),
-            Some(Message::Metrics(scan, reply)) => respond(reply, || self.scan_metrics(scan)),
-            Some(Message::WhenReady(reply)) => {
+            Message::Status(reply) => respond(reply, || self.machine.status()),
+            Message::Ping(reply) => respond(reply, || ()),
+            Message::WaitingFor(reply) => respond(reply, || self.machine.waiting_for()),
+            Message::Members(reply) => respond(reply, || self.peers.members()),
+            Message::Metrics(scan, reply) => respond(reply, || self.scan_metrics(scan)),
+            Message::WhenReady(reply) => {
                 self.ready_waiters.push(reply);
                 None
             }
-            Some(Message::Kill) => return Some(Ended::Killed),
-            Some(Message::Panicked(thread)) => return Some(Ended::Panicked(thread.to_owned())),
-            Some(Message::PortLost(error)) => return Some(Ended::PortLost(error)),
+            Message::Kill => return Some(Ended::Killed),
+            Message::Panicked(thread) => return Some(Ended::Panicked(thread.to_owned())),
+            Message::PortLost(error) => return Some(Ended::PortLost(error)),
         };
         if let Some(halt) = halt {
             return Some(Ended::Halted(halt));
@@ -298,9 +294,12 @@ impl Driver {
     /// Notifies the waiters if the broker is ready. The check is rate-limited because its cost grows with the number of
     /// partitions.
     fn notify_ready_waiters(&mut self) {
-        let started = self.clock.now().mono;
         self.ready_waiters.retain(|reply| !reply.is_closed());
-        if self.ready_waiters.is_empty() || started < self.next_ready_check {
+        if self.ready_waiters.is_empty() {
+            return;
+        }
+        let started = self.clock.now().mono;
+        if started < self.next_ready_check {
             return;
         }
         if self.machine.waiting_for().is_none() {
@@ -320,9 +319,41 @@ impl Driver {
         (self.disk, self.compute)
     }
 
-    /// Steps the broker and executes the effects. Returns `Some` if the broker has halted.
-    fn step(&mut self, input: Input) -> Option<Halt> {
-        self.step_framed(input, None)
+    /// Steps the broker with the input of `first` and the following ones that can share the step, and executes the
+    /// effects. Returns `Some` if the broker has halted.
+    fn step(&mut self, first: Message, rest: &mut VecDeque<Message>) -> Option<Halt> {
+        let started = thread_cpu_time();
+        let now = step_time(self.clock.now(), self.last_step, self.alarm);
+        self.last_step = Some(now);
+        let is_batch = first.is_batchable();
+        let mut first = Some(first);
+        let mut inputs = std::iter::from_fn(|| {
+            let message = match first.take() {
+                Some(first) => first,
+                None if is_batch && rest.front()?.is_batchable() => rest.pop_front()?,
+                None => return None,
+            };
+            let (input, frame, _permit) = match message {
+                Message::Input(input, permit) => (input, None, permit),
+                Message::Request { conn, input, frame, permit } => {
+                    self.links.get(&conn).inspect(|link| link.request_taken());
+                    (input, frame, Some(permit))
+                }
+                other => unreachable!("{other:?} is no input"),
+            };
+            if let Some(recorder) = &mut self.recorder {
+                recorder.input(now, input.input(), frame.as_ref());
+            }
+            Some(*input)
+        });
+        self.machine.step_batch(now, &mut inputs, &mut self.out);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.outcome(&self.out);
+        }
+        self.take_events(now.mono);
+        let halt = self.execute_effects();
+        self.steps.observe(thread_cpu_time().saturating_sub(started));
+        halt
     }
 
     fn take_events(&mut self, now: Instant) {
@@ -335,64 +366,20 @@ impl Driver {
         self.event_log.log_step(self.out.events.drain(..), now, &*self.machine);
     }
 
-    /// Like [`Self::step`], with the raw frame of a request for the recorder.
-    fn step_framed(&mut self, input: Input, frame: Option<&Bytes>) -> Option<Halt> {
-        let now = step_time(self.clock.now(), self.last_step, self.alarm);
-        self.last_step = Some(now);
-        if let Some(recorder) = &mut self.recorder {
-            recorder.input(now, &input, frame);
-        }
-        self.machine.step(now, input, &mut self.out);
-        if let Some(recorder) = &mut self.recorder {
-            recorder.outcome(&self.out);
-        }
-        self.take_events(now.mono);
-        let direct = take_direct_responses(&mut self.out.effects);
-        let mut halt = None;
+    /// Returns `Some` if the broker has halted.
+    fn execute_effects(&mut self) -> Option<Halt> {
+        let mut effects = std::mem::take(&mut self.out.effects);
+        let direct = take_direct_responses(&mut effects);
         // The disk is idle until it gets the next journal block, so that goes ahead of the responses to the last one.
         // A new peer needs its link before the first envelope.
-        self.out.effects.sort_by_key(|effect| !matches!(effect, Effect::Disk { .. } | Effect::Peers(_)));
-        for effect in self.out.effects.drain(..) {
-            match effect {
-                Effect::Respond { conn, id, response } => {
-                    if let Some(link) = self.links.get(&conn) {
-                        link.respond(id, response);
-                    }
-                }
-                Effect::Flush { conn } => {
-                    if let Some(link) = self.links.get(&conn) {
-                        link.flush();
-                    }
-                }
-                Effect::Close { conn, reason } => {
-                    debug!(%conn, reason, "closing client connection");
-                    if let Some(link) = self.links.get(&conn) {
-                        link.close();
-                    }
-                }
-                Effect::Mute { conn } => {
-                    if let Some(link) = self.links.get(&conn) {
-                        link.mute(true);
-                    }
-                }
-                Effect::Unmute { conn } => {
-                    if let Some(link) = self.links.get(&conn) {
-                        link.mute(false);
-                    }
-                }
-                Effect::Send { to, envelope } => self.peers.send(to, envelope),
-                Effect::Peers(table) => self.peers.set_table(*table),
-                Effect::Disk { op, command } => self.disk.submit(op, command),
-                Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
-                Effect::Store { op, command } => (self.store)(op, command),
-                Effect::Credentials(stored) => self.users.set_stored(stored),
-                Effect::LogLevel { logger, level } => {
-                    tidelog_service::log_levels::set_own_level(&logger, level.as_deref())
-                }
-                Effect::WakeAt(deadline) => self.alarm = Some(deadline),
-                Effect::Halt(reason) => halt = Some(reason),
-            }
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Disk { .. } | Effect::Peers(_))) {
+            self.execute(effect);
         }
+        let mut halt = None;
+        for effect in effects.drain(..) {
+            halt = self.execute(effect).or(halt);
+        }
+        self.out.effects = effects;
         if let Some((conn, responses)) = direct
             && let Some(link) = self.links.get(&conn)
         {
@@ -406,6 +393,49 @@ impl Driver {
             let _ = open_port.send(());
         }
         halt
+    }
+
+    /// Executes an effect, unless it halts the broker.
+    #[inline]
+    fn execute(&mut self, effect: Effect) -> Option<Halt> {
+        match effect {
+            Effect::Respond { conn, id, response } => {
+                if let Some(link) = self.links.get(&conn) {
+                    link.respond(id, response);
+                }
+            }
+            Effect::Flush { conn } => {
+                if let Some(link) = self.links.get(&conn) {
+                    link.flush();
+                }
+            }
+            Effect::Close { conn, reason } => {
+                debug!(%conn, reason, "closing client connection");
+                if let Some(link) = self.links.get(&conn) {
+                    link.close();
+                }
+            }
+            Effect::Mute { conn } => {
+                if let Some(link) = self.links.get(&conn) {
+                    link.mute(true);
+                }
+            }
+            Effect::Unmute { conn } => {
+                if let Some(link) = self.links.get(&conn) {
+                    link.mute(false);
+                }
+            }
+            Effect::Send { to, envelope } => self.peers.send(to, envelope),
+            Effect::Peers(table) => self.peers.set_table(*table),
+            Effect::Disk { op, command } => self.disk.submit(op, command),
+            Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
+            Effect::Store { op, command } => (self.store)(op, command),
+            Effect::Credentials(stored) => self.users.set_stored(stored),
+            Effect::LogLevel { logger, level } => tidelog_service::log_levels::set_own_level(&logger, level.as_deref()),
+            Effect::WakeAt(deadline) => self.alarm = Some(deadline),
+            Effect::Halt(reason) => return Some(reason),
+        }
+        None
     }
 }
 

@@ -8,7 +8,9 @@ mod login_threads;
 mod queue;
 
 use std::path::Path;
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use tidelog_core::disk::DiskSpace;
 pub(crate) use tidelog_service::host::*;
 
@@ -26,4 +28,9 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
 pub(crate) fn disk_space(path: &Path) -> Option<DiskSpace> {
     let found = rustix::fs::statvfs(path).ok()?;
     Some(DiskSpace::new(found.f_blocks.checked_mul(found.f_frsize)?, found.f_bavail.checked_mul(found.f_frsize)?))
+}
+
+/// Returns the CPU time that the calling thread has used.
+pub(crate) fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }

@@ -1,8 +1,8 @@
 //! A message queue whose senders can run the receiver's handler themselves.
 //!
 //! Waking a thread costs more CPU than a small request. The receiving thread therefore *lends* its handler to the queue
-//! while it sleeps. A sender may [defer](Sender::defer) short work, which wakes no thread, and then
-//! [run](Sender::run_deferred) it. Under a heavy load the receiving thread stays awake, and the senders only queue.
+//! while it sleeps. Senders may [defer](Sender::defer) short work, which wakes no thread. A task
+//! [runs](Sender::run_deferred) what has gathered when its thread has nothing more to read.
 //!
 //! Messages are handled in the order in which they were queued, and by one thread at a time.
 
@@ -12,33 +12,36 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use tokio::sync::Notify;
+use tokio::task::yield_now;
+
 use super::inline_tasks;
+
+/// How often the task for deferred messages lets other tasks run first, while they keep adding messages.
+const YIELDS_MAX: usize = 4;
 
 /// Handles the messages of a queue, on the receiving thread or on that of a sender.
 pub(crate) trait Handler<T>: Any + Send {
-    /// Handles a message. Returns false if the handler has stopped and takes no more. Must not panic.
-    fn handle(&mut self, message: T) -> bool;
+    /// Takes and handles one or more of the first messages. Returns false if the handler has stopped and takes no
+    /// more. Must not panic.
+    fn handle(&mut self, messages: &mut VecDeque<T>) -> bool;
     /// The time at which the receiving thread must run even without a message.
     fn deadline(&self) -> Option<Instant>;
 }
 
 /// Creates a queue, and returns both sides.
 pub(crate) fn channel<T>() -> (Sender<T>, Receiver<T>) {
-    let state = State {
-        messages: VecDeque::new(),
-        lent: None,
-        deadline: None,
-        is_wanted: false,
-        is_stopped: false,
-        is_closed: false,
-    };
-    let shared = Arc::new(Shared { state: Mutex::new(state), wake: Condvar::new() });
+    let state =
+        State { messages: VecDeque::new(), urgent: 0, lent: None, deadline: None, is_wanted: false, is_closed: false };
+    let shared = Arc::new(Shared { state: Mutex::new(state), wake: Condvar::new(), has_deferred: Notify::new() });
     (Sender(Arc::clone(&shared)), Receiver(shared))
 }
 
 struct Shared<T> {
     state: Mutex<State<T>>,
     wake: Condvar,
+    /// Wakes the task that runs the deferred messages.
+    has_deferred: Notify,
 }
 
 impl<T> Shared<T> {
@@ -48,27 +51,36 @@ impl<T> Shared<T> {
     }
 }
 
-struct Queued<T> {
-    message: T,
-    is_deferred: bool,
+/// The thread that handles a message, unless another comes first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Runner {
+    /// Only the receiving thread.
+    Receiver,
+    /// The sender's if the handler is idle, and otherwise the receiving thread.
+    Sender,
+    /// That of the task for deferred messages.
+    Task,
 }
 
 struct State<T> {
-    messages: VecDeque<Queued<T>>,
+    messages: VecDeque<(T, Runner)>,
+    /// The number of messages that are not left to the task.
+    urgent: usize,
     /// The handler, while the receiving thread sleeps and no sender runs it.
     lent: Option<Box<dyn Handler<T>>>,
     /// When the receiving thread wakes up by itself.
     deadline: Option<Instant>,
     /// Whether the receiving thread is taking the handler back.
     is_wanted: bool,
-    is_stopped: bool,
     is_closed: bool,
 }
 
 impl<T> State<T> {
-    fn pop_deferred(&mut self) -> Option<T> {
-        let may_run = !self.is_wanted && !self.is_stopped && self.messages.front()?.is_deferred;
-        may_run.then(|| self.messages.pop_front())?.map(|queued| queued.message)
+    fn take(&mut self, taken: &mut VecDeque<T>, count: usize) {
+        taken.extend(self.messages.drain(..count).map(|(message, runner)| {
+            self.urgent -= usize::from(runner != Runner::Task);
+            message
+        }));
     }
 }
 
@@ -90,15 +102,38 @@ impl<T> fmt::Debug for Sender<T> {
 impl<T: 'static> Sender<T> {
     /// Queues a message for the receiving thread. Returns false if the receiver was dropped.
     pub(crate) fn send(&self, message: T) -> bool {
-        self.push(Queued { message, is_deferred: false })
+        self.push(message, Runner::Receiver)
     }
 
-    /// Like [`Self::send`], but wakes no thread. The caller must call [`Self::run_deferred`] before it blocks.
+    /// Like [`Self::send`], but leaves the message to [`Self::run_deferred`].
     pub(crate) fn defer(&self, message: T) -> bool {
-        self.push(Queued { message, is_deferred: true })
+        self.push(message, Runner::Task)
     }
 
-    fn push(&self, queued: Queued<T>) -> bool {
+    /// Like [`Self::send`], but handles up to `count_max` messages on this thread if the handler is idle.
+    pub(crate) fn send_and_run(&self, message: T, count_max: usize) {
+        self.push(message, Runner::Sender);
+        self.run(count_max);
+    }
+
+    /// Handles the deferred messages, up to `count_max` at a time. Never returns.
+    pub(crate) async fn run_deferred(self, count_max: usize) {
+        loop {
+            // The runtime runs this task on the thread that woke it, and resumes it after the other ready tasks.
+            self.0.has_deferred.notified().await;
+            let mut count = self.0.lock().messages.len();
+            for _ in 0..YIELDS_MAX {
+                yield_now().await;
+                let before = std::mem::replace(&mut count, self.0.lock().messages.len());
+                if count <= before || count >= count_max {
+                    break;
+                }
+            }
+            self.run(count_max);
+        }
+    }
+
+    fn push(&self, message: T, runner: Runner) -> bool {
         let mut state = self.0.lock();
         if state.is_closed {
             // Dropping the message may send another.
@@ -106,40 +141,48 @@ impl<T: 'static> Sender<T> {
             return false;
         }
         // A thread that runs the handler sees the message by itself.
-        let must_wake = !queued.is_deferred && state.lent.is_some() && !state.is_wanted;
-        state.is_wanted |= must_wake;
-        state.messages.push_back(queued);
+        let is_idle = state.lent.is_some() && !state.is_wanted;
+        let is_first = state.messages.is_empty();
+        state.is_wanted |= is_idle && runner == Runner::Receiver;
+        state.urgent += usize::from(runner != Runner::Task);
+        state.messages.push_back((message, runner));
         drop(state);
-        if must_wake {
-            self.0.wake.notify_one();
+        match runner {
+            Runner::Receiver if is_idle => self.0.wake.notify_one(),
+            Runner::Task if is_idle && is_first => self.0.has_deferred.notify_one(),
+            Runner::Receiver | Runner::Task | Runner::Sender => {}
         }
         true
     }
 
-    /// Handles up to `count_max` deferred messages, unless another thread runs the handler. Wakes the receiving thread
-    /// if messages remain.
-    pub(crate) fn run_deferred(&self, count_max: usize) {
+    /// Handles up to `count_max` messages, unless another thread runs the handler. Wakes the runner of the rest.
+    fn run(&self, count_max: usize) {
         let mut state = self.0.lock();
         if state.messages.is_empty() || state.is_wanted {
             return;
         }
         let Some(mut handler) = state.lent.take() else { return };
+        let count = state.messages.iter().take(count_max).take_while(|(_, runner)| *runner != Runner::Receiver).count();
+        let mut taken = VecDeque::new();
+        state.take(&mut taken, count);
+        drop(state);
         let woken_tasks = inline_tasks::collect();
-        for _ in 0..count_max {
-            let Some(message) = state.pop_deferred() else { break };
-            drop(state);
-            let is_running = handler.handle(message);
-            state = self.0.lock();
-            state.is_stopped = !is_running;
+        let mut is_running = true;
+        while is_running && !taken.is_empty() {
+            is_running = handler.handle(&mut taken);
         }
+        let mut state = self.0.lock();
         let is_sooner = |deadline| state.deadline.is_none_or(|planned| deadline < planned);
-        let is_needed = state.is_stopped || !state.messages.is_empty() || handler.deadline().is_some_and(is_sooner);
+        let is_needed = !is_running || state.urgent > 0 || handler.deadline().is_some_and(is_sooner);
         state.is_wanted |= is_needed;
         state.lent = Some(handler);
         let must_wake = state.is_wanted;
+        let has_deferred = !state.messages.is_empty();
         drop(state);
         if must_wake {
             self.0.wake.notify_one();
+        } else if has_deferred {
+            self.0.has_deferred.notify_one();
         }
         woken_tasks.run();
     }
@@ -149,8 +192,11 @@ impl<T: 'static> Sender<T> {
 pub(crate) struct Receiver<T>(Arc<Shared<T>>);
 
 impl<T: 'static> Receiver<T> {
-    pub(crate) fn try_recv(&self) -> Option<T> {
-        self.0.lock().messages.pop_front().map(|queued| queued.message)
+    /// Moves up to `count_max` messages to `taken`.
+    pub(crate) fn take(&self, taken: &mut VecDeque<T>, count_max: usize) {
+        let mut state = self.0.lock();
+        let count = count_max.min(state.messages.len());
+        state.take(taken, count);
     }
 
     /// Lends the handler to the senders until this thread is needed: a message waits for it, the handler has stopped,
@@ -158,8 +204,11 @@ impl<T: 'static> Receiver<T> {
     pub(crate) fn lend<H: Handler<T>>(&self, handler: Box<H>) -> Box<H> {
         let deadline = handler.deadline();
         let mut state = self.0.lock();
-        if !state.messages.is_empty() {
+        if state.urgent > 0 {
             return handler;
+        }
+        if !state.messages.is_empty() {
+            self.0.has_deferred.notify_one();
         }
         state.deadline = deadline;
         state.lent = Some(handler);
@@ -210,7 +259,8 @@ mod tests {
     }
 
     impl Handler<u32> for Log {
-        fn handle(&mut self, message: u32) -> bool {
+        fn handle(&mut self, messages: &mut VecDeque<u32>) -> bool {
+            let message = messages.pop_front().expect("the handler gets a message");
             self.handled.push((message, thread::current().id()));
             if message == SET_ALARM {
                 self.deadline = Some(Instant::now());
@@ -233,20 +283,37 @@ mod tests {
         send(&sender);
         let (log, receiver) = lender.join().expect("the lender does not panic");
         assert!(log.handled.iter().all(|(_, thread)| *thread == thread::current().id()));
-        (
-            log.handled.iter().map(|(message, _)| *message).collect(),
-            std::iter::from_fn(|| receiver.try_recv()).collect(),
-        )
+        let mut remaining = VecDeque::new();
+        receiver.take(&mut remaining, usize::MAX);
+        (log.handled.iter().map(|(message, _)| *message).collect(), remaining.into())
     }
 
     fn defer_all(sender: &Sender<u32>, messages: &[u32], count_max: usize) {
         assert!(messages.iter().all(|message| sender.defer(*message)));
-        sender.run_deferred(count_max);
+        sender.run(count_max);
     }
 
     #[test]
-    fn sender_leaves_messages_beyond_its_limit_to_the_receiver() {
-        assert_eq!(while_lent(|sender| defer_all(sender, &[1, 2, 3], 2)), (vec![1, 2], vec![3]));
+    fn sender_leaves_its_message_to_the_receiver_if_too_many_are_ahead() {
+        let sent = while_lent(|sender| {
+            assert!(sender.defer(1) && sender.defer(2));
+            sender.send_and_run(3, 2);
+        });
+        assert_eq!(sent, (vec![1, 2], vec![3]));
+    }
+
+    #[test]
+    fn task_handles_the_deferred_messages_beyond_its_limit_in_further_runs() {
+        let sent = while_lent(|sender| {
+            assert!([1, 2, 3, 4, STOP].into_iter().all(|message| sender.defer(message)));
+            tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(async {
+                tokio::spawn(sender.clone().run_deferred(2));
+                while !sender.0.lock().messages.is_empty() {
+                    yield_now().await;
+                }
+            });
+        });
+        assert_eq!(sent, (vec![1, 2, 3, 4, STOP], vec![]));
     }
 
     #[test]
@@ -261,7 +328,7 @@ mod tests {
 
     #[test]
     fn stopped_handler_gets_no_further_message_and_returns_to_the_receiver() {
-        assert_eq!(while_lent(|sender| defer_all(sender, &[STOP, 2], 8)), (vec![STOP], vec![2]));
+        assert_eq!(while_lent(|sender| defer_all(sender, &[STOP, 2], 8)), (vec![STOP], vec![]));
         assert_eq!(while_lent(|sender| defer_all(sender, &[STOP], 8)), (vec![STOP], vec![]));
     }
 
@@ -278,12 +345,13 @@ mod tests {
         let receive = move || {
             let mut log = Box::<Log>::default();
             while log.handled.last().is_none_or(|(message, _)| *message != STOP) {
-                match receiver.try_recv() {
-                    Some(message) => _ = log.handle(message),
-                    None => {
-                        log.deadline = Some(Instant::now() + Duration::from_micros(50));
-                        log = receiver.lend(log);
-                    }
+                let mut taken = VecDeque::new();
+                receiver.take(&mut taken, 1);
+                if taken.is_empty() {
+                    log.deadline = Some(Instant::now() + Duration::from_micros(50));
+                    log = receiver.lend(log);
+                } else {
+                    log.handle(&mut taken);
                 }
             }
             log

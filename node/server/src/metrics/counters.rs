@@ -21,6 +21,8 @@ pub struct Counters {
     pub(crate) syncs: Arc<SyncDurations>,
     pub(crate) clients: Arc<ClientCounters>,
     pub(crate) elections: Arc<Elections>,
+    /// The CPU time of each step of the driver.
+    pub(crate) steps: Arc<Histogram>,
     /// Inter-broker connections closed after a failed handshake or an invalid message.
     pub(crate) peers_refused: Arc<AtomicU64>,
     pub(crate) peers: Arc<PeerConnections>,

@@ -162,6 +162,13 @@ const REQUESTS: &[Metric<Source>] = &[
     )
     .by(&["api"]),
     metric(
+        "tidelog_step_cpu_seconds",
+        Histogram,
+        "CPU time of the steps of the broker's state machine, which run one at a time. A broker cannot take more \
+         requests once the sum grows by nearly a second per second.",
+        Source::NodeSeries(|it| vec![Sample { labels: Vec::new(), ..distribution("".into(), it.steps.read()) }]),
+    ),
+    metric(
         "tidelog_invalid_requests_total",
         Counter,
         "Requests that closed their connection because they were malformed, unsupported, too large or incomplete.",

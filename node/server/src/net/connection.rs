@@ -16,7 +16,7 @@ use super::session::Session;
 use super::timing::request_timer;
 use super::transport::{Transport, linger};
 use super::writer;
-use crate::inbox::{Inbox, Message};
+use crate::inbox::Inbox;
 use crate::limits::DRAIN_TIMEOUT;
 use crate::link::{Link, Outgoing};
 use crate::metrics::ClientCounters;
@@ -41,7 +41,7 @@ pub(super) async fn serve(established: Established, peer: String, conn: ConnId, 
     debug!(%conn, peer, "client connection opened");
     let session = Session::open(conn, peer.clone(), identity, link.with_socket(&output), inbox.clone());
     let flushed = move || {
-        inbox.send(Message::Input(Input::Flushed { conn }));
+        inbox.input(Input::Flushed { conn });
     };
     let mut writer = tokio::spawn(writer::run(output, queue, gate.clone(), flushed));
     let reader =
@@ -54,7 +54,7 @@ pub(super) async fn serve(established: Established, peer: String, conn: ConnId, 
                 linger(&mut read).await;
             }
         }
-        reason = shared.inbox.run_reader(reader.run(frames)) => {
+        reason = reader.run(frames) => {
             if reason.is_fault() {
                 counters.invalid_requests.fetch_add(1, Ordering::Relaxed);
             }

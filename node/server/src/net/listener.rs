@@ -125,7 +125,7 @@ impl Listener {
             }
         }
         port.send_replace(Port::Closed);
-        inbox.send(Message::Input(Input::Stop));
+        inbox.input(Input::Stop);
     }
 }
 

@@ -34,6 +34,9 @@ impl RequestMemory {
 /// Waits until `bytes` bytes of `budget` are free, and reserves them until the permit is dropped.
 pub(crate) async fn reserve_memory(budget: &Arc<Semaphore>, bytes: usize) -> OwnedSemaphorePermit {
     let units = u32::try_from(bytes / PERMIT_BYTES + 1).expect("frame size in KiB fits in a u32");
+    if let Ok(permit) = Arc::clone(budget).try_acquire_many_owned(units) {
+        return permit;
+    }
     let permit = Arc::clone(budget).acquire_many_owned(units).await;
     permit.expect("the semaphore is never closed")
 }

@@ -1,24 +1,29 @@
 //! The reading half of a client connection: splits the stream into frames, decodes them and passes the requests to the
 //! driver.
 
+use std::cell::RefCell;
 use std::fmt;
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::{FrameReader, FrameTooLarge, Malformed, Request};
+use tidelog_core::effect::{Input, PreparedInput};
+use tidelog_core::id::{ConnId, RequestId};
+use tidelog_core::kafka::{ApiKey, FrameReader, FrameTooLarge, Malformed, decode_request};
 use tidelog_core::limits::REQUEST_BYTES_MAX;
 use tidelog_core::sasl::{Outcome, Reply};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::authenticator::Authenticator;
 use super::large_messages::is_large_request;
 use super::memory::{RequestMemory, reserve_memory};
-use super::secrets::decode_without_secrets;
+use super::secrets::remove_secrets;
 use super::session::Session;
 use super::timing::Arrivals;
 use super::transport::ReadHalf;
@@ -97,10 +102,13 @@ impl Reader<'_> {
         let mut last = RequestId(0);
         // The size of the last frame.
         let mut frame_bytes = 0;
+        let mut is_small_producer = false;
         // Memory reserved for the current frame, if it is a large one.
         let mut frame_permit: Option<OwnedSemaphorePermit> = None;
         // The current frame, if it is in the pool instead of `frames`.
         let mut large: Option<LargeFrame> = None;
+        // Postponing one timer is cheaper than starting one for each read.
+        let mut timer = pin!(sleep(CONNECTION_IDLE_MAX));
         loop {
             while let Some(frame) =
                 frames.next_frame().map_err(CloseReason::Frame)?.or_else(|| LargeFrame::take_complete(&mut large))
@@ -117,11 +125,12 @@ impl Reader<'_> {
                 frame_bytes = frame.len();
                 let permit = reserve_memory(&self.memory.inbox, frame_bytes).await;
                 frame_permit = None;
-                let (request, raw_frame) =
-                    decode(frame, self.session.keeps_frames()).await.map_err(CloseReason::Request)?;
-                self.arrivals.received(last, &request, arrived);
+                let (input, raw_frame) = decode(self.session.conn, last, frame, self.session.keeps_frames()).await?;
+                let Input::Request { request, .. } = input.input() else { unreachable!("a request was decoded") };
+                is_small_producer = request.header.api_key == ApiKey::Produce && frame_bytes <= READ_BYTES_MIN;
+                self.arrivals.received(last, request, arrived);
                 self.gate.request_queued();
-                if !self.session.request(last, request, raw_frame, frame_bytes, permit) {
+                if !self.session.request(input, raw_frame, frame_bytes, permit) {
                     return Err(CloseReason::DriverStopped);
                 }
                 if is_last {
@@ -141,29 +150,46 @@ impl Reader<'_> {
             let read = async {
                 match &mut large {
                     Some(frame) => frame.read(self.socket).await,
+                    None if is_small_producer && is_used_up(frames.buffer()) => {
+                        read_shared(self.socket, frames.buffer()).await
+                    }
                     None => self.socket.read_buf(with_space(frames.buffer(), missing, frame_bytes)).await,
                 }
             };
             let read_timeout = if frame_permit.is_some() { FRAME_STALLED_MAX } else { CONNECTION_IDLE_MAX };
-            match timeout(read_timeout, read).await {
-                Ok(Ok(0)) => return Err(CloseReason::ClientClosed),
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(CloseReason::Failed(error)),
-                Err(_) if frame_permit.is_some() => return Err(CloseReason::Stalled),
-                Err(_) if self.gate.is_idle(last) => return Err(CloseReason::Idle),
-                Err(_) => {}
+            timer.as_mut().reset(tokio::time::Instant::now() + read_timeout);
+            tokio::select! {
+                biased;
+                count = read => if count.map_err(CloseReason::Failed)? == 0 {
+                    return Err(CloseReason::ClientClosed);
+                },
+                () = &mut timer => if frame_permit.is_some() {
+                    return Err(CloseReason::Stalled);
+                } else if self.gate.is_idle(last) {
+                    return Err(CloseReason::Idle);
+                },
             }
         }
     }
 }
 
-/// Decodes a request, on a blocking thread if it is large.
-async fn decode(frame: Bytes, keep_frame: bool) -> Result<(Request, Option<Bytes>), Malformed> {
-    if is_large_request(&frame) {
-        run_blocking(move || decode_without_secrets(frame, keep_frame)).await
-    } else {
-        decode_without_secrets(frame, keep_frame)
-    }
+/// Decodes a request without its secrets, on a blocking thread if it is large. With `keeps_frame`, also returns a frame
+/// that decodes to the same request.
+async fn decode(
+    conn: ConnId,
+    id: RequestId,
+    frame: Bytes,
+    keeps_frame: bool,
+) -> Result<(Box<PreparedInput>, Option<Bytes>), CloseReason> {
+    let is_large = is_large_request(&frame);
+    let decode = move || {
+        let kept = keeps_frame.then(|| frame.clone());
+        let mut request = decode_request(frame)?;
+        let kept = remove_secrets(&mut request, kept)?;
+        Ok((Box::new(PreparedInput::new(Input::Request { conn, id, request })), kept))
+    };
+    let decoded = if is_large { run_blocking(decode).await } else { decode() };
+    decoded.map_err(CloseReason::Request)
 }
 
 /// Gives the writer a reply of the SASL session. Returns the placeholder to pass to the broker as request `id`, and
@@ -177,6 +203,25 @@ fn queue_reply(
     let (response, placeholder) = reply.response.zip(reply.placeholder).ok_or(CloseReason::LoggedOut)?;
     let sent = queue.upgrade().and_then(|queue| queue.send(Outgoing::Replace { id, response, close }).ok());
     sent.map(|()| (placeholder, close)).ok_or(CloseReason::DriverStopped)
+}
+
+fn is_used_up(buffer: &BytesMut) -> bool {
+    buffer.is_empty() && buffer.capacity() < READ_BYTES_MIN
+}
+
+/// Reads into a buffer that this thread's connections share, and replaces `received` with that part of it.
+///
+/// A thousand buffers that fill slowly would miss the CPU's caches. A cached batch keeps all of this one in memory, so
+/// a connection uses it only after a small Produce request.
+async fn read_shared(socket: &mut ReadHalf, received: &mut BytesMut) -> io::Result<usize> {
+    thread_local!(static SHARED: RefCell<BytesMut> = RefCell::default());
+    let mut read = |cx: &mut Context<'_>, shared: &mut BytesMut| {
+        if is_used_up(shared) {
+            *shared = BytesMut::with_capacity(READ_BYTES);
+        }
+        pin!(socket.read_buf(shared)).poll(cx).map(|count| count.inspect(|_| *received = shared.split()))
+    };
+    poll_fn(|cx| SHARED.with_borrow_mut(|shared| read(cx, shared))).await
 }
 
 /// Returns `buffer` with spare capacity for the `missing` bytes of its frame.

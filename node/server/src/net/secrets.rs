@@ -4,12 +4,12 @@ use bytes::Bytes;
 use tidelog_core::kafka::{Malformed, Request, RequestBody, decode_request, encode_request};
 use tidelog_core::sasl::derive_verifiers;
 
-/// Decodes a request without its secrets. With `keep_frame`, also returns a frame that decodes to the same request.
-pub(super) fn decode_without_secrets(frame: Bytes, keep_frame: bool) -> Result<(Request, Option<Bytes>), Malformed> {
-    let kept = keep_frame.then(|| frame.clone());
-    let mut request = decode_request(frame)?;
+/// Removes the secrets from a request. Takes the frame that it was decoded from, if that is kept, and returns one that
+/// decodes to the same request.
+#[inline]
+pub(super) fn remove_secrets(request: &mut Request, kept: Option<Bytes>) -> Result<Option<Bytes>, Malformed> {
     match &mut request.body {
-        RequestBody::AlterUserScramCredentials(_) | RequestBody::SaslAuthenticate(_) => derive_verifiers(&mut request),
+        RequestBody::AlterUserScramCredentials(_) | RequestBody::SaslAuthenticate(_) => derive_verifiers(request),
         RequestBody::AlterConfigs(alter) => {
             for config in alter.resources.iter_mut().flat_map(|resource| &mut resource.configs) {
                 hide_if_secret(&config.name, &mut config.value);
@@ -20,13 +20,14 @@ pub(super) fn decode_without_secrets(frame: Bytes, keep_frame: bool) -> Result<(
                 hide_if_secret(&config.name, &mut config.value);
             }
         }
-        _ => return Ok((request, kept)),
+        _ => return Ok(kept),
     }
-    if !keep_frame {
-        return Ok((request, None));
+    if kept.is_none() {
+        return Ok(None);
     }
     let frame = Bytes::from(encode_request(&request.header, &request.body).concat()).slice(4..);
-    Ok((decode_request(frame.clone())?, Some(frame)))
+    *request = decode_request(frame.clone())?;
+    Ok(Some(frame))
 }
 
 /// Kafka can change these settings at run time. tidelog rejects them by name, so it needs no value.

@@ -1,9 +1,9 @@
 //! Reports the lifecycle and the requests of a client connection to the driver.
 
 use bytes::Bytes;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::{ApiKey, Request, RequestHeader};
+use tidelog_core::effect::{Input, PreparedInput};
+use tidelog_core::id::ConnId;
+use tidelog_core::kafka::RequestHeader;
 use tidelog_core::security::Identity;
 use tidelog_service::log_levels::REQUESTS;
 use tokio::sync::OwnedSemaphorePermit;
@@ -14,7 +14,7 @@ use crate::link::Link;
 /// A guard that sends `Opened` to the driver when it is created, and `Closed` when it is dropped.
 #[derive(Debug)]
 pub(super) struct Session {
-    conn: ConnId,
+    pub(super) conn: ConnId,
     inbox: Inbox,
 }
 
@@ -22,29 +22,28 @@ impl Session {
     pub(super) fn open(conn: ConnId, peer: String, identity: Identity, link: Link, inbox: Inbox) -> Self {
         inbox.send(Message::Opened { conn, peer, link });
         if identity != Identity::default() {
-            inbox.send(Message::Input(Input::Identified { conn, identity }));
+            inbox.input(Input::Identified { conn, identity });
         }
         Self { conn, inbox }
     }
 
-    /// Sends a request to the driver. Returns false if the driver has stopped. Must be called inside
-    /// [`Inbox::run_reader`].
+    /// Sends a request to the driver. Returns false if the driver has stopped.
     pub(super) fn request(
         &self,
-        id: RequestId,
-        request: Request,
+        input: Box<PreparedInput>,
         frame: Option<Bytes>,
         frame_bytes: usize,
         permit: OwnedSemaphorePermit,
     ) -> bool {
-        // The body is left out, because it may hold records or passwords.
-        let RequestHeader { api_key: api, api_version: version, correlation_id, client_id } = &request.header;
-        let (conn, client_id) = (self.conn, client_id.as_deref());
-        tracing::debug!(target: REQUESTS, %conn, ?api, version, correlation_id, client_id, frame_bytes, "received a request");
+        if let Input::Request { conn, request, .. } = input.input() {
+            // The body is left out, because it may hold records or passwords.
+            let RequestHeader { api_key: api, api_version: version, correlation_id, client_id } = &request.header;
+            let client_id = client_id.as_deref();
+            tracing::debug!(target: REQUESTS, %conn, ?api, version, correlation_id, client_id, frame_bytes, "received a request");
+        }
+        let message = Message::Request { conn: self.conn, input, frame, permit };
         // The cost of any other request does not follow from its size.
-        let has_records = matches!(request.header.api_key, ApiKey::Produce | ApiKey::Fetch);
-        let message = Message::Request { conn: self.conn, id, request: Box::new(request), frame, permit };
-        if has_records { self.inbox.send_frame(message, frame_bytes) } else { self.inbox.send(message) }
+        if message.is_batchable() { self.inbox.send_frame(message, frame_bytes) } else { self.inbox.send(message) }
     }
 
     /// Whether requests must include their raw frames, for recording.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use tidelog_core::id::RequestId;
 use tidelog_core::kafka::Response;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 
@@ -22,6 +22,9 @@ use crate::host::run_blocking;
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
 use crate::link::{DirectWrite, Gate, Outgoing};
 
+/// After a response up to this size, its buffer is kept for the next one.
+const SMALL_RESPONSE_BYTES: usize = 256;
+
 /// The sending side of a socket. The writer task holds its lock while it works, and the driver may use it in between.
 pub(super) struct Output {
     socket: WriteHalf,
@@ -30,39 +33,72 @@ pub(super) struct Output {
     pool: BufferPool,
     /// The large pieces in `pending`, which go to the pool once they are sent.
     large: Vec<Bytes>,
+    spare: BytesMut,
 }
 
 impl Output {
     pub(super) fn new(socket: WriteHalf, completions: Completions, pool: BufferPool) -> Arc<Mutex<Self>> {
-        Arc::new(Mutex::new(Self { socket, pending: Pending::default(), completions, pool, large: Vec::new() }))
+        Arc::new(Mutex::new(Self {
+            socket,
+            pending: Pending::default(),
+            completions,
+            pool,
+            large: Vec::new(),
+            spare: BytesMut::new(),
+        }))
     }
 
     fn push(&mut self, id: RequestId, response: &Response) {
-        let pieces = response.encode();
-        self.large.extend(pieces.iter().filter(|piece| BufferPool::is_worth_recycling(piece)).cloned());
-        self.pending.extend(pieces);
+        let before = self.pending.remaining();
+        let spare = response.encode_in(std::mem::take(&mut self.spare), &mut |piece| {
+            if BufferPool::is_worth_recycling(&piece) {
+                self.large.push(piece.clone());
+            }
+            self.pending.push(piece);
+        });
+        if self.pending.remaining() - before <= SMALL_RESPONSE_BYTES {
+            self.spare = spare;
+        }
         self.completions.responded(id, response);
     }
 
-    async fn write_pending(&mut self) -> io::Result<()> {
+    /// Writes without waiting. Returns false if bytes remain, or if the socket has an error that a retry will report.
+    fn try_write(&mut self) -> bool {
+        let cx = &mut Context::from_waker(Waker::noop());
         while self.pending.has_remaining() {
-            if timeout(CONNECTION_STALLED_MAX, self.socket.write_buf(&mut self.pending)).await?? == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
+            // The kernel needs less time for a write that is not vectored.
+            let written = if self.pending.chunk().len() == self.pending.remaining() {
+                let written = Pin::new(&mut self.socket).poll_write(cx, self.pending.chunk());
+                written.map(|result| result.inspect(|count| self.pending.advance(*count)))
+            } else {
+                pin!(self.socket.write_buf(&mut self.pending)).poll(cx)
+            };
+            if !matches!(written, Poll::Ready(Ok(1..))) {
+                return false;
             }
         }
+        matches!(Pin::new(&mut self.socket).poll_flush(cx), Poll::Ready(Ok(())))
+    }
+
+    async fn write_pending(&mut self) -> io::Result<()> {
+        // Most writes need no timer.
+        if !self.try_write() {
+            while self.pending.has_remaining() {
+                if timeout(CONNECTION_STALLED_MAX, self.socket.write_buf(&mut self.pending)).await?? == 0 {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+            }
+            timeout(CONNECTION_STALLED_MAX, self.socket.flush()).await??;
+        }
         self.large.drain(..).for_each(|piece| self.pool.recycle(piece));
-        timeout(CONNECTION_STALLED_MAX, self.socket.flush()).await?
+        Ok(())
     }
 }
 
 impl DirectWrite for Output {
     fn try_send(&mut self, responses: &[(RequestId, Response)]) -> bool {
         responses.iter().for_each(|(id, response)| self.push(*id, response));
-        let write = pin!(async {
-            self.socket.write_all_buf(&mut self.pending).await?;
-            self.socket.flush().await
-        });
-        matches!(write.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())))
+        self.try_write()
     }
 }
 
@@ -76,37 +112,41 @@ pub(super) async fn run(
 ) -> io::Result<bool> {
     let mut replacements = BTreeMap::new();
     let mut closing = false;
-    while !closing && let Some(first) = queue.recv().await {
+    while !closing && let mut next @ Some(_) = queue.recv().await {
         let mut output = Arc::clone(&output).lock_owned().await;
-        let mut next = Some(first);
         let mut sent = None;
         let mut flushes = 0_usize;
-        while let Some(outgoing) = next {
-            match outgoing {
-                Outgoing::Response { id, mut response } => {
+        while let Some(outgoing) = &mut next {
+            match *outgoing {
+                Outgoing::Response { id, ref mut response } => {
                     if let Some(replacement) = replacements.remove(&id) {
-                        (response, closing) = replacement;
+                        (*response, closing) = replacement;
                     }
-                    if is_large_response(&response.body) {
+                    if !is_large_response(&response.body) {
+                        output.push(id, response);
+                    } else if let Some(Outgoing::Response { response, .. }) = next.take() {
                         let encode = move || {
                             output.push(id, &response);
                             output
                         };
                         output = run_blocking(encode).await;
-                    } else {
-                        output.push(id, &response);
                     }
                     sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
                 }
                 Outgoing::Resume { last, count } => sent = Some((last, count)),
                 Outgoing::Flush => flushes += 1,
-                Outgoing::Replace { id, response, close } => {
-                    replacements.insert(id, (response, close));
+                Outgoing::Replace { id, ref response, close } => {
+                    replacements.insert(id, (response.clone(), close));
                 }
                 Outgoing::Close => closing = true,
             }
-            next = if !closing && output.pending.remaining() < WRITE_BYTES { queue.try_recv().ok() } else { None };
+            if closing || output.pending.remaining() >= WRITE_BYTES || queue.is_empty() {
+                break;
+            }
+            next = queue.try_recv().ok();
         }
+        // The pool can reuse the buffers of a response only if nothing else refers to them.
+        drop(next);
         output.write_pending().await?;
         if let Some((last, count)) = sent {
             gate.sent(last, count);

@@ -64,7 +64,7 @@ impl Discovery {
                 self.check_is_itself(&Target { address: self.address.clone(), socket }).await?;
             } else {
                 self.registry.discovered(node, &self.address);
-                self.inbox.send(Message::Input(Input::Discovered { node }));
+                self.inbox.input(Input::Discovered { node });
             }
         }
         Ok(())

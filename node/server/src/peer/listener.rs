@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tidelog_core::effect::Input;
+use tidelog_core::effect::{Input, PreparedInput};
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{BadEnvelope, Envelope};
@@ -298,7 +298,7 @@ impl PeerListener {
         tokio::select! {
             biased;
             _ = replaced => debug!(%from, peer, "inbound broker connection replaced by a newer one"),
-            end = self.inbox.run_reader(read_both) => match end {
+            end = read_both => match end {
                 Ok(reason) => debug!(%from, peer, reason, "inbound broker connection closed"),
                 Err(fault) => self.fault(peer, Some(from), &fault),
             },
@@ -309,8 +309,7 @@ impl PeerListener {
             shared.current.remove(&from);
             self.registry.disconnected(from);
             self.connections.closed(from, Direction::Inbound);
-            // The driver may have stopped.
-            let _ = self.inbox.send(Message::Input(Input::Lost { node: from }));
+            self.inbox.input(Input::Lost { node: from });
         }
     }
 
@@ -343,7 +342,9 @@ impl PeerListener {
                 if std::mem::take(&mut is_first) {
                     self.check_version(&envelope)?;
                 }
-                if !self.inbox.send_frame(Message::Peer { from, envelope, permit }, frame_bytes) {
+                let message =
+                    Message::Input(Box::new(PreparedInput::new(Input::Peer { from, envelope })), Some(permit));
+                if !self.inbox.send_frame(message, frame_bytes) {
                     return Ok("the node is shutting down".to_owned());
                 }
             }

@@ -61,10 +61,10 @@ impl Platform for Linux {
         let _ = fadvise(file, at, Some(len), Advice::WillNeed);
     }
 
-    fn read_cached(&self, file: &File, buffer: &mut [u8], at: u64) -> usize {
+    fn read_cached(&self, file: &File, buffers: &mut [IoSliceMut<'_>], at: u64) -> usize {
         // The offset u64::MAX would select the file's own position.
         let at = at.min(u64::MAX - 1);
-        preadv2(file, &mut [IoSliceMut::new(buffer)], at, ReadWriteFlags::NOWAIT).unwrap_or(0)
+        preadv2(file, buffers, at, ReadWriteFlags::NOWAIT).unwrap_or(0)
     }
 
     fn disable_readahead(&self, file: &File) {

@@ -61,7 +61,7 @@ pub(crate) trait Platform {
     fn prefetch(&self, _file: &File, _at: u64, _len: NonZeroU64) {}
 
     /// Reads as much as is possible without waiting for the disk, and returns that length.
-    fn read_cached(&self, _file: &File, _buffer: &mut [u8], _at: u64) -> usize {
+    fn read_cached(&self, _file: &File, _buffers: &mut [io::IoSliceMut<'_>], _at: u64) -> usize {
         0
     }
 

@@ -10,7 +10,7 @@ use super::{FORMAT, MAGIC};
 #[doc(hidden)]
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The last format without a version in its header. Its entries are the same as those of [`FORMAT`].
+/// The last format without a version in its header. Its entries are also valid in [`FORMAT`].
 const UNVERSIONED_FORMAT: u16 = 5;
 
 /// Where a recording comes from.

@@ -5,11 +5,12 @@
 //! or clocks, and reports the first step whose output differs. A recording can only be replayed by the version that
 //! wrote it.
 //!
-//! # Format 6
+//! # Format 7
 //!
 //! All numbers are little-endian. The file starts with the magic `tidelog record\n`, the format version (2 bytes) and
 //! the version of tidelog (a length of 1 byte, then text; absent in format 5). Each entry that follows is a length
-//! (8 bytes) and that many bytes. After the first entry, inputs and outcomes alternate.
+//! (8 bytes) and that many bytes. After the first entry, each step has its inputs, with an empty entry between two of
+//! them, and its outcome. Before format 7, a step had one input.
 //!
 //! | Entry | Contents |
 //! |---|---|
@@ -50,7 +51,7 @@ pub use replay::{ReplayError, Replayed, replay};
 pub use {header::Header, header::VERSION, replay::replay_entries};
 
 /// The format that this version writes and reads.
-pub const FORMAT: u16 = 6;
+pub const FORMAT: u16 = 7;
 
 const MAGIC: &[u8] = b"tidelog record\n";
 /// The size of the write buffer.
@@ -62,6 +63,8 @@ pub(crate) struct Recorder {
     path: PathBuf,
     file: Option<BufWriter<File>>,
     entry: Vec<u8>,
+    /// Whether the current step has an input.
+    has_input: bool,
     /// Whether the recording is deleted when a SCRAM verifier appears.
     pub(crate) forbids_verifiers: bool,
 }
@@ -71,7 +74,13 @@ impl Recorder {
     pub(crate) fn create(path: &Path, config: &Config, options: &Options, boot: &Boot) -> io::Result<Self> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
-        let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new(), forbids_verifiers: true };
+        let mut recorder = Self {
+            path: path.to_owned(),
+            file: Some(file),
+            entry: Vec::new(),
+            has_input: false,
+            forbids_verifiers: true,
+        };
         config::put(&mut recorder.entry, config, options, boot);
         let file = recorder.file.as_mut().expect("the file was just created");
         header::Header::write(file)?;
@@ -79,12 +88,15 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Records the input of the next step. For a request, `frame` must be its raw frame.
+    /// Records an input of the current step. For a request, `frame` must be its raw frame.
     pub(crate) fn input(&mut self, now: Now, input: &Input, frame: Option<&Bytes>) {
         if let Input::Request { request, .. } = input
             && matches!(&request.body, RequestBody::AlterUserScramCredentials(alter) if !alter.upsertions.is_empty())
         {
             self.found_verifier();
+        }
+        if std::mem::replace(&mut self.has_input, true) {
+            self.write(|_| {});
         }
         self.write(|entry| input::put(entry, now, input, frame));
     }
@@ -94,6 +106,7 @@ impl Recorder {
         if out.effects.iter().any(|effect| matches!(effect, Effect::Credentials(users) if !users.is_empty())) {
             self.found_verifier();
         }
+        self.has_input = false;
         self.write(|entry| Outcome::of(out).put(entry));
     }
 

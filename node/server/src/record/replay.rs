@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use tidelog_core::broker::{Broker, Status};
-use tidelog_core::effect::{Effect, Effects};
+use tidelog_core::effect::{Effect, Effects, PreparedInput};
 
 use super::bytes::{Malformed, Reader};
 use super::header::Header;
@@ -40,7 +40,7 @@ pub enum ReplayError {
     Differs {
         /// The step number, starting at 1.
         step: u64,
-        /// The `Debug` text of the input.
+        /// The `Debug` text of the inputs.
         input: String,
         /// The recorded outcome.
         recorded: Outcome,
@@ -99,17 +99,26 @@ pub fn replay_entries(header: &Header, mut recording: impl Read) -> Result<Repla
     let cut = loop {
         let step = steps + 1;
         let malformed = |Malformed| ReplayError::Malformed { step };
-        let Some(input_entry) = entry(&mut recording)? else { break false };
-        let (now, input) = input::take(&mut Reader(input_entry), &mut jobs).map_err(malformed)?;
-        let outcome_entry = entry(&mut recording)?;
-        let input_text = outcome_entry.is_some().then(|| format!("{input:?}"));
-        broker.step(now, input, &mut out);
+        let mut inputs = Vec::new();
+        let mut time = None;
+        let outcome_entry = loop {
+            let Some(input_entry) = entry(&mut recording)? else { break None };
+            let (now, input) = input::take(&mut Reader(input_entry), &mut jobs).map_err(malformed)?;
+            time = Some(now);
+            inputs.push(input);
+            match entry(&mut recording)? {
+                Some(separator) if separator.is_empty() => {}
+                next => break next,
+            }
+        };
+        let Some(now) = time else { break false };
+        let input_text = inputs.iter().map(|input| format!("{input:?}")).collect::<Vec<_>>().join(", ");
+        broker.step_batch(now, &mut inputs.into_iter().map(PreparedInput::new), &mut out);
         let Some(outcome_entry) = outcome_entry else { break true };
         let recorded = Outcome::take(&mut Reader(outcome_entry)).map_err(malformed)?;
         let now = Outcome::of(&out);
         if now != recorded {
-            let (input, effects) = (input_text.unwrap_or_default(), format!("{out:?}"));
-            return Err(ReplayError::Differs { step, input, recorded, now, effects });
+            return Err(ReplayError::Differs { step, input: input_text, recorded, now, effects: format!("{out:?}") });
         }
         jobs.extend(out.effects.drain(..).filter_map(|effect| match effect {
             Effect::Compute { job, job_input } => Some((job, job_input)),

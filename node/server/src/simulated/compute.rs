@@ -4,7 +4,7 @@ use tidelog_core::compute::Job;
 use tidelog_core::effect::Input;
 use tidelog_core::id::JobId;
 
-use crate::inbox::{Inbox, Message};
+use crate::inbox::Inbox;
 
 /// The simulated counterpart of the compute thread pool.
 #[derive(Debug)]
@@ -21,6 +21,6 @@ impl Compute {
     /// Runs a job immediately.
     pub(crate) fn submit(&self, job: JobId, input: Job) {
         let output = input.run();
-        self.inbox.send(Message::Input(Input::Computed { job, output }));
+        self.inbox.input(Input::Computed { job, output });
     }
 }

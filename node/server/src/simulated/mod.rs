@@ -27,6 +27,11 @@ pub(crate) fn free_bytes(_: &std::path::Path) -> Option<u64> {
     None
 }
 
+/// Simulated work takes no time.
+pub(crate) fn thread_cpu_time() -> std::time::Duration {
+    std::time::Duration::ZERO
+}
+
 /// Logins run as ordinary tasks, because a simulated machine has no threads.
 #[derive(Debug)]
 pub(crate) struct LoginThreads;

@@ -1,5 +1,6 @@
 //! Runs a node on a simulated machine. This is the counterpart of `server`.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,8 +79,8 @@ pub async fn run<M: Machine>(
     let contacts = PeerSettings::default().contacts(options, peer_address);
     let (peers, links) = peer::queues(options.node, dir.directory(), contacts, machine.emits_peers());
     let (port_signal, open_port) = oneshot::channel();
-    let (compute, elections) = (Compute::start(&inbox), Arc::clone(&counters.elections));
-    let mut driver = Driver::new(options.node, Box::new(machine), peers, disk, compute, elections, port_signal);
+    let compute = Compute::start(&inbox);
+    let mut driver = Driver::new(options.node, Box::new(machine), peers, disk, compute, &counters, port_signal);
     if let Some(recorder) = recorder {
         driver.record(recorder);
     }
@@ -103,24 +104,33 @@ pub async fn run<M: Machine>(
 
 /// Runs the driver until the broker stops.
 async fn drive(mut driver: Driver, mut inbox: Receiver<Message>) -> Ended {
-    let mut ended = driver.start();
+    let mut messages = VecDeque::new();
+    let mut ended = driver.wake();
     let ended = loop {
         if let Some(ended) = ended {
             break ended;
         }
         // Let simulated time advance and other tasks run.
         yield_now().await;
+        messages.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
         let inbox_open = "the network tasks keep the inbox open";
         let message = match driver.time_until_alarm() {
-            None => Some(inbox.recv().await.expect(inbox_open)),
             Some(Duration::ZERO) => None,
+            _ if !messages.is_empty() => messages.pop_front(),
+            None => Some(inbox.recv().await.expect(inbox_open)),
             Some(wait) => tokio::select! {
                 biased;
                 message = inbox.recv() => Some(message.expect(inbox_open)),
                 () = sleep(wait) => None,
             },
         };
-        ended = driver.handle(message);
+        ended = match message {
+            Some(message) => {
+                messages.push_front(message);
+                driver.handle(&mut messages)
+            }
+            None => driver.wake(),
+        };
     };
     let (disk, Compute { .. }) = driver.finish();
     if ended.is_orderly() {

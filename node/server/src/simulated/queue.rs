@@ -27,5 +27,9 @@ impl<T> Sender<T> {
         self.send(message)
     }
 
-    pub(crate) fn run_deferred(&self, _count_max: usize) {}
+    pub(crate) fn send_and_run(&self, message: T, _count_max: usize) {
+        self.send(message);
+    }
+
+    pub(crate) async fn run_deferred(self, _count_max: usize) {}
 }

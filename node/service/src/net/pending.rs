@@ -15,11 +15,15 @@ pub struct Pending {
 impl Pending {
     /// Appends buffers to the queue.
     pub fn extend(&mut self, pieces: Vec<Bytes>) {
-        for piece in pieces {
-            if !piece.is_empty() {
-                self.bytes += piece.len();
-                self.pieces.push_back(piece);
-            }
+        pieces.into_iter().for_each(|piece| self.push(piece));
+    }
+
+    /// Appends one buffer to the queue.
+    #[doc(hidden)]
+    pub fn push(&mut self, piece: Bytes) {
+        if !piece.is_empty() {
+            self.bytes += piece.len();
+            self.pieces.push_back(piece);
         }
     }
 }

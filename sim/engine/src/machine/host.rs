@@ -154,6 +154,8 @@ pub(crate) struct Process {
     pub(crate) inbox: VecDeque<Input>,
     /// The time of the next step, if one is scheduled.
     pub(crate) next_step: Option<u64>,
+    /// Empty between steps. It keeps its memory for the inputs of the next one.
+    pub(crate) inputs: Vec<Input>,
     pub(crate) busy_until: u64,
     /// The time of the last step, on the process's own clock.
     pub(crate) stepped_at: Option<Instant>,
@@ -356,6 +358,7 @@ impl Host {
             clock: Clock::draw(now, self.epoch_shift_ms + self.wall_offset_ms, &mut clock_rng),
             inbox: VecDeque::new(),
             next_step: None,
+            inputs: Vec::new(),
             stepped_at: None,
             busy_until: now,
             alarm: Alarm::default(),

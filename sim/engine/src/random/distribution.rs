@@ -56,6 +56,8 @@ pub(crate) const VERY_LATE: Table = Table(&[(600, 1_000_000, 3_000_000), (400, 3
 pub(crate) const WIRE_LATENCY: Table = Table(&[(800, 100, 600), (180, 600, 3_000), (20, 3_000, 60_000)]);
 /// The duration of a broker step, in microseconds.
 pub(crate) const STEP_COST: Table = Table(&[(900, 5, 40), (95, 40, 120), (5, 120, 2_000)]);
+/// The pause after a step with records, in microseconds, if brokers take their inputs in batches.
+pub(crate) const STEP_GAP: Table = Table(&[(600, 0, 1), (300, 1, 300), (100, 300, 2_000)]);
 /// The duration of a read, or of a write to the page cache, in microseconds.
 pub(crate) const DISK_QUICK: Table = Table(&[(900, 10, 120), (95, 120, 1_000), (5, 1_000, 10_000)]);
 /// The duration of a sync or a durable write, in microseconds.

@@ -61,6 +61,9 @@ pub struct Variations {
     /// The brokers' budget for a slice of a tick or of a large request, if it is lower than usual.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slice_units: Option<NonZeroU8>,
+    /// The most inputs in one step of a broker, if brokers take them in batches as the server does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) step_inputs: Option<NonZeroU8>,
     /// The most fetch sessions of each broker, if brokers cache any. A consumer then uses them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fetch_session_slots: Option<NonZeroU8>,
@@ -212,5 +215,6 @@ impl Scenario {
         self.variations.connect_transforms = some(750, 1, 1) > 0 && self.connect.is_some();
         self.variations.connect_probes = some(600, 1, 1) > 0 && self.connect.is_some();
         self.variations.file_delete_delay_ms = NonZeroU16::new(some(250, 5_000, 10_000) as u16);
+        self.variations.step_inputs = NonZeroU8::new(some(600, 2, 32) as u8);
     }
 }

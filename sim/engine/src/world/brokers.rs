@@ -30,18 +30,20 @@ use super::loops::{Actor, Cause};
 use super::machines::Machines;
 use super::network::delayed_messages::Kind;
 use super::network::joined;
+use super::runtime::Runtime;
 use super::{CHECK_EVERY, SimEvent, World};
 use crate::disturbances::Disturbance;
+use crate::machine::host::Host;
 use crate::oracle::{Access, Emitted};
 use crate::random::distribution;
 use crate::report::{invariants, trace};
-use crate::scenario::SECOND;
+use crate::scenario::{SECOND, Scenario};
 
 /// Duration of a background compute job, in microseconds.
 const COMPUTE_MICROS: u64 = 80;
 
 impl World {
-    /// Runs one step of a broker on its next input.
+    /// Runs one step of a broker on its next input, or on a batch of them.
     pub(super) fn step_broker(&mut self, broker_index: u32, incarnation: u64, at: u64) {
         let now = self.cluster.rt.now;
         let host = &mut self.cluster.machines[broker_index];
@@ -54,46 +56,48 @@ impl World {
             self.cluster.rt.queue.push(paused, SimEvent::Step { broker_index, incarnation, at: paused });
             return host.record_disturbances(now, &mut self.cluster.rt.disturbances);
         }
-        let Some(input) = process.inbox.pop_front() else {
-            unreachable!("a step is scheduled only when the inbox has an input")
-        };
-        let fatal = match &input {
+        let count = batch_len(host, &self.cluster.rt.scenario);
+        let process = host.alive(incarnation).expect("the process was found above");
+        let input = process.inbox.front().expect("a step is scheduled only when the inbox has an input");
+        let fatal = match input {
             Input::DiskDone { op, .. } => process.fatal.take_if(|(failed, _)| failed == op).map(|(_, files)| files),
             _ => None,
         };
-        let lost = if let Input::Lost { node } = &input { Some(*node) } else { None };
-        let requester = if let Input::Request { conn, .. } = &input { Some(*conn) } else { None };
+        let lost = if let Input::Lost { node } = input { Some(*node) } else { None };
+        let requester = if let Input::Request { conn, .. } = input { Some(*conn) } else { None };
+        let is_batchable = input.is_batchable();
+        let actor = Actor::Broker(broker_index, Cause::from(input));
         let true_clocks = process.clock.read(now);
-        let clocks = apply_clock_glitch(&mut self.cluster.rt, true_clocks, &input);
-        let accepted = self.observe_input(broker_index, clocks.wall, &input);
+        let clocks = apply_clock_glitch(&mut self.cluster.rt, true_clocks, input);
+        let mut inputs = std::mem::take(&mut process.inputs);
+        for _ in 0..count {
+            let process = self.cluster.machines[broker_index].alive(incarnation);
+            let Some(input) = process.and_then(|process| process.inbox.pop_front()) else { break };
+            let accepted = self.observe_input(broker_index, clocks.wall, &input);
+            record_input(&mut self.cluster.rt, broker_index, &input);
+            // Requests on a connection that the broker has since closed are dropped.
+            if accepted {
+                inputs.push(input);
+            }
+        }
         let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
-        rt.digest.word(now);
-        rt.digest.word(u64::from(broker_index));
-        trace::input(&mut rt.digest, &input);
-        rt.trace_line(Some(broker_index), || trace::show_input(&input));
-        rt.extend_trace_prefix();
-        rt.if_recording(|scope| scope.begin_step(broker_index + 1, &input));
-        let host = &mut machines[broker_index];
-        let cost = distribution::STEP_COST.draw(&mut host.step_rng) * host.slowdown(now);
-        host.steps += 1;
-        host.record_disturbances(now, &mut rt.disturbances);
-        rt.begin_step_of(Actor::Broker(broker_index, Cause::from(&input)));
+        if inputs.len() > 1 {
+            oracles.findings.situations.insert("inputs_batched");
+        }
+        let (cost, next) = begin_step(rt, &mut machines[broker_index], actor, is_batchable);
         let process = machines[broker_index].alive(incarnation).expect("the process was found above");
         let mut effects = std::mem::take(&mut process.effects);
         let was_ready = process.broker.has_caught_up();
-        // Requests on a connection that the broker has since closed are dropped.
-        if accepted {
-            self.step_checks.step(&mut process.broker, clocks, input, &mut effects);
-        }
+        self.step_checks.step(&mut process.broker, clocks, &mut inputs, &mut effects);
+        process.inputs = inputs;
         let paused = process.was_paused(clocks.mono);
-        process.busy_until = now + cost;
+        process.busy_until = next;
         rt.steps += 1;
         self.since_check += 1;
         if self.since_check >= CHECK_EVERY {
             self.since_check = 0;
             process.broker.check();
         }
-        let next = now + cost;
         process.next_step = (!process.inbox.is_empty()).then_some(next);
         if process.next_step.is_some() {
             rt.queue.push(next, SimEvent::Step { broker_index, incarnation, at: next });
@@ -625,6 +629,39 @@ impl World {
             }
         }
     }
+}
+
+/// Draws the number of queued inputs that share a broker's next step.
+fn batch_len(host: &mut Host, scenario: &Scenario) -> usize {
+    let Some((max, process)) = scenario.variations.step_inputs.zip(host.process.as_ref()) else { return 1 };
+    // The checks of a failed disk operation look at its own step.
+    if process.inbox.len() < 2 || process.fatal.is_some() {
+        return 1;
+    }
+    let count = host.step_rng.between(1, max.get().into()) as usize;
+    process.inbox.iter().take(count).take_while(|input| input.is_batchable()).count().max(1)
+}
+
+/// Counts a step, and draws its cost and the earliest time of the next one.
+fn begin_step(rt: &mut Runtime, host: &mut Host, actor: Actor, is_batchable: bool) -> (u64, u64) {
+    rt.extend_trace_prefix();
+    let cost = distribution::STEP_COST.draw(&mut host.step_rng) * host.slowdown(rt.now);
+    // Inputs rarely queue up behind a broker as fast as this one.
+    let gathers = is_batchable && rt.scenario.variations.step_inputs.is_some();
+    let gap = if gathers { distribution::STEP_GAP.draw(&mut host.step_rng) } else { 0 };
+    host.steps += 1;
+    host.record_disturbances(rt.now, &mut rt.disturbances);
+    rt.begin_step_of(actor);
+    (cost, rt.now + cost + gap)
+}
+
+/// Adds an input to the trace and to the recording.
+fn record_input(rt: &mut Runtime, broker_index: u32, input: &Input) {
+    rt.digest.word(rt.now);
+    rt.digest.word(u64::from(broker_index));
+    trace::input(&mut rt.digest, input);
+    rt.trace_line(Some(broker_index), || trace::show_input(input));
+    rt.if_recording(|scope| scope.begin_step(broker_index + 1, input));
 }
 
 /// Whether the oracles see the traffic of a connection.

@@ -110,7 +110,7 @@ impl RaftGroup {
             self.rounds.iter().all(|(round, tokens)| *round < self.next_round && !tokens.is_empty()),
             "a read round is empty or has an unassigned number"
         );
-        let open = |(index, (term, _)): (&Index, &(Term, _))| *index > self.applied && term.0 == raft.term;
+        let open = |(index, term, _): &(Index, Term, _)| *index > self.applied && term.0 == raft.term;
         assert!(self.pending.iter().all(open), "pending proposals must be unapplied and from the current term");
         assert!(
             self.serving() || self.open_tokens().next().is_none(),

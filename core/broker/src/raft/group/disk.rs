@@ -122,6 +122,8 @@ impl RaftGroup {
             let to = self.applied.min(Index(min_matched));
             self.raw.mut_store().release(to);
         }
+        let applied = self.applied;
+        self.raw.mut_store().detach(applied);
     }
 
     /// Releases the first entry of the log if it is applied, so that a member without entries needs a snapshot.

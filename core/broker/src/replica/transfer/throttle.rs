@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::super::{Cx, Replicas};
+use super::super::{Cx, Replica, Replicas};
 use super::message;
 use crate::controller::configs::dynamic::{BALANCER_RATE, BALANCER_RATE_DEFAULT, FOLLOWER_RATE, LEADER_RATE};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
@@ -132,13 +132,22 @@ impl Replicas {
         self.copy_class(group, self.get(group)?.raft.replica())
     }
 
+    /// Returns whether a replica is downloading or installing a snapshot, and forgets those that have finished.
+    pub(crate) fn receives_snapshots(&mut self) -> bool {
+        let is_receiving = |replica: &Replica| replica.transfer.download.is_some() || replica.is_installing();
+        if !self.downloading.is_empty() {
+            self.downloading.retain(|group| self.running.get(group).is_some_and(|replica| is_receiving(replica)));
+        }
+        !self.downloading.is_empty()
+    }
+
     /// Returns the number of downloads that are or are not for moves. One that has stalled does not count, because its
     /// leader may never return.
     pub(super) fn active_downloads(&mut self, for_moves: bool, cx: &Cx<'_>) -> usize {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
+        self.receives_snapshots();
         let running = &self.running;
         let download = |group: &RaftGroupId| running.get(group).and_then(|replica| replica.transfer.download.as_ref());
-        self.downloading.retain(|group| download(group).is_some());
         let active = self.downloading.iter().filter(|group| download(group).is_some_and(|it| it.idle_ticks < limit));
         active.filter(|group| self.download_class(**group).is_some() == for_moves).count()
     }

@@ -33,28 +33,29 @@ use check::{Check, Decision, denied};
 type Batches = Vec<Result<Batch, ErrorCode>>;
 
 /// A request that contains only items that its client may access.
-pub(super) struct Authorized {
-    body: RequestBody,
+pub(super) struct Authorized<'a> {
+    body: &'a mut RequestBody,
     batches: Batches,
 }
 
-impl Authorized {
+impl Authorized<'_> {
     pub(super) fn body(&self) -> &RequestBody {
-        &self.body
+        self.body
     }
 
+    #[inline]
     pub(super) fn into_parts(self) -> (RequestBody, Batches) {
-        (self.body, self.batches)
+        (std::mem::replace(self.body, RequestBody::ApiVersionsUnsupported), self.batches)
     }
 }
 
 /// Returns the part of a request that is allowed. If none is, responds and returns `None`.
-pub(super) fn authorize(
+pub(super) fn authorize<'a>(
     cx: &mut Cx<'_>,
     caller: &mut Caller,
-    mut body: RequestBody,
+    body: &'a mut RequestBody,
     mut batches: Batches,
-) -> Option<Authorized> {
+) -> Option<Authorized<'a>> {
     let settings = &cx.options.security;
     if !settings.authorizer {
         return Some(Authorized { body, batches });
@@ -65,7 +66,7 @@ pub(super) fn authorize(
     };
     if let Some(authorizer) = Authorizer::new(settings, &image.security().acls, &caller.session, cx.config.mutants) {
         let mut check = Check::new(authorizer, image, cx.config, caller, settings.audit.then_some(&mut *cx.out));
-        match decide(&mut check, &mut body, &mut batches) {
+        match decide(&mut check, body, &mut batches) {
             Decision::Allowed => {}
             Decision::Partial(results) => caller.denied = Some(Arc::new(results)),
             Decision::Denied(response) => {
@@ -75,7 +76,7 @@ pub(super) fn authorize(
             }
         }
     }
-    caller.listed_groups = response::listed_groups(&body).map(Arc::new);
+    caller.listed_groups = response::listed_groups(body).map(Arc::new);
     Some(Authorized { body, batches })
 }
 

@@ -171,14 +171,14 @@ impl Harness {
         Output { responses, conns, actions }
     }
 
-    fn send(&mut self, api_key: ApiKey, api_version: i16, body: RequestBody, batches: Vec<Batch>) -> Output {
+    fn send(&mut self, api_key: ApiKey, api_version: i16, mut body: RequestBody, batches: Vec<Batch>) -> Output {
         self.last_request += 1;
         let id = RequestId(self.last_request);
-        assert!(self.connections.enqueue(self.conn, id, 100, &mut Effects::default()));
+        assert!(self.connections.enqueue(self.conn, id, 100, &mut Effects::default()).is_some());
         let header = RequestHeader { api_key, api_version, correlation_id: 1, client_id: None };
         let caller = Caller::new(self.conn, id, header, Default::default());
         let batches = batches.into_iter().map(Ok).collect();
-        self.with(|requests, cx| requests.start(cx, caller, body, 0, batches))
+        self.with(|requests, cx| requests.start(cx, caller, &mut body, 0, batches))
     }
 
     fn resume(&mut self, waiter: Waiter, outcome: Outcome) -> Output {

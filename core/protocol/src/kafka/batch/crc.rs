@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use super::header::CRC_FROM;
 
 /// Reading a smaller batch is as fast as combining its CRC.
-const COMBINE_BYTES_MIN: usize = 1024;
+const COMBINE_BYTES_MIN: usize = 2048;
 
 /// The polynomial 1. As in a CRC, the top bit is the coefficient of `x^0`.
 const ONE: u32 = 1 << 31;

@@ -40,7 +40,8 @@ impl Stored {
         assert!(header.base_offset >= 0, "the base offset must not be negative");
         assert!(header.base_offset.checked_add(header.last_offset_delta.into()).is_some(), "offsets are exhausted");
         Self {
-            head: Bytes::copy_from_slice(&header.write()),
+            // A vector would need a second allocation when it is first cloned.
+            head: Bytes::from_owner(header.write()),
             body,
             base_offset: Offset(header.base_offset),
             last_offset: Offset(header.last_offset()),

@@ -28,6 +28,11 @@ impl Writer {
         Self { version, flexible, head: None, done: Vec::new(), open: BytesMut::new() }
     }
 
+    /// Makes the writer start in the spare capacity of `buffer`.
+    pub(in crate::kafka) fn with_buffer(self, buffer: BytesMut) -> Self {
+        Self { open: buffer, ..self }
+    }
+
     /// The version being written.
     pub fn version(&self) -> i16 {
         self.version
@@ -75,6 +80,7 @@ impl Writer {
     }
 
     /// Appends bytes as they are, by copying them.
+    #[inline]
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.open.extend_from_slice(bytes);
     }
@@ -120,21 +126,24 @@ impl Writer {
     }
 
     /// Fills in the length prefix and returns the frame's buffers.
-    pub fn into_frame(mut self) -> Vec<Bytes> {
-        let (mut head, tail) = match self.head.take() {
-            None => (self.open, BytesMut::new()),
-            Some(head) => (head, self.open),
-        };
-        let length = head.len() - 4 + self.done.iter().map(Bytes::len).sum::<usize>() + tail.len();
+    pub fn into_frame(self) -> Vec<Bytes> {
+        let mut chunks = Vec::with_capacity(self.done.len() + 2);
+        self.finish_frame(&mut |chunk| chunks.push(chunk));
+        chunks
+    }
+
+    /// Like [`Self::into_frame`], but passes the buffers to `put`. Returns the capacity that is left.
+    pub(in crate::kafka) fn finish_frame(mut self, put: &mut dyn FnMut(Bytes)) -> BytesMut {
+        let mut head = self.head.take().unwrap_or_else(|| self.open.split());
+        let length = head.len() - 4 + self.done.iter().map(Bytes::len).sum::<usize>() + self.open.len();
         let length = i32::try_from(length).expect("a frame is smaller than 2 GiB");
         head[..4].copy_from_slice(&length.to_be_bytes());
-        let mut chunks = Vec::with_capacity(self.done.len() + 2);
-        chunks.push(head.freeze());
-        chunks.append(&mut self.done);
-        if !tail.is_empty() {
-            chunks.push(tail.freeze());
+        put(head.freeze());
+        self.done.into_iter().for_each(&mut *put);
+        if !self.open.is_empty() {
+            put(self.open.split().freeze());
         }
-        chunks
+        self.open
     }
 }
 

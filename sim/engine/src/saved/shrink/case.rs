@@ -110,6 +110,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.file_rotations = 0,
     |it| it.variations.page_records = None,
     |it| it.variations.slice_units = None,
+    |it| it.variations.step_inputs = None,
     |it| transactions(it, |spec| spec.copies = false),
     |it| transactions(it, |spec| spec.transfers = false),
     |it| transactions(it, |spec| spec.raw = false),

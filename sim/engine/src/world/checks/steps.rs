@@ -5,7 +5,7 @@
 
 use tidelog_core::broker::Broker;
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_core::event::Event;
 use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Now;
@@ -26,17 +26,14 @@ impl Default for StepChecks {
 }
 
 impl StepChecks {
-    /// Runs one step of a broker. If the step is checked, panics when the broker left work undone or acted without a
-    /// cause.
-    pub(crate) fn step(&mut self, broker: &mut Broker, now: Now, input: Input, out: &mut Effects) {
-        let cause = input_kind(&input);
-        let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
-        // Checks about `3 * sqrt(n)` of the first `n` steps of a kind.
-        let before = if 9 * nth - (9 * nth).isqrt().pow(2) < 9 { broker.check_before(now, &input) } else { None };
-        broker.step(now, input, out);
-        if let Some(before) = &before {
-            broker.check_after(before, out);
-        }
+    /// Passes all `inputs` to a broker. If the step is checked, panics when the broker left work undone, or acted
+    /// without a cause on a single input.
+    pub(crate) fn step(&mut self, broker: &mut Broker, now: Now, inputs: &mut Vec<Input>, out: &mut Effects) {
+        let cause = match inputs.len() {
+            0 => return,
+            1 => self.step_single(broker, now, inputs.remove(0), out),
+            _ => step_batch(broker, now, inputs, out),
+        };
         // This check is more expensive, so it runs only when the count of a kind has doubled.
         let nth = self.count(cause | (output_kind(out) << 24));
         if nth.is_power_of_two() {
@@ -44,11 +41,39 @@ impl StepChecks {
         }
     }
 
+    /// Returns the kind of the input.
+    fn step_single(&mut self, broker: &mut Broker, now: Now, input: Input, out: &mut Effects) -> u64 {
+        let cause = input_kind(&input);
+        let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
+        // Checks about `3 * sqrt(n)` of the first `n` steps of a kind.
+        let before = if 9 * nth - (9 * nth).isqrt().pow(2) < 9 { broker.check_before(now, &input) } else { None };
+        // The server verifies disk reads for the broker, and other hosts do not.
+        if nth.is_multiple_of(2) {
+            broker.step_batch(now, &mut std::iter::once(PreparedInput::new(input)), out);
+        } else {
+            broker.step(now, input, out);
+        }
+        if let Some(before) = &before {
+            broker.check_after(before, out);
+        }
+        cause
+    }
+
     fn count(&mut self, kind: u64) -> u64 {
         let seen = &mut self.seen[(kind.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - KIND_BITS)) as usize];
         *seen += 1;
         *seen
     }
+}
+
+/// Returns the kinds of the first and the last input.
+fn step_batch(broker: &mut Broker, now: Now, inputs: &mut Vec<Input>, out: &mut Effects) -> u64 {
+    let kinds = input_kind(&inputs[0]) | ((1 + input_kind(&inputs[inputs.len() - 1])) << 8);
+    let mut inputs = inputs.drain(..).map(PreparedInput::new);
+    while inputs.len() > 0 {
+        broker.step_batch(now, &mut inputs, out);
+    }
+    kinds
 }
 
 fn input_kind(input: &Input) -> u64 {
