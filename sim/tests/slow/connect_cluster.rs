@@ -11,7 +11,7 @@ fn assert_passes(exactly_once: Option<TransactionBoundary>, bad_records: bool) {
     let mut spec = ConnectClusterSpec::default();
     (spec.exactly_once, spec.session, spec.failover) = (exactly_once, 2 * SECOND, true);
     (spec.pipeline_requests, spec.request_bursts) = (2 * SECOND, SECOND);
-    (spec.kills, spec.pauses, spec.partitions) = (3 * SECOND, 3 * SECOND, 3 * SECOND);
+    (spec.kills, spec.pauses, spec.partitions) = (2 * SECOND, 3 * SECOND, 3 * SECOND);
     spec.bad_records = bad_records;
     scenario.variations.connect_cluster = Some(spec);
 

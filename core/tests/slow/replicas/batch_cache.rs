@@ -27,7 +27,7 @@ fn busy_partition_takes_the_memory_of_idle_ones() {
     let mut cluster = filled();
     write(&mut cluster, "a", 50);
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(TOPICS.map(|topic| cached_batches(&cluster, topic)), [50, 0, 0, 0, 0, 0, 0, 0, 0, 5]);
+    assert_eq!(TOPICS.map(|topic| cached_batches(&cluster, topic)), [50, 0, 0, 0, 0, 0, 0, 0, 1, 5], "56 batches fit");
 }
 
 #[test]

@@ -15,7 +15,8 @@ fn step(cluster: &mut TestCluster, node: NodeId, value_bytes: usize) -> (Effects
     let header = RequestHeader { api_key: ApiKey::Produce, api_version: 11, correlation_id: 1, client_id: None };
     let frame = encode_request(&header, &produce("t", batch(None, &[&"x".repeat(value_bytes)], 1))).concat();
     let request = decode_request(frame[4..].to_vec().into()).unwrap();
-    let conns = [(); 3].map(|()| open(cluster, node));
+    let first = 1_000 + cluster.now.mono.0;
+    let conns = [0, 1, 2].map(|nth| cluster.open(node, first + nth));
     let inputs = conns.map(|conn| Input::Request { conn, id: RequestId(1), request: request.clone() });
     let mut inputs = inputs.into_iter().map(PreparedInput::new);
     let mut out = Effects::default();
