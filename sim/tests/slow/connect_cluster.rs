@@ -5,13 +5,13 @@ use tidelog_sim::{ConnectClusterSpec, Options, Plan, SECOND, TransactionBoundary
 use crate::fixtures::plain;
 
 fn assert_passes(exactly_once: Option<TransactionBoundary>, bad_records: bool) {
-    let mut scenario = plain(1, 14);
+    let mut scenario = plain(1, 24);
     (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());
     scenario.variations = serde_json::from_str(r#"{"focus": ["connect-cluster"]}"#).expect("valid variations");
     let mut spec = ConnectClusterSpec::default();
     (spec.exactly_once, spec.session, spec.failover) = (exactly_once, 2 * SECOND, true);
     (spec.pipeline_requests, spec.request_bursts) = (2 * SECOND, SECOND);
-    (spec.kills, spec.pauses, spec.partitions) = (2 * SECOND, 3 * SECOND, 3 * SECOND);
+    (spec.kills, spec.pauses, spec.partitions) = (3 * SECOND, 3 * SECOND, 3 * SECOND);
     spec.bad_records = bad_records;
     scenario.variations.connect_cluster = Some(spec);
 
