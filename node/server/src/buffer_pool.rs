@@ -92,7 +92,6 @@ pub(crate) struct BufferPool {
 
 impl BufferPool {
     /// Returns at least `len` bytes for a read to overwrite. They may hold the records of an earlier read.
-    #[cfg(not(madsim))]
     pub(crate) fn read_buffer(&self, len: usize) -> Vec<u8> {
         let Some(size) = buffer_size(len) else { return vec![0; len] };
         let reused = lock(&self.vectors).take(size);

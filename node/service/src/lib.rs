@@ -20,6 +20,7 @@ pub mod http;
 pub mod jaas;
 pub mod limits;
 pub mod log;
+pub mod log_levels;
 pub mod metrics;
 pub mod net;
 pub mod text_file;
@@ -33,8 +34,6 @@ pub mod cluster_status;
 pub mod damage;
 #[cfg(not(madsim))]
 pub mod datetime;
-#[cfg(not(madsim))]
-pub mod log_levels;
 #[cfg(not(madsim))]
 pub mod record_json;
 #[cfg(not(madsim))]
