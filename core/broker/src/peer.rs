@@ -527,8 +527,8 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
     }
     // A follower derives the journal's checksums from those of large batches, as the leader does.
     if entries.iter().any(|it| stated_crc(&it.context, &it.data).is_some_and(|crc| crc != crc32c(&it.data))) {
-        let (group, index) = (message.group, message.index);
-        return Err(BadEnvelope::Header(format!("a batch of Raft group {group} after entry {index} has a wrong CRC")));
+        let text = format!("a batch of Raft group {} after entry {} has a wrong CRC", message.group, message.index);
+        return Err(BadEnvelope::Header(text));
     }
     Ok(GroupMessage {
         group: RaftGroupId(message.group),

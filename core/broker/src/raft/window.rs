@@ -302,7 +302,8 @@ mod tests {
     #[test]
     fn detached_entries_do_not_keep_their_buffer() {
         let buffer = Bytes::from(vec![7; 65_536]);
-        let (context, data) = (buffer.slice(..10), buffer.slice(10..110));
+        let context = buffer.slice(..10);
+        let data = buffer.slice(10..110);
         let entry = move |index| Entry { index, context: context.clone(), data: data.clone(), ..Entry::default() };
         let entries = (1..=3).map(entry).collect();
         let mut window = Window::new(HardState::default(), ConfState::default(), (Index(0), Term(0)), entries);
