@@ -5,4 +5,5 @@ mod in_flight_batches;
 mod producer_state;
 mod recompression;
 mod recreated_topics;
+mod responses;
 mod timestamps;

@@ -1,6 +1,6 @@
 //! Inputs that are queued together share one step.
 
-use tidelog_core::disk::DiskCommand;
+use tidelog_core::disk::{DiskCommand, DiskSpace};
 use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_core::id::{NodeId, RequestId};
 use tidelog_core::kafka::{ApiKey, RequestHeader, decode_request, encode_request};
@@ -29,6 +29,17 @@ fn step(cluster: &mut TestCluster, node: NodeId, value_bytes: usize) -> (Effects
 #[test]
 fn step_takes_no_input_after_a_mebibyte_of_records() {
     assert_eq!(step(&mut three(&[]), ONE, 600_000).1, 2);
+}
+
+#[test]
+fn step_takes_one_input_while_the_disk_is_nearly_full() {
+    let taken = [10 << 30, 1 << 20].map(|usable| {
+        let mut cluster = three(&[]);
+        cluster.inputs.push_back((ONE, Input::DiskSpace(DiskSpace::new(100 << 30, usable))));
+        cluster.pass(Duration::from_millis(1));
+        step(&mut cluster, ONE, 1).1
+    });
+    assert_eq!(taken, [3, 1]);
 }
 
 #[test]
