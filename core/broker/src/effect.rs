@@ -149,7 +149,8 @@ impl Input {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct PreparedInput {
-    input: Input,
+    /// An input is too large to be copied at each function that it passes.
+    input: Box<Input>,
     /// The size of the whole batches with a correct CRC at the start of a disk read.
     verified_bytes: usize,
 }
@@ -158,7 +159,11 @@ impl PreparedInput {
     /// Verifies the batches of a disk read. Those of any other input are verified when it is decoded.
     #[inline]
     pub fn new(input: Input) -> Self {
-        let verified_bytes = match &input {
+        Self::boxed(Box::new(input))
+    }
+
+    fn boxed(input: Box<Input>) -> Self {
+        let verified_bytes = match &*input {
             Input::DiskDone { result: Ok(DiskOutput::Read(bytes)), .. } => {
                 views(bytes.clone(), Check::Crc).map_while(Result::ok).map(|batch| batch.bytes().len()).sum()
             }
@@ -169,7 +174,7 @@ impl PreparedInput {
 
     /// Leaves all work to the broker.
     pub(crate) fn unverified(input: Input) -> Self {
-        Self { input, verified_bytes: 0 }
+        Self { input: Box::new(input), verified_bytes: 0 }
     }
 
     pub fn input(&self) -> &Input {
@@ -178,7 +183,7 @@ impl PreparedInput {
 
     /// Returns the input and the size of its verified batches.
     #[inline]
-    pub fn into_parts(self) -> (Input, usize) {
+    pub fn into_parts(self) -> (Box<Input>, usize) {
         (self.input, self.verified_bytes)
     }
 }

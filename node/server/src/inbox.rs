@@ -28,12 +28,12 @@ const JOURNAL_MESSAGES_MAX: usize = 8;
 #[derive(Debug)]
 pub(crate) enum Message {
     /// An input that is passed to the broker as it is. The permit of an envelope accounts for its memory until then.
-    Input(Box<PreparedInput>, Option<OwnedSemaphorePermit>),
+    Input(PreparedInput, Option<OwnedSemaphorePermit>),
     /// A client connected. Its responses go to `link`.
     Opened { conn: ConnId, peer: String, link: Link },
     /// An [`Input::Request`] from `conn`. `permit` accounts for its memory until the broker has taken it. `frame` is
     /// set only while recording.
-    Request { conn: ConnId, input: Box<PreparedInput>, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
+    Request { conn: ConnId, input: PreparedInput, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
     /// A client connection closed. This is the last message about it.
     Closed { conn: ConnId },
     /// A query for the broker's status. Its cost grows with the numbers of partitions and consumer groups.
@@ -58,7 +58,7 @@ pub(crate) enum Message {
 
 impl From<Input> for Message {
     fn from(input: Input) -> Self {
-        Self::Input(Box::new(PreparedInput::new(input)), None)
+        Self::Input(PreparedInput::new(input), None)
     }
 }
 

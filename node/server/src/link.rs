@@ -12,13 +12,13 @@ use crate::limits::RESPONSES_UNSENT_MAX;
 /// The most requests of one connection that wait in the driver's queue, ahead of those of other clients.
 const REQUESTS_QUEUED_MAX: usize = 128;
 
-/// An item in the writer's queue.
+/// An item in the writer's queue. It is small, because each connection's queue allocates 32 at once.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// Sends a response.
-    Response { id: RequestId, response: Response },
+    Response { id: RequestId, response: Box<Response> },
     /// Sends this response in place of the broker's, which comes later. With `close`, it is the last response.
-    Replace { id: RequestId, response: Response, close: bool },
+    Replace { id: RequestId, response: Box<Response>, close: bool },
     /// Sends the rest of `count` responses that the driver could write only partly. No earlier response is unsent.
     Resume { last: RequestId, count: usize },
     /// Notifies the broker once all earlier responses have been sent.
@@ -56,7 +56,7 @@ impl Link {
     }
 
     /// Queues a response.
-    pub(crate) fn respond(&self, id: RequestId, response: Response) {
+    pub(crate) fn respond(&self, id: RequestId, response: Box<Response>) {
         self.gate.unsent.fetch_add(1, Ordering::AcqRel);
         // Fails if the connection is closing. The driver then receives `Closed`.
         let _ = self.queue.send(Outgoing::Response { id, response });
@@ -73,7 +73,7 @@ impl Link {
         let all_sent = self.gate.unsent.load(Ordering::Acquire) == 0;
         let socket = self.socket.as_ref().filter(|_| all_sent).and_then(|it| it.upgrade()?.try_lock_owned().ok());
         let (Some(mut socket), Some(&(last, _))) = (socket, responses.last()) else {
-            return responses.into_iter().for_each(|(id, response)| self.respond(id, response));
+            return responses.into_iter().for_each(|(id, response)| self.respond(id, Box::new(response)));
         };
         if socket.try_send(&responses) {
             self.gate.last_sent.store(last.0, Ordering::Release);
@@ -166,9 +166,9 @@ mod tests {
 
     use super::*;
 
-    fn response() -> Response {
+    fn response() -> Box<Response> {
         let header = RequestHeader { api_key: ApiKey::ApiVersions, api_version: 3, correlation_id: 1, client_id: None };
-        Response::to(&header, api_versions_response(3, ErrorCode::None))
+        Box::new(Response::to(&header, api_versions_response(3, ErrorCode::None)))
     }
 
     fn is_open(gate: &Gate) -> bool {

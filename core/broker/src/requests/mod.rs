@@ -369,10 +369,9 @@ impl Cx<'_> {
 
     /// Returns the [completed](Self::complete) response to a request.
     #[inline]
-    fn response(&mut self, caller: &Caller, body: ResponseBody) -> Response {
-        let mut response = Response::to(&caller.header, body);
-        self.complete(caller, &mut response.body);
-        response
+    fn response(&mut self, caller: &Caller, mut body: ResponseBody) -> Response {
+        self.complete(caller, &mut body);
+        Response::to(&caller.header, body)
     }
 
     fn respond(&mut self, caller: &Caller, body: impl Into<ResponseBody>) {

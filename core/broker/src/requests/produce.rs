@@ -339,13 +339,13 @@ impl Produces {
         batch: Batch,
         rejected: Option<ErrorCode>,
     ) -> Slot {
-        let target = rejected.map_or_else(|| Target::of(cx, name, &batch, produce.acks), Err);
+        let mut target = rejected.map_or_else(|| Target::of(cx, name, &batch, produce.acks), Err);
         let plan = target.as_ref().map_or_else(|error| Plan::Reject(*error), |target| target.plan(&batch));
         if matches!(plan, Plan::Recompress { .. }) || self.recompressions.has_queue(name) {
             self.recompressions.push(name, Queued { waiter, batch, plan }, cx.actions);
             return Slot::Queued;
         }
-        produce.verify(cx, &mut self.verifications, waiter, name, batch, target)
+        produce.verify(cx, &mut self.verifications, waiter, name, batch, &mut target)
     }
 
     /// Handles the result of a recompression job, and continues with the batches that it held up.
@@ -356,11 +356,12 @@ impl Produces {
         for Queued { waiter, batch, plan } in ready {
             let produce = self.requests.get(waiter.key).expect("a request outlives its queued batches");
             let part = &produce.parts[waiter.index()];
-            let target = match plan {
+            let mut target = match plan {
                 Plan::Reject(error) => Err(error),
                 Plan::Keep | Plan::Recompress { .. } => produce.target(cx, part, &batch),
             };
-            let slot = produce.verify(cx, &mut self.verifications, waiter, part.name(&produce.topics), batch, target);
+            let slot =
+                produce.verify(cx, &mut self.verifications, waiter, part.name(&produce.topics), batch, &mut target);
             self.update(cx, waiter, slot);
         }
     }
@@ -383,7 +384,7 @@ impl Produces {
                 let is_same = Some(target.group) == group;
                 if is_same { Ok(Target { transaction, ..target }) } else { Err(ErrorCode::UnknownTopicOrPartition) }
             });
-            let slot = produce.propose(cx, waiter, part.name(&produce.topics), batch, target);
+            let slot = produce.propose(cx, waiter, part.name(&produce.topics), batch, &target);
             self.update(cx, waiter, slot);
         }
     }
@@ -532,13 +533,13 @@ impl Produce {
         waiter: Waiter,
         name: PartitionName<'_>,
         batch: Batch,
-        mut target: Result<Target, ErrorCode>,
+        target: &mut Result<Target, ErrorCode>,
     ) -> Slot {
-        if let (Ok(valid), Some(producer), true) = (&mut target, batch.producer_id(), batch.is_transactional()) {
+        if let (Ok(valid), Some(producer), true) = (&mut *target, batch.producer_id(), batch.is_transactional()) {
             let (writer, epoch) = ((valid.group, producer), batch.producer_epoch());
             valid.transaction = verifications.known(cx, writer, epoch);
             match self.transactional_id.as_ref().filter(|id| validate_id(id).is_ok()) {
-                None => target = Err(ErrorCode::TransactionalIdAuthorizationFailed),
+                None => *target = Err(ErrorCode::TransactionalIdAuthorizationFailed),
                 Some(_) if valid.transaction.is_some() => {}
                 Some(id) => {
                     let claim = Claim { transactional_id: id.clone(), epoch, adds: self.sender.version() >= ADDS_FROM };
@@ -569,21 +570,21 @@ impl Produce {
         waiter: Waiter,
         name: PartitionName<'_>,
         batch: Batch,
-        target: Result<Target, ErrorCode>,
+        target: &Result<Target, ErrorCode>,
     ) -> Slot {
         let sequence = Sequence::of(waiter.key, &batch);
         let tracked = sequence.zip(self.sender.conn());
         let behind = tracked.and_then(|(sequence, conn)| cx.connections.on_batch(conn, name, sequence));
-        let target = target.and_then(|target| match tracked {
+        let target = target.as_ref().map_err(|error| *error).and_then(|target| match tracked {
             Some((sequence, conn)) if behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch) => {
                 cx.connections.retry_error(conn, name, sequence).map_or(Ok(target), Err)
             }
             _ => Ok(target),
         });
         match target {
-            Ok(Target { group, partition, needed, record_bytes_max, transaction, .. }) => {
+            Ok(&Target { group, ref partition, needed, record_bytes_max, transaction, .. }) => {
                 let sizes = record_validation::validate_sizes(&batch, record_bytes_max, partition.log_start);
-                match sizes.and_then(|()| validate_records(cx, &partition, name, &batch)) {
+                match sizes.and_then(|()| validate_records(cx, partition, name, &batch)) {
                     Ok(()) => {
                         let producer = batch.producer_id();
                         cx.actions.push(Action::Propose { group, waiter, batch, transaction });
@@ -606,7 +607,7 @@ impl Produce {
     }
 
     fn respond(self, cx: &mut Cx<'_>) {
-        let Self { sender, acks, mut topics, parts, .. } = self;
+        let Self { sender, acks, topics, parts, .. } = self;
         let caller = match sender {
             Sender::Client(caller) => caller,
             Sender::Broker(to, mut message) => {
@@ -625,18 +626,16 @@ impl Produce {
             let reply = failed.map_or(Reply::NoResponse, Reply::Close);
             return cx.connections.reply(caller.conn, caller.id, reply, cx.out);
         }
-        let mut response = ProduceResponse { responses: Vec::with_capacity(topics.len()), ..Default::default() };
         let per_topic = parts.len() / topics.len().max(1);
-        let mut previous = None;
+        // The response takes over the memory of the request's list.
+        let responses = topics.into_iter().map(|TopicProduceData { name, topic_id, .. }| TopicProduceResponse {
+            name,
+            topic_id,
+            partition_responses: Vec::with_capacity(per_topic),
+        });
+        let mut response = ProduceResponse { responses: responses.collect(), ..Default::default() };
         for Part { topic: position, partition, slot } in parts {
-            if previous.replace(position) != Some(position) {
-                let TopicProduceData { name, topic_id, .. } = std::mem::take(&mut topics[position]);
-                if response.responses.last().is_none_or(|last| (last.topic_id, &last.name) != (topic_id, &name)) {
-                    let partition_responses = Vec::with_capacity(per_topic);
-                    response.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
-                }
-            }
-            let topic = response.responses.last_mut().expect("the topic has been added");
+            let topic = &mut response.responses[position];
             let result = match slot {
                 Slot::Done(Ok(placed)) => success_response(cx, partition, &placed),
                 Slot::Done(Err(error)) => PartitionProduceResponse {
@@ -660,6 +659,14 @@ impl Produce {
             };
             topic.partition_responses.push(result);
         }
+        response.responses.retain(|topic| !topic.partition_responses.is_empty());
+        response.responses.dedup_by(|topic, last| {
+            let is_same = (topic.topic_id, &topic.name) == (last.topic_id, &last.name);
+            if is_same {
+                last.partition_responses.append(&mut topic.partition_responses);
+            }
+            is_same
+        });
         cx.respond(&caller, response);
     }
 }

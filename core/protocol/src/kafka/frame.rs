@@ -166,13 +166,14 @@ pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     r.set_version(api_version, api_key.is_flexible(api_version));
     r.no_tags().map_err(Malformed::Header)?;
     let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let mut body = RequestBody::read(api_key, &mut r).map(narrow::request).map_err(malformed)?;
-    normalise(&mut body, api_version);
-    let batches = match &body {
-        RequestBody::Produce(produce) => validate_batches(produce, api_version),
-        _ => Vec::new(),
-    };
-    Ok(Request { header, body, bytes, batches })
+    let body = RequestBody::read(api_key, &mut r).map_err(malformed)?;
+    let mut request = Request { header, body, bytes, batches: Vec::new() };
+    narrow::request(&mut request.body);
+    normalise(&mut request.body, api_version);
+    if let RequestBody::Produce(produce) = &request.body {
+        request.batches = validate_batches(produce, api_version);
+    }
+    Ok(request)
 }
 
 fn read_key(r: &mut Reader) -> Result<(i16, i16), Flaw> {

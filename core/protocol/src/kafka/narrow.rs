@@ -3,6 +3,8 @@
 //! A released struct cannot gain fields, so the fields of a later version go into a second struct. Programs that do not
 //! use those fields keep receiving the released struct in every version.
 
+use std::mem::take;
+
 use crate::kafka::api::{RequestBody, ResponseBody};
 use crate::kafka::messages::{
     ApiVersionsRequest, ApiVersionsV5Request, DeletableGroupResult, DeleteGroupsResponse, DeleteGroupsV3Result,
@@ -12,8 +14,8 @@ use crate::kafka::messages::{
     OngoingTopicReassignment,
 };
 
-pub(super) fn request(body: RequestBody) -> RequestBody {
-    match body {
+pub(super) fn request(body: &mut RequestBody) {
+    *body = match body {
         RequestBody::DescribeClusterV2(request)
             if !(request.include_fenced_brokers
                 || request.include_members
@@ -28,19 +30,24 @@ pub(super) fn request(body: RequestBody) -> RequestBody {
             .into()
         }
         RequestBody::ListOffsetsV10(ListOffsetsV10Request { replica_id, isolation_level, topics, timeout_ms: 0 }) => {
-            ListOffsetsRequest { replica_id, isolation_level, topics }.into()
+            ListOffsetsRequest { replica_id: *replica_id, isolation_level: *isolation_level, topics: take(topics) }
+                .into()
         }
         RequestBody::ApiVersionsV5(ApiVersionsV5Request {
             client_software_name,
             client_software_version,
             cluster_id: None,
             node_id: -1,
-        }) => ApiVersionsRequest { client_software_name, client_software_version }.into(),
-        RequestBody::DescribeMoves(request) if !request.include_progress => {
-            ListPartitionReassignmentsRequest { timeout_ms: request.timeout_ms, topics: request.topics }.into()
+        }) => ApiVersionsRequest {
+            client_software_name: take(client_software_name),
+            client_software_version: take(client_software_version),
         }
-        body => body,
-    }
+        .into(),
+        RequestBody::DescribeMoves(request) if !request.include_progress => {
+            ListPartitionReassignmentsRequest { timeout_ms: request.timeout_ms, topics: request.topics.take() }.into()
+        }
+        _ => return,
+    };
 }
 
 pub(super) fn response(body: ResponseBody) -> ResponseBody {

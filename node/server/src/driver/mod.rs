@@ -51,7 +51,7 @@ pub trait Machine: Send + 'static {
     #[doc(hidden)]
     fn step_batch(&mut self, now: Now, inputs: &mut dyn Iterator<Item = PreparedInput>, out: &mut Effects) {
         if let Some(input) = inputs.next() {
-            self.step(now, input.into_parts().0, out);
+            self.step(now, *input.into_parts().0, out);
         }
     }
     /// See [`Broker::status`].
@@ -344,7 +344,7 @@ impl Driver {
             if let Some(recorder) = &mut self.recorder {
                 recorder.input(now, input.input(), frame.as_ref());
             }
-            Some(*input)
+            Some(input)
         });
         self.machine.step_batch(now, &mut inputs, &mut self.out);
         if let Some(recorder) = &mut self.recorder {
@@ -401,7 +401,7 @@ impl Driver {
         match effect {
             Effect::Respond { conn, id, response } => {
                 if let Some(link) = self.links.get(&conn) {
-                    link.respond(id, response);
+                    link.respond(id, Box::new(response));
                 }
             }
             Effect::Flush { conn } => {

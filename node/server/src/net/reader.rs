@@ -180,13 +180,13 @@ async fn decode(
     id: RequestId,
     frame: Bytes,
     keeps_frame: bool,
-) -> Result<(Box<PreparedInput>, Option<Bytes>), CloseReason> {
+) -> Result<(PreparedInput, Option<Bytes>), CloseReason> {
     let is_large = is_large_request(&frame);
     let decode = move || {
         let kept = keeps_frame.then(|| frame.clone());
         let mut request = decode_request(frame)?;
         let kept = remove_secrets(&mut request, kept)?;
-        Ok((Box::new(PreparedInput::new(Input::Request { conn, id, request })), kept))
+        Ok((PreparedInput::new(Input::Request { conn, id, request }), kept))
     };
     let decoded = if is_large { run_blocking(decode).await } else { decode() };
     decoded.map_err(CloseReason::Request)
@@ -201,6 +201,7 @@ fn queue_reply(
 ) -> Result<(Bytes, bool), CloseReason> {
     let close = matches!(reply.outcome, Outcome::Failed(_));
     let (response, placeholder) = reply.response.zip(reply.placeholder).ok_or(CloseReason::LoggedOut)?;
+    let response = Box::new(response);
     let sent = queue.upgrade().and_then(|queue| queue.send(Outgoing::Replace { id, response, close }).ok());
     sent.map(|()| (placeholder, close)).ok_or(CloseReason::DriverStopped)
 }

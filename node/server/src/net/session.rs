@@ -30,7 +30,7 @@ impl Session {
     /// Sends a request to the driver. Returns false if the driver has stopped.
     pub(super) fn request(
         &self,
-        input: Box<PreparedInput>,
+        input: PreparedInput,
         frame: Option<Bytes>,
         frame_bytes: usize,
         permit: OwnedSemaphorePermit,

@@ -116,27 +116,27 @@ pub(super) async fn run(
         let mut output = Arc::clone(&output).lock_owned().await;
         let mut sent = None;
         let mut flushes = 0_usize;
-        while let Some(outgoing) = &mut next {
-            match *outgoing {
-                Outgoing::Response { id, ref mut response } => {
+        while let Some(outgoing) = next {
+            match outgoing {
+                Outgoing::Response { id, mut response } => {
                     if let Some(replacement) = replacements.remove(&id) {
-                        (*response, closing) = replacement;
+                        (response, closing) = replacement;
                     }
-                    if !is_large_response(&response.body) {
-                        output.push(id, response);
-                    } else if let Some(Outgoing::Response { response, .. }) = next.take() {
+                    if is_large_response(&response.body) {
                         let encode = move || {
                             output.push(id, &response);
                             output
                         };
                         output = run_blocking(encode).await;
+                    } else {
+                        output.push(id, &response);
                     }
                     sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
                 }
                 Outgoing::Resume { last, count } => sent = Some((last, count)),
                 Outgoing::Flush => flushes += 1,
-                Outgoing::Replace { id, ref response, close } => {
-                    replacements.insert(id, (response.clone(), close));
+                Outgoing::Replace { id, response, close } => {
+                    replacements.insert(id, (response, close));
                 }
                 Outgoing::Close => closing = true,
             }
@@ -145,8 +145,6 @@ pub(super) async fn run(
             }
             next = queue.try_recv().ok();
         }
-        // The pool can reuse the buffers of a response only if nothing else refers to them.
-        drop(next);
         output.write_pending().await?;
         if let Some((last, count)) = sent {
             gate.sent(last, count);
@@ -196,7 +194,7 @@ mod tests {
             let response = Response::to(&header, body);
             assert_eq!(is_large_response(&response.body), correlation_id == 2);
             expected.extend(response.encode().concat());
-            link.respond(RequestId(correlation_id as u64), response);
+            link.respond(RequestId(correlation_id as u64), Box::new(response));
         }
         link.close();
         let mut received = Vec::new();

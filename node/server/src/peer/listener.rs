@@ -342,8 +342,7 @@ impl PeerListener {
                 if std::mem::take(&mut is_first) {
                     self.check_version(&envelope)?;
                 }
-                let message =
-                    Message::Input(Box::new(PreparedInput::new(Input::Peer { from, envelope })), Some(permit));
+                let message = Message::Input(PreparedInput::new(Input::Peer { from, envelope }), Some(permit));
                 if !self.inbox.send_frame(message, frame_bytes) {
                     return Ok("the node is shutting down".to_owned());
                 }
