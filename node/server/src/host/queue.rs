@@ -19,6 +19,10 @@ use super::inline_tasks;
 
 /// How often the task for deferred messages lets other tasks run first, while they keep adding messages.
 const YIELDS_MAX: usize = 4;
+/// A yield makes the runtime wake another thread. After this many runs in a row in which it has gathered no message,
+/// the task yields only in one of `PROBE_RUNS` runs.
+const LONE_RUNS_MAX: u64 = 4;
+const PROBE_RUNS: u64 = 16;
 
 /// Handles the messages of a queue, on the receiving thread or on that of a sender.
 pub(crate) trait Handler<T>: Any + Send {
@@ -118,15 +122,22 @@ impl<T: 'static> Sender<T> {
 
     /// Handles the deferred messages, up to `count_max` at a time. Never returns.
     pub(crate) async fn run_deferred(self, count_max: usize) {
+        let mut lone_runs = 0;
         loop {
             // The runtime runs this task on the thread that woke it, and resumes it after the other ready tasks.
             self.0.has_deferred.notified().await;
-            let mut count = self.0.lock().messages.len();
-            for _ in 0..YIELDS_MAX {
-                yield_now().await;
-                let before = std::mem::replace(&mut count, self.0.lock().messages.len());
-                if count <= before || count >= count_max {
-                    break;
+            lone_runs += 1;
+            if lone_runs <= LONE_RUNS_MAX || lone_runs % PROBE_RUNS == 0 {
+                let mut count = self.0.lock().messages.len();
+                for _ in 0..YIELDS_MAX {
+                    yield_now().await;
+                    let before = std::mem::replace(&mut count, self.0.lock().messages.len());
+                    if count > before {
+                        lone_runs = 0;
+                    }
+                    if count <= before || count >= count_max {
+                        break;
+                    }
                 }
             }
             self.run(count_max);
@@ -244,6 +255,7 @@ impl<T> Drop for Receiver<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
     use std::thread::{self, ThreadId};
     use std::time::Duration;
 
@@ -314,6 +326,31 @@ mod tests {
             });
         });
         assert_eq!(sent, (vec![1, 2, 3, 4, STOP], vec![]));
+    }
+
+    #[test]
+    fn task_yields_only_while_that_gathers_messages() {
+        while_lent(|sender| {
+            let mut task = std::pin::pin!(sender.clone().run_deferred(8));
+            let mut is_waiting = || {
+                assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+                !sender.0.lock().messages.is_empty()
+            };
+            // Returns whether the task has yielded. With `has_company`, another message arrives meanwhile.
+            let mut yields = |has_company: bool| {
+                sender.defer(0);
+                let has_yielded = is_waiting();
+                if has_yielded && has_company {
+                    sender.defer(1);
+                }
+                while is_waiting() {}
+                has_yielded
+            };
+            let lone: Vec<u64> = (1..2 * PROBE_RUNS).filter(|_| yields(false)).collect();
+            assert!(lone.into_iter().eq((1..=LONE_RUNS_MAX).chain([PROBE_RUNS])));
+            assert!((0..2 * PROBE_RUNS).all(|_| yields(true)));
+            sender.send(STOP);
+        });
     }
 
     #[test]
