@@ -368,7 +368,7 @@ impl Journal {
         self.open_writer()?.reserve()
     }
 
-    /// Reports that a consumer has read from disk. Writes to bulk files are then not marked as cold for a while.
+    /// Reports that a consumer has read from disk. After a few reads, writes to bulk files are not cold for a while.
     pub(crate) fn expect_readers(&mut self) {
         if let State::Open { writer, .. } = &mut self.state {
             writer.expect_readers();

@@ -35,8 +35,10 @@ const SWITCH_ENTRIES: u64 = 32;
 const HYSTERESIS: u64 = 4;
 /// After this many blocks in a row without a large entry, the journal switches back early, at most once per interval.
 const SMALL_BLOCKS_MAX: u64 = 256;
-/// The number of sampling intervals after a consumer's read from disk during which bulk files are worth caching.
-const CACHED_INTERVALS: u32 = 6;
+/// Caching triples the CPU time of a write, so it takes this many reads from disk in one sampling interval.
+const CACHED_READS_MIN: u32 = 4;
+/// The number of sampling intervals after that one during which bulk files are worth caching.
+const CACHED_INTERVALS: u32 = 5;
 /// Draining ends after this many sampling intervals even if a replica cannot release its entries.
 const DRAINING_INTERVALS: u32 = 2;
 
@@ -74,6 +76,8 @@ pub(in crate::journal) struct Bulk {
     draining_intervals: u32,
     /// The remaining intervals during which the host should cache what it writes to bulk files.
     cached_intervals: u32,
+    /// The consumers' reads from disk in this interval.
+    reads: u32,
 }
 
 impl Bulk {
@@ -116,7 +120,7 @@ impl Bulk {
     }
 
     pub(super) fn has_readers(&self) -> bool {
-        self.cached_intervals > 0
+        self.cached_intervals > 0 || self.reads >= CACHED_READS_MIN
     }
 
     /// Whether a rotation should wait for the next bulk file.
@@ -153,7 +157,8 @@ impl Bulk {
         self.wanted &= self.dominates(HYSTERESIS, file_bytes);
         self.shares.end_interval();
         self.draining_intervals = self.draining_intervals.saturating_sub(1);
-        self.cached_intervals = self.cached_intervals.saturating_sub(1);
+        let is_read = std::mem::take(&mut self.reads) >= CACHED_READS_MIN;
+        self.cached_intervals = if is_read { CACHED_INTERVALS } else { self.cached_intervals.saturating_sub(1) };
         (self.large_bytes, self.all_bytes) = (0, 0);
     }
 
@@ -185,7 +190,7 @@ impl Writer {
     }
 
     pub(in crate::journal) fn expect_readers(&mut self) {
-        self.bulk.cached_intervals = CACHED_INTERVALS;
+        self.bulk.reads = self.bulk.reads.saturating_add(1);
     }
 
     pub(in crate::journal) fn locate(&self, group: RaftGroupId, index: Index, term: Term) -> Option<FileRange> {
@@ -317,5 +322,22 @@ impl Writer {
 
     pub(in crate::journal) fn reserve(&self) -> Option<FileId> {
         self.bulk.reserve.file()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bulk_files_are_cached_only_after_several_reads_in_one_interval() {
+        let mut bulk = Bulk::default();
+        let cached = [1, 3, 4, 0, 0, 0, 0, 0, 0].map(|reads| {
+            bulk.reads += reads;
+            let is_cached = bulk.has_readers();
+            bulk.end_interval(1 << 20);
+            u8::from(is_cached)
+        });
+        assert_eq!(cached, [0, 0, 1, 1, 1, 1, 1, 1, 0]);
     }
 }
