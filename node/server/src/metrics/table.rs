@@ -164,8 +164,8 @@ const REQUESTS: &[Metric<Source>] = &[
     metric(
         "tidelog_step_cpu_seconds",
         Histogram,
-        "CPU time of the steps of the broker's state machine, which run one at a time. A broker cannot take more \
-         requests once the sum grows by nearly a second per second.",
+        "CPU time of each run of the broker's state machine. The rate of the sum is the share of one core that it \
+         uses. Near 1, the broker cannot take more requests.",
         Source::NodeSeries(|it| vec![Sample { labels: Vec::new(), ..distribution("".into(), it.steps.read()) }]),
     ),
     metric(
