@@ -214,7 +214,7 @@ mod tests {
                 let mut taken = std::collections::VecDeque::new();
                 messages.take(&mut taken, 1);
                 if let Some(crate::inbox::Message::Input(input, _)) = taken.pop_front()
-                    && let (Input::StoreDone { op, result }, _) = input.into_parts()
+                    && let Input::StoreDone { op, result } = *input.into_parts().0
                 {
                     break (op.0, result);
                 }
