@@ -379,6 +379,22 @@ fn journal_leaves_a_bulk_file_that_took_the_last_space() {
 }
 
 #[test]
+fn start_on_a_full_disk_moves_no_batch_from_a_bulk_file_to_a_spare() {
+    let mut cluster = start(1);
+    cluster.pass(Duration::from_secs(2));
+    // The first batch goes to a recycled file, and is too long for a spare.
+    put(&mut cluster, ONE, "t", 12_000);
+    put(&mut cluster, ONE, "t", 8_000);
+    assert!(has_written_bulk_file(&cluster));
+    disk(&mut cluster, ONE).full = true;
+    disk(&mut cluster, ONE).writes.clear();
+    lose_power(&mut cluster);
+    let longest = disk(&mut cluster, ONE).writes.iter().map(|write| write.len).max();
+    assert!(longest.is_some_and(|len| len < 8_000), "{longest:?}");
+    assert_eq!(status(&mut cluster, ONE, "t").next_offset.0, 2);
+}
+
+#[test]
 fn start_frees_the_space_that_a_crash_left_behind() {
     let mut cluster = start(1);
     let produced = produce(&mut cluster, &["t", "u"], 60);

@@ -237,10 +237,14 @@ impl Recovery {
         self.in_use.values().any(|in_use| in_use.used.file == file)
     }
 
-    /// Returns the entries to relocate at startup: those in files that have few live entries.
+    /// Returns the entries to relocate at startup: those in recycled files that have few live entries.
     fn relocatable(&self) -> Vec<Relocatable> {
         let free = self.recycled_files().filter(|(file, _)| !self.is_used(*file)).map(|(_, len)| len);
-        let sparse_files = sparse_files(self.entries.loaded_files(&self.table), free.max().unwrap_or(0));
+        let mut live_bytes = self.entries.loaded_files(&self.table);
+        // A released bulk file cannot serve as a spare. Its entries would only take the space that a spare has for
+        // elections, until the next start could no longer relocate them.
+        live_bytes.retain(|sequence, _| !self.in_use[sequence].used.file.is_bulk());
+        let sparse_files = sparse_files(live_bytes, free.max().unwrap_or(0));
         let runs = self.entries.loaded_runs(&self.table).filter(|(_, run, _)| sparse_files.contains(&run.sequence));
         runs.map(|(group, run, entries)| Relocatable { group, append: run.append, entries: entries.to_vec() }).collect()
     }

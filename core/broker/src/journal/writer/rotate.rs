@@ -2,8 +2,8 @@
 //!
 //! The writer keeps [`SPARES`] short files free, so that a broker can start on a full disk by writing its first base
 //! record to one of them. The few live entries in other files (from the elections and commands of earlier starts) are
-//! relocated in the same block, so those files are free as soon as the block is durable. Two spares are therefore
-//! enough for any number of restarts: they alternate between current and free.
+//! relocated in the same block, so those files are free as soon as the block is durable. The two spares
+//! therefore alternate between current and free, for as long as the entries of elections fit into one of them.
 //!
 //! After rotating to a spare, the journal reports [`Writer::is_full`] until it has rotated to a regular file or has a
 //! complete set of free spares again. It uses the last spare only if that frees the spare it is leaving.
