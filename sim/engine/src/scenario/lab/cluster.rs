@@ -92,9 +92,7 @@ impl Cluster {
             rack_latency: section.optional("rack_latency", values::latency)?,
             bandwidth: section.optional("bandwidth", values::bandwidth)?,
             rack_bandwidth: section.optional("rack_bandwidth", values::bandwidth)?,
-            network_buffer: section
-                .optional("network_buffer", |text| values::duration(text, 1_000, 10 * SECOND))?
-                .unwrap_or(30_000),
+            network_buffer: section.or("network_buffer", "30ms", |text| values::duration(text, 1_000, 10 * SECOND))?,
             disk_sync: section.or("disk_sync", "1ms..3ms", values::latency)?,
             store_latency: section.or("store_latency", "20ms..60ms", |text| values::range(text, 10 * SECOND))?,
             auto_create: true,
