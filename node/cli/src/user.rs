@@ -74,7 +74,6 @@ struct PasswordArgs {
     client: ClientArgs,
 }
 
-/// Refuses a principal, which is easily passed in place of a user name and would match no login.
 impl PasswordArgs {
     /// Returns the mechanisms and the iterations of the new credentials.
     fn form(&self) -> (&[ScramMechanism], u32) {
@@ -82,6 +81,7 @@ impl PasswordArgs {
     }
 }
 
+/// Refuses a principal, which is easily passed in place of a user name and would match no login.
 pub(super) fn user_name(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:") {
         Some(name) => Err(format!("expected a user name, not a principal: pass {name}")),
