@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -85,9 +85,12 @@ impl Folder {
             return self.sync_directories(name);
         }
         self.create_directories(temporary)?;
-        self.remove_abandoned_files();
         let temporary = self.root.join(temporary);
-        File::create_new(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| self.sync(&file)))?;
+        let mut file = File::create_new(&temporary)?;
+        self.remove_abandoned_files(file.metadata()?.modified()?);
+        file.write_all(bytes)?;
+        self.sync(&file)?;
+        drop(file);
         if !self.holds(&temporary, bytes)? {
             return Err(io::Error::other("a file was read back with other bytes than were written"));
         }
@@ -133,10 +136,11 @@ impl Folder {
         directories(name).chain([""]).try_for_each(|it| if_found(self.sync_directory(&self.root.join(it))).map(drop))
     }
 
-    fn remove_abandoned_files(&self) {
+    /// `now` is the time of the file system, because the clock of a file server can differ from this machine's.
+    fn remove_abandoned_files(&self, now: SystemTime) {
         for entry in fs::read_dir(self.root.join(INCOMPLETE)).into_iter().flatten().flatten() {
-            let age = entry.metadata().and_then(|it| it.modified()).ok().and_then(|time| time.elapsed().ok());
-            if age.is_some_and(|age| age > INCOMPLETE_AGE_MAX) {
+            let modified = entry.metadata().and_then(|it| it.modified());
+            if modified.is_ok_and(|time| now.duration_since(time).is_ok_and(|age| age > INCOMPLETE_AGE_MAX)) {
                 // Another thread or broker may be faster.
                 let _ = fs::remove_file(entry.path());
             }

@@ -104,6 +104,16 @@ fn put_survives_deletions_that_remove_its_empty_directories() {
 }
 
 #[test]
+fn upload_removes_only_the_old_files_of_unfinished_uploads() {
+    let scratch = Scratch::new();
+    fs::create_dir(scratch.join(".incomplete")).expect("the folder is writable");
+    let [old, _] = ["old", "new"].map(|name| fs::File::create(scratch.join(&format!(".incomplete/{name}"))));
+    old.and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).expect("the file is ours");
+    Store::open(&StoreConfig::folder(scratch.path())).put("a", Bytes::new()).expect("the folder is writable");
+    assert!(!scratch.join(".incomplete/old").exists() && scratch.join(".incomplete/new").exists());
+}
+
+#[test]
 fn folder_keeps_a_file_that_already_has_the_bytes() {
     let scratch = Scratch::new();
     let store = Store::open(&StoreConfig::folder(scratch.path()));
