@@ -321,7 +321,11 @@ impl Produces {
             Produce { sender, acks: ACKS_ALL, transactional_id: None, topics, parts: Vec::new(), open: 0 };
         let waiter = Waiter::new(Kind::Produce, key, 0);
         let slot = match batch::validate(Some(letters.clone())) {
-            Ok(batch) => self.admit(cx, &produce, waiter, (&topic.name, partition), batch, None),
+            Ok(batch) => {
+                // The topic would refuse every attempt of a sender whose clock is wrong.
+                let batch = batch.with_create_time(cx.now.wall);
+                self.admit(cx, &produce, waiter, (&topic.name, partition), batch, None)
+            }
             Err(error) => Slot::Done(Err(error)),
         };
         produce.open = usize::from(slot.is_open());

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use tidelog_core::broker::SharePartitionMetrics;
+use tidelog_core::effect::Input;
 use tidelog_core::event::Event;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
@@ -219,6 +220,20 @@ fn next_leader_writes_the_letter_that_was_lost_or_unconfirmed() {
         queue.pass(RETRY_MS);
         assert_eq!((letters(&mut queue), queue.progress()), (vec!["1x1=b".to_owned(); written + 1], (3, 0)));
     }
+}
+
+#[test]
+fn letter_is_written_although_the_clock_of_its_sender_is_ahead() {
+    let mut queue = with_remote_topic();
+    queue.cluster.delays = |envelope| carries(envelope, "DeadLetters {");
+    reject_one(&mut queue);
+    // All brokers of a test share one clock, so it is set back while the letter is on its way.
+    queue.cluster.now.wall.0 -= 2 * 3_600_000;
+    let now = queue.cluster.now.wall;
+    let envelope = queue.cluster.delayed.pop().expect("the letter was sent");
+    queue.cluster.inputs.push_back((envelope.to, Input::Peer { from: envelope.from, envelope }));
+    queue.cluster.settle();
+    assert_eq!(records(&mut queue, DLQ).iter().map(|it| it.timestamp).collect::<Vec<_>>(), [now]);
 }
 
 #[test]

@@ -218,6 +218,12 @@ impl Batch {
         self.rebuilt(header)
     }
 
+    /// Returns a copy with another timestamp, of a batch whose records all have the same one.
+    #[doc(hidden)]
+    pub fn with_create_time(&self, at: Timestamp) -> Self {
+        Self { earliest: at.0, ..self.rebuilt(Header { base_timestamp: at.0, max_timestamp: at.0, ..self.header }) }
+    }
+
     /// Returns a copy whose records are compressed with `compressor`, for a topic with a `compression.type`.
     ///
     /// # Errors
