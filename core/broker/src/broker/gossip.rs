@@ -28,11 +28,15 @@ impl Broker {
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.shared_sort();
         let has_tiering = self.cluster.level() >= FeatureLevel::TIERED_STORAGE;
+        let mut store =
+            if has_tiering { self.tiering.status(&self.options, self.now.mono) } else { Default::default() };
+        // Older envelopes lack this field.
+        store.is_harmless &= self.cluster.level() >= FeatureLevel::STORE_COUNTER;
         BrokerStatus {
             controller_log_ends,
             disk_full: self.has_full_disk(),
             stopping: self.stopping.map(|_| self.boot.counter),
-            store: if has_tiering { self.tiering.status(&self.options, self.now.mono) } else { Default::default() },
+            store,
             ..BrokerStatus::default()
         }
     }
