@@ -75,7 +75,10 @@ impl Program for Operator {
         config_for_incarnation(&self.config, incarnation)
     }
 
-    fn drain(&mut self) {}
+    fn drain(&mut self) {
+        // All brokers now run the newest version. A cluster that forms only now starts above an older target.
+        self.target_level = self.target_level.and(Some(FeatureLevel::NEWEST));
+    }
 
     fn idle(&self) -> bool {
         // The operator runs until the end. The final checks of the brokers detect one that was never admitted.
