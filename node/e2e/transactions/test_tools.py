@@ -106,7 +106,6 @@ def test_formatter_reads_the_transaction_state_topic(fixture: Fixture) -> None:
     # The formatter prints no separator between records.
     records = json.loads("[" + re.sub(r'}\s*{"key"', '},{"key"', text) + "]")
     last = {record["key"]["data"]["transactionalId"]: record["value"]["data"] for record in records}
-    complete_commit, complete_abort = 4, 5
-    assert last["finished"]["transactionStatus"] == complete_commit
-    assert last["running"]["transactionStatus"] == complete_abort
+    assert last["finished"]["transactionStatus"] == "CompleteCommit"
+    assert last["running"]["transactionStatus"] == "CompleteAbort"
     assert last["finished"]["transactionTimeoutMs"] == int(TIMEOUT_MS)
