@@ -527,8 +527,6 @@ pub enum Mutant {
     RedeliverAfterAccept,
     /// A share partition moves its start offset past a record that is still available.
     ShareSkipsRecord,
-    /// A leader archives records although the write of their dead letters has failed or timed out.
-    DeadLetterUnconfirmed,
     /// A share session acquires records of a topic that its principal may no longer read.
     ShareSessionUnauthorized,
     /// A leader lists a remote segment before the store has its summary.
@@ -561,6 +559,8 @@ pub enum Mutant {
     BackupUnconfirmed,
     /// A fetch that names an unknown topic never waits for its other topics.
     UnknownTopicEndsWait,
+    /// A leader archives records although the write of their dead letters has failed or timed out.
+    DeadLetterUnconfirmed,
 }
 
 /// Selects the planted bug, if any.

@@ -181,7 +181,12 @@ async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> 
     state.map_err(|(action, failure)| operation_error(action, &failure))
 }
 
-fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
+async fn fetch_pause(driver: &mut Driver) -> Result<bool, CommandError> {
+    let result = tidelog_service::cluster_status::is_paused(async |operation| driver.run(operation).await).await;
+    result.map_err(|failure| operation_error("check whether the cluster is paused", &failure))
+}
+
+fn status_json(state: &ClusterState, damage: &Damage, is_paused: bool) -> serde_json::Value {
     let (partitions, under_replicated, offline) = partition_counts(&state.topics);
     let members = state.members.iter().map(|member| {
         json!({
@@ -209,24 +214,25 @@ fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
         "nodes": members::to_json(state),
         "wanted_voters": state.wanted_voters,
         "single_replica_topics": state.single_replica_topics(),
-        "paused": state.is_paused,
+        "paused": is_paused,
     })
 }
 
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let mut state = fetch_state(driver).await?;
+    let is_paused = fetch_pause(driver).await?;
     reach::add_links_of_silent_brokers(driver, &mut state).await;
     reach::warn_of_wrong_addresses(driver, &state.brokers);
     let damage = Damage::fetch(driver, &state).await;
     let mut out = output::stdout();
     if json {
-        print_json(&mut out, &status_json(&state, &damage))?;
+        print_json(&mut out, &status_json(&state, &damage, is_paused))?;
         return Ok(out.flush()?);
     }
     let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest, .. } = &state;
     let (partitions, under_replicated, offline) = partition_counts(topics);
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
-    if state.is_paused {
+    if is_paused {
         writeln!(out, "{PAUSED}")?;
     }
     let mut rows = Rows::new(["BROKER", "ADDRESS", "STATE"]);

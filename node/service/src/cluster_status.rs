@@ -11,7 +11,7 @@ use tidelog_protocol::time::Duration;
 /// A broker that has been silent for this long is shown as unreachable. A healthy one sends several messages a second.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Explains [`ClusterState::is_paused`]. It completes "the cluster is ...".
+/// Explains [`is_paused`]. It completes "the cluster is ...".
 pub const PAUSED: &str = "paused after a restore: retention, compaction, offset expiry, connectors and queries wait \
                           until you run `tidelog backup resume`";
 
@@ -98,6 +98,15 @@ pub fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
     }
 }
 
+/// Returns whether the cluster was restored from a backup and has not been resumed. It serves clients all the same.
+#[doc(hidden)]
+pub async fn is_paused(run: impl AsyncFnOnce(Operation) -> Result<Outcome, Failure>) -> Result<bool, Failure> {
+    match run(call::describe_pause().into_operation()).await {
+        Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. }) => Ok(false),
+        result => Ok(result? == Outcome::Pause { is_paused: true }),
+    }
+}
+
 /// The combined results of Metadata, DescribeQuorum and the feature query.
 pub struct ClusterState {
     pub id: Option<String>,
@@ -115,8 +124,6 @@ pub struct ClusterState {
     /// Empty if the responding broker cannot describe the members.
     pub nodes: Vec<NodeDescription>,
     pub wanted_voters: usize,
-    /// Whether the cluster was restored from a backup and has not been resumed. It serves clients all the same.
-    pub is_paused: bool,
 }
 
 impl ClusterState {
@@ -157,11 +164,6 @@ impl ClusterState {
                 broker.state = "up";
             }
         }
-        let is_paused = match run(call::describe_pause().into_operation()).await {
-            Ok(outcome) => matches!(outcome, Outcome::Pause { is_paused: true }),
-            Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. }) => false,
-            Err(failure) => return Err(("check whether the cluster is paused", failure)),
-        };
         Ok(Self {
             id: cluster_id,
             brokers,
@@ -175,7 +177,6 @@ impl ClusterState {
             newest,
             nodes,
             wanted_voters,
-            is_paused,
         })
     }
 

@@ -7,8 +7,8 @@ use serde_json::json;
 use tidelog_core::client::Partition;
 
 use super::damage::Damage;
-use super::fetch_state;
 use super::members::replica_warnings;
+use super::{fetch_pause, fetch_state};
 use crate::client::{ClientArgs, print_json};
 use crate::error::CommandError;
 use crate::output;
@@ -25,6 +25,7 @@ const PARTITIONS_SHOWN: usize = 10;
 
 struct Health {
     state: ClusterState,
+    is_paused: bool,
     problems: Vec<String>,
 }
 
@@ -65,15 +66,16 @@ fn check(client: &ClientArgs) -> Result<Health, CommandError> {
     let mut health = None;
     client.run(client.config(), async |mut driver| {
         let state = fetch_state(&mut driver).await?;
+        let is_paused = fetch_pause(&mut driver).await?;
         let mut problems = problems(&state);
         problems.extend(Damage::fetch(&mut driver, &state).await.messages());
-        health = Some(Health { state, problems });
+        health = Some(Health { state, is_paused, problems });
         Ok(())
     })?;
     Ok(health.expect("a check that succeeds has a result"))
 }
 
-fn report(Health { state, problems }: &Health, json: bool) -> Result<(), CommandError> {
+fn report(Health { state, is_paused, problems }: &Health, json: bool) -> Result<(), CommandError> {
     let (partitions, under_replicated, offline) = partition_counts(&state.topics);
     let brokers = state.brokers.len();
     let up = state.brokers.iter().filter(|broker| broker.state == "up").count();
@@ -81,7 +83,7 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
     // Producers and readers of recent records do not need the store.
     let store_warnings = state.nodes.iter().filter(|node| has_store_problem(node)).filter_map(store_state);
     let mut warnings: Vec<String> = store_warnings.collect();
-    if state.is_paused {
+    if *is_paused {
         warnings.push(format!("the cluster is {PAUSED}"));
     }
     let mut out = output::stdout();
@@ -90,7 +92,7 @@ fn report(Health { state, problems }: &Health, json: bool) -> Result<(), Command
             "healthy": problems.is_empty(),
             "problems": problems,
             "warnings": ([replica_warnings, warnings].concat()),
-            "paused": state.is_paused,
+            "paused": is_paused,
             "brokers": {"total": brokers, "up": up},
             "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
         });

@@ -10,8 +10,8 @@ use tidelog_protocol::security::AclOperation;
 use tidelog_service::http::StatusCode;
 
 use crate::cluster_status::{
-    BrokerState, ClusterState, PAUSED, awaits_admission, has_store_problem, no_leader_hint, partition_counts, role,
-    store_state,
+    BrokerState, ClusterState, PAUSED, awaits_admission, has_store_problem, is_paused, no_leader_hint,
+    partition_counts, role, store_state,
 };
 use crate::context::Cx;
 use crate::damage::{DamagedPartition, damaged_partitions};
@@ -28,13 +28,23 @@ struct Damage {
     unchecked: String,
 }
 
+struct Overview {
+    cluster: ClusterState,
+    is_paused: bool,
+    /// The size of each broker that is up.
+    sizes: BTreeMap<i32, i64>,
+    damage: Damage,
+    /// The addresses that did not respond.
+    unreachable: Option<String>,
+}
+
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let body = match read(cx).await {
-        Ok((cluster, sizes, damage, unreachable)) => html! {
+        Ok(Overview { cluster, is_paused, sizes, damage, unreachable }) => html! {
             (optional_warning(unreachable.as_deref()))
-            (notices(&cluster))
+            (notices(&cluster, is_paused))
             (damage_notices(&damage))
-            (summary(&cluster, &sizes, &damage))
+            (summary(&cluster, is_paused, &sizes, &damage))
             @if cluster.leader.is_none() { (local_status(cx).await) }
             (brokers(cx, &cluster, &sizes)?)
             (super::moves::section(cx, &cluster.moves)?)
@@ -73,13 +83,12 @@ async fn limited(cx: &Cx) -> Result<Markup, Problem> {
     })
 }
 
-/// Returns the state of the cluster, the size and the damaged partitions of each broker that is up, and the addresses
-/// that did not respond.
-async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage, Option<String>), Problem> {
+async fn read(cx: &Cx) -> Result<Overview, Problem> {
     let mut client = cx.client().await?;
     let cluster = ClusterState::fetch(async |operation| client.read(operation.into()).await)
         .await
         .map_err(|(_, failure)| failure)?;
+    let is_paused = is_paused(async |operation| client.read(operation.into()).await).await?;
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
     let results = client.read_all(up.clone().map(call::describe_sizes)).await;
     let reports: Vec<_> = up.clone().zip(client.read_all(up.clone().map(call::describe_damage)).await).collect();
@@ -89,7 +98,7 @@ async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage, Opti
     let sizes =
         up.zip(results).filter_map(|(broker, sizes)| Some((broker, sizes.ok()?.iter().map(|it| it.bytes).sum())));
     let sizes = sizes.collect();
-    Ok((cluster, sizes, damage, client.unreachable()))
+    Ok(Overview { cluster, is_paused, sizes, damage, unreachable: client.unreachable() })
 }
 
 fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup {
@@ -107,13 +116,13 @@ fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup 
     }
 }
 
-fn notices(cluster: &ClusterState) -> Markup {
+fn notices(cluster: &ClusterState, is_paused: bool) -> Markup {
     let ClusterState { leader, members, level, newest, .. } = cluster;
     html! {
         @if leader.is_none() {
             p.notice.error { strong { "No quorum: " } (no_leader_hint(members).unwrap_or_else(|lost| lost)) "." }
         }
-        @if cluster.is_paused {
+        @if is_paused {
             (warning(&format!("The cluster is {PAUSED}.")))
         }
         @for problem in cluster.nodes.iter().filter_map(|node| node.problem.as_deref()) {
@@ -134,7 +143,7 @@ fn notices(cluster: &ClusterState) -> Markup {
     }
 }
 
-fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damage: &Damage) -> Markup {
+fn summary(cluster: &ClusterState, is_paused: bool, sizes: &BTreeMap<i32, i64>, damage: &Damage) -> Markup {
     let damaged = &damage.partitions;
     let (partitions, under_replicated, offline) = partition_counts(&cluster.topics);
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
@@ -146,7 +155,7 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damage: &Damage) 
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
         Some(_) if !cluster.broken_links().is_empty() => ("warn", "Degraded"),
         Some(_) if !damage.unchecked.is_empty() => ("warn", "Unknown"),
-        Some(_) if cluster.is_paused => ("warn", "Paused"),
+        Some(_) if is_paused => ("warn", "Paused"),
         Some(_) => ("ok", "Healthy"),
     };
     let bound = if sizes.len() < cluster.brokers.len() { "at least " } else { "" };

@@ -157,7 +157,7 @@ pub struct Variations {
     /// The fault that stays during the first liveness check, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingFault>,
-    /// The step after which the run makes other random choices than its seed's. Only runs that 0.4.0 saved have one.
+    /// The step after which the run makes other random choices than its seed's. Only `branch_after` sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) branch_step: Option<u64>,
 }
@@ -169,6 +169,12 @@ impl Variations {
 }
 
 impl Scenario {
+    /// Makes the run take other random choices after `step` steps.
+    #[doc(hidden)]
+    pub fn branch_after(&mut self, step: u64) {
+        self.variations.branch_step = Some(step);
+    }
+
     /// Draws the variations. The workloads and the liveness checks must have been drawn before.
     pub(super) fn draw_variations(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::VARIATIONS]);

@@ -16,6 +16,12 @@ impl World {
         self.branches.insert(0, (step, branch));
     }
 
+    /// Returns each kind of rare event that occurred during the faults, with the step of its first occurrence.
+    #[doc(hidden)]
+    pub fn moments(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.perturbations.moments.iter().map(|(name, step)| (*name, *step))
+    }
+
     pub(super) fn reseed(&mut self, branch: u64) {
         let Cluster { rt, machines, network, .. } = &mut self.cluster;
         let mut seeds = Rng::stream(rt.scenario.seed, &[streams::BRANCH, branch]);

@@ -111,7 +111,9 @@ impl Server<'_> {
             measurements.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
         }
         if !is_quiet {
-            world.weak_faults(outcome.code() == 0).iter().for_each(|warning| eprintln!("warning: {warning}"));
+            // A failure ends the faults early, so only a kill in place of a graceful stop is news then.
+            let is_news = |warning: &&String| outcome.code() == 0 || warning.ends_with(World::KILLED);
+            world.weak_faults().iter().filter(is_news).for_each(|warning| eprintln!("warning: {warning}"));
         }
         let mut recorded = run.clone();
         recorded.traffic = Some(world.traffic());

@@ -124,6 +124,8 @@ pub(crate) struct Perturbations {
     due: BTreeMap<Site, u64>,
     /// When a read is next stalled, once that has been drawn.
     stalled_read_due: Option<u64>,
+    /// See [`World::moments`](crate::World::moments).
+    pub(crate) moments: BTreeMap<&'static str, u64>,
 }
 
 impl Perturbations {
@@ -134,6 +136,7 @@ impl Perturbations {
             rng: Rng::stream(scenario.seed, &[streams::PERTURBATIONS, 1]),
             due: BTreeMap::new(),
             stalled_read_due: None,
+            moments: BTreeMap::new(),
         }
     }
 
@@ -146,6 +149,9 @@ impl Perturbations {
         event: &Event,
     ) {
         let Some((name, group)) = Site::of_event(event) else { return };
+        if rt.phase == Phase::Faults {
+            self.moments.entry(name).or_insert(rt.steps);
+        }
         self.reach(rt, machines, network, Site::Event(name), broker_index, group.map_or(Aim::Broker, Aim::Group));
     }
 

@@ -1,7 +1,6 @@
 //! Explains how a run with an application has fallen short of its file: faults that missed, or were too weak.
 
 use super::LabRun;
-use super::life_cycle::KILLED;
 use crate::scenario::lab::error::{quoted, suggestion};
 use crate::scenario::lab::faults::{LabFault, LabTarget, Trigger};
 use crate::scenario::lab::values::show_duration;
@@ -56,44 +55,42 @@ impl LabRun {
 
 #[doc(hidden)]
 impl World {
+    /// The end of a warning of [`World::weak_faults`] about a kill in place of a graceful stop.
+    pub const KILLED: &str = super::life_cycle::KILLED;
+
     /// Describes the faults of a finished run that have fired, but not as the file says.
-    pub fn weak_faults(&self, has_passed: bool) -> Vec<String> {
+    pub fn weak_faults(&self) -> Vec<String> {
         let lab = self.lab();
-        // A failure ends the faults early, so only a kill in place of a graceful stop is news then.
-        if !has_passed {
-            return lab.life_cycle.warnings.iter().filter(|it| it.ends_with(KILLED)).cloned().collect();
-        }
         let early = lab.outside.iter().flat_map(|it| it.early_faults()).map(|position| &lab.spec.faults[position]);
         let early = early.filter(|fault| !matches!(fault.trigger, Trigger::Every(_))).map(|fault| {
             let label = tidelog_text::escape(&fault.label);
             format!("the fault `{label}` struck before the process had connected; trigger it `on` one of its requests")
         });
-        let mut warnings: Vec<String> = early.chain(self.shortened_faults()).collect();
+        let mut warnings: Vec<String> = early.chain(shortened_faults(lab, &self.cluster.clients)).collect();
         warnings.extend(lab.life_cycle.warnings.iter().cloned());
         warnings
     }
+}
 
-    fn shortened_faults(&self) -> Vec<String> {
-        let lab = self.lab();
-        let Some((_, end)) = self.cluster.clients.shared.lab.window else { return Vec::new() };
-        let cause = match lab.has_run_out(&self.cluster.clients) {
-            true => format!("`duration` is {}", show_duration(lab.spec.duration)),
-            false => "the command had ended".to_owned(),
-        };
-        // The last firing of a repeated fault is often cut short, and the earlier ones make up for it.
-        let was_complete = |label: &str| {
-            lab.spec.faults.iter().any(|it| it.label == label && matches!(it.trigger, Trigger::Every(_)))
-                && lab.faults.fired.iter().any(|it| it.label == label && it.at + it.lasts <= end)
-        };
-        let shortened = lab.faults.fired.iter().filter(|it| it.at <= end && end < it.at + it.lasts);
-        let rounded = |micros: u64| show_duration(micros / 1_000 * 1_000);
-        shortened
-            .filter(|fired| !was_complete(&fired.label))
-            .map(|fired| {
-                let label = tidelog_text::escape(&fired.label);
-                let lasted = rounded(end - fired.at);
-                format!("the fault `{label}` lasted {lasted} instead of {}, because {cause}", rounded(fired.lasts))
-            })
-            .collect()
-    }
+fn shortened_faults(lab: &LabRun, clients: &Clients) -> Vec<String> {
+    let Some((_, end)) = clients.shared.lab.window else { return Vec::new() };
+    let cause = match lab.has_run_out(clients) {
+        true => format!("`duration` is {}", show_duration(lab.spec.duration)),
+        false => "the command had ended".to_owned(),
+    };
+    // The last firing of a repeated fault is often cut short, and the earlier ones make up for it.
+    let was_complete = |label: &str| {
+        lab.spec.faults.iter().any(|it| it.label == label && matches!(it.trigger, Trigger::Every(_)))
+            && lab.faults.fired.iter().any(|it| it.label == label && it.at + it.lasts <= end)
+    };
+    let shortened = lab.faults.fired.iter().filter(|it| it.at <= end && end < it.at + it.lasts);
+    let rounded = |micros: u64| show_duration(micros / 1_000 * 1_000);
+    shortened
+        .filter(|fired| !was_complete(&fired.label))
+        .map(|fired| {
+            let label = tidelog_text::escape(&fired.label);
+            let lasted = rounded(end - fired.at);
+            format!("the fault `{label}` lasted {lasted} instead of {}, because {cause}", rounded(fired.lasts))
+        })
+        .collect()
 }
