@@ -124,6 +124,12 @@ impl<'a> Inspection<'a> {
         self.broker.replicas.logs().map(|(group, _)| group)
     }
 
+    /// Returns whether a backup keeps the proposals of a Raft group out of its log.
+    #[doc(hidden)]
+    pub fn holds_proposals(self, group: RaftGroupId) -> bool {
+        self.broker.replicas.get(group).is_some_and(|replica| replica.raft.holds_proposals)
+    }
+
     /// Returns the bytes per second that the broker may send for moves, if there is a limit.
     pub fn leader_throttle(self) -> Option<u64> {
         self.image()?.dynamic_number(Some(self.broker.config.node), crate::controller::configs::dynamic::LEADER_RATE)

@@ -199,9 +199,10 @@ impl AssignmentsOracle {
             };
             let causes = [Disturbance::Slow(cx.node), Disturbance::FullDisk(cx.node)];
             let causes = causes.into_iter().chain(group.user.map(Disturbance::Revoked));
-            // The entry in flight may resolve the problem.
+            // The entry in flight may resolve the problem, and so may one that waits for the end of a backup's hold.
             if is_due
                 && replica.last == replica.applied
+                && !broker.holds_proposals(partition)
                 && !sent.disturbances.excuse(Rule::StaleAssignment, causes, since)
             {
                 let millis = (cx.now - since) / 1_000;

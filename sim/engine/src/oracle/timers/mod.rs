@@ -133,7 +133,7 @@ impl TimersOracle {
                 match watched.grace(requested_at, wall, trusts_wall) {
                     None => watched.due_at = None,
                     // The entry in flight may end the wait, or hold up the one that does.
-                    Some(_) if replica.last != replica.applied => {}
+                    Some(_) if replica.last != replica.applied || sent.broker.inspect().holds_proposals(group) => {}
                     Some(grace) => {
                         let is_late = requested_at > *watched.due_at.get_or_insert(cx.now) + grace + self.margin;
                         let is_suspended = || {
