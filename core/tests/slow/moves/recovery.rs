@@ -9,7 +9,7 @@ use tidelog_core::peer::Envelope;
 
 use super::support::{Fixture, MANY, assert_error, freeze_image, freeze_replica};
 use crate::support::disk::MemoryDisk;
-use crate::support::members::DECOMMISSION;
+use crate::support::members::{CANCEL, DECOMMISSION};
 use crate::support::requests::batch;
 
 pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
@@ -124,6 +124,26 @@ fn decommission_before_the_recovery_keeps_the_replication_factor() {
     fixture.until("the brokers are removed", |it| it.cluster.member_ids() == [1, 4, 5]);
     assert_eq!(fixture.cluster.replica_lists("t"), [[1, 4, 5]]);
     let target = fixture.targets("t").remove(0);
+    fixture.assert_ends_on(&target);
+}
+
+#[test]
+fn cancelled_decommission_of_the_survivor_keeps_the_replication_factor() {
+    let mut fixture = Fixture::new(4, &[1, 2], 5);
+    let lost = fixture.stop([2]);
+    assert_eq!(fixture.elect(RECOVER).new_leader, Some(1));
+    // No move can finish while the new replica on broker 2 stays empty.
+    fixture.cluster.spoils = freeze_replica::<2>;
+    fixture.start(lost);
+    fixture.until("the replica is being rebuilt", |it| it.targets("t") == [[1, 2]] && !it.image().is_fenced(NodeId(2)));
+    assert_eq!(fixture.cluster.unregister(1, DECOMMISSION), Ok(()));
+    fixture.until("the survivor leaves the target", |it| !it.targets("t")[0].contains(&1));
+    assert_eq!(fixture.cluster.unregister(1, CANCEL), Ok(()));
+    fixture.pass(2_000);
+
+    let target = fixture.targets("t").remove(0);
+    assert_eq!(target.len(), 2, "{target:?}");
+    fixture.cluster.spoils = |_| {};
     fixture.assert_ends_on(&target);
 }
 

@@ -162,6 +162,9 @@ impl<'a> Planner<'a> {
             let mut leaving = running.removing.iter().map(|(node, _)| *node);
             let is_obsolete = match running.cause {
                 Cause::Balance => partition.nodes().any(|node| self.is_unfit_destination(group, node)),
+                // The decommission has taken over a move that adds replicas, such as the one after a forced recovery.
+                // A cancellation would undo that move too, and lower the replication factor for good.
+                Cause::Drain if running.original.len() < partition.replicas.len() => false,
                 Cause::Drain => {
                     leaving.clone().any(|node| running.original.contains(&node))
                         && !leaving.any(|node| image.is_draining(node))
