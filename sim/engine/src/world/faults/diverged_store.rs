@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidelog_core::id::NodeId;
 use tidelog_core::rng::Rng;
-use tidelog_core::store::names::{self, Count};
+use tidelog_core::store::names::{self, Count, Kind, ObjectHash};
 
 use crate::disturbances::Disturbance;
 use crate::machine::store::ObjectStore;
 use crate::oracle::{Oracles, StoreChange};
-use crate::report::objects::parse_count;
+use crate::report::objects::{ObjectName, parse_count};
 use crate::scenario::SECOND;
 use crate::world::runtime::Runtime;
 
@@ -32,6 +32,14 @@ pub(super) enum Divergence {
 
 fn notify(rt: &Runtime, oracles: &mut Oracles, change: StoreChange<'_>) {
     oracles.notify(rt.now, NodeId(1), |oracle, cx| oracle.on_store_change(cx, change));
+}
+
+/// Returns whether an object's content differs from the hash in its name.
+fn is_damaged(name: &str, bytes: &[u8]) -> bool {
+    match ObjectName::parse(name).map(|parsed| parsed.object.kind) {
+        Some(Kind::Chunk(hash) | Kind::Summary(hash)) => ObjectHash::of(bytes) != hash,
+        _ => false,
+    }
 }
 
 impl Divergence {
@@ -87,9 +95,12 @@ impl Divergence {
                 *self = Self::RolledBack { hidden, until };
             }
             Self::RolledBack { hidden, until } if rt.now >= *until => {
-                // Only the missing objects are copied. A hidden one may be a damaged upload that has been repeated.
-                hidden.append(&mut store.objects);
-                store.objects = std::mem::take(hidden);
+                // Either side may have a damaged upload of an object, and the other side its only intact copy.
+                for (name, bytes) in std::mem::take(hidden) {
+                    if store.objects.get(&name).is_none_or(|stored| is_damaged(&name, stored)) {
+                        store.objects.insert(name, bytes);
+                    }
+                }
                 rt.disturbances.end(Disturbance::OutdatedStore, rt.now);
                 rt.add_to_timeline(None, "the operator copies the missing objects to the store".to_owned());
                 notify(rt, oracles, StoreChange::CopiedBack);
