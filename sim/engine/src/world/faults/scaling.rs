@@ -18,9 +18,9 @@ use crate::scenario::{SECOND, ScalingSpec, Scenario};
 use crate::workload::cluster_view::ClusterView;
 use crate::world::clients::Clients;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::brokers::{boot, empty_disk, end_process};
+use crate::world::cluster::brokers::{boot, empty_disk, end_process, restart_after};
 use crate::world::machines::Machines;
-use crate::world::machines::placement::Placement;
+use crate::world::machines::placement::{Placement, newest_image};
 use crate::world::machines::quorums::Outlook;
 use crate::world::network::Network;
 use crate::world::network::addresses::contact_of;
@@ -100,6 +100,11 @@ impl ScalingRun {
         }
         self.majorities.poll(cluster, &mut self.rng);
         let Cluster { rt, machines, network, oracles, .. } = cluster;
+        for broker_index in stranded_newcomers(machines, network) {
+            let text = format!("node {} restarts with the current addresses in --join", broker_index + 1);
+            rt.add_to_timeline(Some(broker_index), text);
+            restart_after(rt, machines, network, oracles, broker_index, false, POLL_INTERVAL);
+        }
         self.introduce_new_nodes(rt, machines);
         for broker_index in starts {
             boot(rt, machines, network, oracles, broker_index, machines[broker_index].incarnation);
@@ -276,6 +281,25 @@ impl ScalingRun {
             rt.queue.push(rt.now + down, SimEvent::Boot { broker_index, incarnation });
         }
     }
+}
+
+/// Returns the broker indexes of the running nodes that cannot join with their flags: every member that such a node
+/// sends `Join` to has moved, and no member dials it. The manual tells the operator to update its `--join`.
+fn stranded_newcomers(machines: &Machines, network: &Network) -> Vec<u32> {
+    let Some(links) = &network.transport else { return Vec::new() };
+    let Some(image) = newest_image(&machines.hosts) else { return Vec::new() };
+    let is_stranded = |host: &&Host| {
+        // The members dial each node that the metadata lists, so that node must find them without help.
+        if host.process.is_none() || host.member || image.controllers().contains_key(&host.config.node) {
+            return false;
+        }
+        let Some(contact) = contact_of(host, &machines.hosts) else { return false };
+        let members = machines.hosts.iter().filter(|it| it.member && !it.lost);
+        let mut recipients =
+            members.filter(|it| it.config.node == contact || host.config.voters.contains(&it.config.node));
+        !recipients.any(|member| links.dials_current_address(host.index, member))
+    };
+    machines.hosts.iter().filter(is_stranded).map(|host| host.index).collect()
 }
 
 /// Describes a node whose table of peers lacks the address of another.
