@@ -181,8 +181,10 @@ impl Formation {
         }
         let node = self.setup.node;
         Some(match (&self.record, self.recipients().first()) {
+            // A member does not respond to a known node id, so this node cannot tell the causes apart.
             (Some(Record::Charter(..)), _) => format!(
-                "admission: if the cluster already has a node {node}, choose another --node-id, or run `tidelog \
+                "admission: check that --join has the current address of a running member, and that the controller \
+                 has a leader; if the cluster already has a node {node}, choose another --node-id, or run `tidelog \
                  cluster admit {node}` if this node replaces its disk"
             ),
             (_, Some(contact)) => format!(

@@ -203,6 +203,21 @@ fn known_node_id_with_an_empty_disk_waits_for_an_operator() {
 }
 
 #[test]
+fn new_node_that_loses_its_contacts_names_join_and_the_controller() {
+    let mut cluster = founded(3, |_| {});
+    cluster.stop(TWO);
+    cluster.stop(NodeId(3));
+    cluster.start_joiner(4, None, |_| {});
+    cluster.wait_until("node 4 observes the cluster", |cluster| {
+        cluster.nodes[&NodeId(4)].broker.status().membership == Membership::Observer
+    });
+    cluster.stop(ONE);
+    cluster.pass(Duration::from_secs(5));
+    let reason = cluster.nodes[&NodeId(4)].broker.status().waiting_for;
+    assert!(reason.contains("--join") && reason.contains("the controller has a leader"), "{reason}");
+}
+
+#[test]
 fn returning_broker_follows_a_leader_that_joined_while_it_was_down() {
     let mut cluster = founded(3, |_| {});
     let stopped = cluster.stop(NodeId(3));
