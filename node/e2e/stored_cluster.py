@@ -2,7 +2,8 @@
 
 Nodes 1 to 3 found the cluster, 4 and 5 join, and 2 is decommissioned. Node 5 then stays down, so that moves to it
 remain unfinished. Node 1 runs the schema registry and the SQL server. Each kind of state is written twice: the first
-round ends up in checkpoints, and the second stays in the journals.
+round ends up in checkpoints, and the second stays in the journals. From release 0.5.0 on, the folder `store` has a
+backup of the final state.
 """
 
 import json
@@ -52,6 +53,20 @@ FOREIGN_KEY_JOIN = f"""
     CREATE TABLE owners WITH (IDLE_TIMEOUT='5 SECONDS') AS
         SELECT site, person->age AS age FROM sites JOIN meters ON sites.meter = meters.meter;
 """
+# Needs release 0.5.0 or later.
+COMPOSITE_JOIN = f"""
+    SET 'auto.offset.reset'='earliest';
+    SET 'tidelog.watermark.header'='false';
+    CREATE TABLE tariffs (meter STRING PRIMARY KEY, zone INT PRIMARY KEY, price INT)
+        WITH (KAFKA_TOPIC='tariffs', FORMAT='JSON', PARTITIONS=1);
+    CREATE STREAM charges (meter STRING, zone INT, units INT) WITH (KAFKA_TOPIC='charges', FORMAT='JSON', PARTITIONS=1);
+    INSERT INTO tariffs (ROWTIME, meter, zone, price) VALUES ({TIMESTAMP}, 'm', 1, 100);
+    INSERT INTO tariffs (ROWTIME, meter, zone, price) VALUES ({TIMESTAMP}, 'm', 2, 200);
+    INSERT INTO charges (ROWTIME, meter, zone, units) VALUES ({TIMESTAMP + 1}, 'm', 1, 1);
+    CREATE STREAM costs WITH (VALUE_FORMAT='JSON_SR', LOAD_TABLE_FIRST=true) AS
+        SELECT c.meter, c.zone, units * price AS cost
+        FROM charges c JOIN tariffs t ON c.meter = t.meter AND c.zone = t.zone;
+"""
 
 
 def pick(value: dict[str, Any], keys: str) -> dict[str, Any]:
@@ -80,6 +95,8 @@ class ClusterWriter:
         self.members: list[Consumer | ShareConsumer] = []
         self.last_schema_id = 0
         self.paused_query = ""
+        #: For each round, the dead letters of its group. Only the first has been written.
+        self.dead_letters: dict[int, list[Any]] = {}
 
     def new_node(self, node_id: int) -> Broker:
         node = Broker(f"--rack=rack-{node_id}", settings=SETTINGS, program=self.binary, directory=Path(str(node_id)))
@@ -225,22 +242,70 @@ class ClusterWriter:
         self.members.append(members[0])
         self.cli(f"consume {topic} --group=idle-{n} --group-protocol=consumer --from-beginning --max-messages=4")
 
+    def join_share_group(self, group: str, topic: str, *configs: str) -> ShareConsumer:
+        for config in "share.auto.offset.reset=earliest", *configs:
+            self.cli(f"group alter {group} --config={config}")
+        settings = {"group.id": group, "share.acknowledgement.mode": "explicit", "max.poll.interval.ms": HOUR_MS}
+        member = ShareConsumer({"bootstrap.servers": self.first.address, "log_level": 0, **settings})
+        member.subscribe([topic])
+        self.members.append(member)
+        return member
+
     def write_share_group(self, n: int) -> None:
         """Leaves offset 1 released, 4 locked, and 6 undelivered."""
         topic = f"tasks-{n}"
         self.create(topic, "1,3,4", 6)
-        for config in "share.auto.offset.reset=earliest", "share.delivery.count.limit=9":
-            self.cli(f"group alter queue-{n} --config={config}")
-        settings = {"group.id": f"queue-{n}", "share.acknowledgement.mode": "explicit", "max.poll.interval.ms": HOUR_MS}
-        member = ShareConsumer({"bootstrap.servers": self.first.address, "log_level": 0, **settings})
-        member.subscribe([topic])
+        member = self.join_share_group(f"queue-{n}", topic, "share.delivery.count.limit=9")
         records = wait_until(lambda: list(member.poll(1)), "the tasks")
         assert len(records) == 6
         for offset, outcome in {0: "ACCEPT", 1: "RELEASE", 2: "REJECT", 3: "ACCEPT", 5: "ACCEPT"}.items():
             member.acknowledge(records[offset], AcknowledgeType[outcome])
         assert not any(member.commit_sync().values())
-        self.members.append(member)
         self.produce(topic, 1)
+
+    def write_dead_letters(self, n: int) -> None:
+        """Offset 0 gets its letter. Those of 1 (rejected) and 2 (delivered twice) wait, as their topic refuses them."""
+        topic, group, prefix = f"jobs-{n}", f"workers-{n}", "errors.deadletterqueue"
+        self.create(topic, "1,3,4", 1)
+        self.cli(f"topic create dlq.{topic} --config={prefix}.group.enable=true")
+        configs = f"{prefix}.topic.name=dlq.{topic}", f"{prefix}.copy.record.enable=true"
+        member = self.join_share_group(group, topic, "share.delivery.count.limit=2", *configs)
+
+        def acknowledge(outcome: AcknowledgeType) -> None:
+            (record,) = wait_until(lambda: list(member.poll(1)), "a job")
+            member.acknowledge(record, outcome)
+            assert not any(member.commit_sync().values())
+
+        def letter(offset: int, deliveries: int, message: str) -> object:
+            names = "topic", "partition", "offset", "group", "delivery.count", "message"
+            values = topic, 0, offset, group, deliveries, message
+            headers = [[f"__dlq.errors.{name}", str(value)] for name, value in zip(names, values, strict=True)]
+            return {"value": f"{topic} {offset}", "headers": headers}
+
+        acknowledge(AcknowledgeType.REJECT)
+        wait_until(lambda: self.cli(f"group describe {group}")[0]["positions"][0]["lag"] == 0, "the first letter")
+        self.cli(f"topic alter dlq.{topic} --config={prefix}.group.enable=false")
+        self.produce(topic, 1)
+        acknowledge(AcknowledgeType.REJECT)
+        self.produce(topic, 1)
+        for _ in range(2):
+            acknowledge(AcknowledgeType.RELEASE)
+        assert self.first.count(f"dlq.{topic}") == 1
+        self.dead_letters[n] = [letter(offset, 1, "Offset rejected by client.") for offset in (0, 1)]
+        self.dead_letters[n].append(letter(2, 2, "Offset delivery count exceeded the threshold."))
+
+    def write_healing(self, n: int) -> None:
+        """The balancer is off, so nothing is healed."""
+        self.cli(f"partition balancer --heal={'off' if n == 1 else 'on'} --heal-delay=360{n}")
+        configs = {"tidelog.balancer.heal.enable": str(n != 1).lower(), "tidelog.balancer.heal.delay.ms": f"360{n}000"}
+        self.expected["tidelog partition balancer"] = [{"configs": configs}]
+
+    def write_composite_join(self, cluster_id: str) -> None:
+        """Returns once the query has written its local state, which names the cluster."""
+        self.sql.run(COMPOSITE_JOIN)
+        wait_until(lambda: self.sql_output("COSTS"), "the first cost")
+        stores = self.first.directory / "data/sql-state"
+        wait_until(lambda: any(cluster_id.encode() in it.read_bytes() for it in stores.rglob("*COSTS*")), "its store")
 
     def is_in_checkpoints(self, name: str) -> list[bool]:
         files = [self.nodes[node_id].directory.glob("data/state-*") for node_id in (1, 3, 4)]
@@ -306,10 +371,14 @@ class ClusterWriter:
         self.cli("partition balancer off")
         wait_until(lambda: http_request("GET", f"http://{self.sql.address}/readyz")[0] == 200, retry_on=(OSError,))
         self.sql.run(CATALOG)
-        if self.cli("cluster status")[0]["feature_level"] >= 13:
+        status = self.cli("cluster status")[0]
+        level = status["feature_level"]
+        if level >= 13:
             self.sql.run(FOREIGN_KEY_JOIN)
             self.sql.await_rows("SELECT age FROM owners;", [[36]])
             self.expected["tidelog sql -e SELECT site FROM owners;"] = [{"SITE": "home"}]
+        if level >= 16:
+            self.write_composite_join(status["cluster"])
         self.change_members()
         for n in 1, 2:
             self.write_configs(n)
@@ -318,10 +387,15 @@ class ClusterWriter:
             self.write_readings(n)
             self.write_consumer_groups(n)
             self.write_share_group(n)
+            if level >= 16:
+                self.write_healing(n)
+                self.write_dead_letters(n)
             if n == 1:
                 self.force_checkpoints()
         self.cli("partition unpin moved-2")
         self.remember_state()
+        if level >= 16:
+            self.cli("backup create --store=store")
         for node in self.nodes.values():
             node.kill()
         assert not any(self.is_in_checkpoints("moving-2")), "the second round is not only in the journals"
@@ -330,6 +404,8 @@ class ClusterWriter:
             "timestamp": TIMESTAMP,
             "last_schema_id": self.last_schema_id,
             "paused_query": self.paused_query,
+            "has_composite_join": level >= 16,
+            "dead_letters": self.dead_letters,
         }
         Path("expected.json").write_text(json.dumps(expected, indent=1))
         for node in self.nodes.values():

@@ -6,17 +6,20 @@
 
 The archive holds the data directory, the files of the connectors, and expected.json. The expected records come from the
 producers' acknowledgements, not from reading the log back. The broker runs twice: the first run ends with checkpoints
-and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal. With --cluster,
-the archive holds the cluster of stored_cluster.py instead, which needs release 0.3.0 or later.
+and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal. From release
+0.5.0 on, each run adds a backup to the folder `store`, and `restored` has a paused restore of the first. With
+--cluster, the archive holds the cluster of stored_cluster.py instead, which needs release 0.3.0 or later.
 
 Needs GNU tar, fallocate, and 4 GB of temporary disk space. Never regenerate an existing archive with a later version.
 """
 
 import json
 import os
+import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -33,6 +36,7 @@ AUTHORIZER = [
     "super.users=User:ANONYMOUS",
 ]
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1"}
+KAFKA_4_4 = {"max.decompressed.message.bytes": "500000", "remote.copy.lag.ms": "-1", "remote.copy.lag.bytes": "4000"}
 
 
 class Record(NamedTuple):
@@ -74,10 +78,13 @@ class Writer:
         self.has_busy_partitions = attempt(binary, "partition", "--help").returncode == 0
         # Release 0.4.0 added tiered storage, for which a single node has a folder in its data directory.
         self.has_tiers = attempt(binary, "topic", "restore", "--help").returncode == 0
+        # Release 0.5.0 added backups, the counter of the object store, and the topic configs of Kafka 4.4.
+        self.has_backups = attempt(binary, "backup", "--help").returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
         self.lines: list[str] = []
+        self.backups: list[dict[str, Any]] = []
         # A producer aborts nothing while it exists, so its transaction stays open.
         self.open_transactions: dict[str, Producer] = {}
 
@@ -270,6 +277,24 @@ class Writer:
         self.delete_records(topic, 3)
         self.delete("purged")
 
+    def write_gapped_topic(self) -> None:
+        self.create("gapped", configs=TIERED)
+        for value in b"before", b"lost", b"after":
+            self.produce("gapped", [Record(0, None, value)])
+            self.await_local_deletion("gapped")
+
+    def lose_remote_segment(self) -> None:
+        """Makes the store outdated, without the second segment of `gapped`. The broker must not run."""
+        for pattern in "*/!counter", f"*/gapped/*/*/0/{2:020}-0":
+            (folder,) = Path("data/remote").glob(pattern)
+            shutil.rmtree(folder)
+        del self.topics["gapped"]["records"][1]
+
+    def take_over_store(self) -> None:
+        wait_until(lambda: self.json_lines("cluster status")[0]["nodes"][0]["store"] == "outdated", "the verdict")
+        self.run("cluster", "take-over-store", "--accept-data-loss")
+        wait_until(lambda: list(Path("data/remote").glob("*/tiered-1/**/*.fork")), "a fork")
+
     def write_bulk_files(self, topic: str, batch_bytes: int, count: int) -> None:
         """A broker uses bulk files only after enough large batches, so this writes `count` until they arrive there."""
         marker = f"batch of {topic}".encode()
@@ -354,6 +379,36 @@ class Writer:
         if self.has_tiers:
             self.write_tiered_topics(run)
         self.write_transactions(run)
+        if self.has_backups:
+            self.create(f"configured-{run}", configs=TIERED | KAFKA_4_4)
+
+    def back_up(self) -> None:
+        created = self.json_lines("backup create --store=store --remote-store=data/remote")[0]
+        assert (created["new_bytes"] < created["bytes"]) == bool(self.backups), "only the first backup is a full one"
+        self.backups.append({"id": created["backup"], "state": deepcopy(self.expected_state())})
+
+    def restore_first_backup(self) -> dict[str, str]:
+        Path("restored").mkdir()
+        flags = ["--store=store", "--node-id=1", "--data-dir=restored/data", "--json"]
+        restored = json.loads(run(self.binary, "backup", "restore", self.backups[0]["id"], *flags))
+        return {key: restored[key] for key in ("cluster", "token")}
+
+    def expected_state(self) -> dict[str, Any]:
+        listings = {}
+        if self.has_transactions:
+            listings = {command: self.json_lines(command) for command in ("user list", "acl list", "quota list")}
+            assert len(self.json_lines("txn list --state=Ongoing")) == len(self.open_transactions)
+        for entry in self.topics.values():
+            entry["records"].sort(key=lambda record: (record["partition"], record["offset"]))
+        return {
+            "cluster": json.loads(self.run("cluster", "status", "--json"))["cluster"],
+            "topics": self.topics,
+            "groups": self.groups,
+            "producers": self.producers,
+            "lines": self.lines,
+            "listings": listings,
+            "open_transactions": list(self.open_transactions),
+        }
 
     def force_checkpoints(self) -> None:
         """A broker writes checkpoints only when its journal fills up. Zeros fill it and keep the archive small."""
@@ -389,6 +444,10 @@ class Writer:
             self.run("group", "delete", "deleted")
             del self.groups["deleted"]
             self.run_connectors()
+        if self.has_backups:
+            self.write_gapped_topic()
+            # The archive also has a restore of this backup, which the topics in bulk files would make too large.
+            self.back_up()
         if self.has_transactions:
             self.create("ledger", configs=TIERED if self.has_tiers else None)
             self.run("topic", "create", "connect-lines", "--config=retention.ms=-1")
@@ -398,8 +457,12 @@ class Writer:
         assert len(list(Path("data").glob("state-*"))) >= 10, "too few checkpoints: write more padding"
 
     def second_run(self) -> None:
+        if self.has_backups:
+            self.lose_remote_segment()
         # Local retention runs at this interval.
         self.start_broker(*(["log.retention.check.interval.ms=200"] if self.has_tiers else []))
+        if self.has_backups:
+            self.take_over_store()
         if self.full_featured:
             self.run("topic", "alter", "orders", "--partitions=3", "--config=max.message.bytes=300000")
             self.topics["orders"]["partitions"] = 3
@@ -410,22 +473,12 @@ class Writer:
         if self.full_featured:
             self.delete_records("codec-gzip", 43)
             self.commit("billing", {0: 35, 2: 6})
-        listings = {}
         if self.has_transactions:
             self.use_newer_features(2)
-            listings = {command: self.json_lines(command) for command in ("user list", "acl list", "quota list")}
-            assert len(self.json_lines("txn list --state=Ongoing")) == len(self.open_transactions)
-        for entry in self.topics.values():
-            entry["records"].sort(key=lambda record: (record["partition"], record["offset"]))
-        expected = {
-            "cluster": json.loads(self.run("cluster", "status", "--json"))["cluster"],
-            "topics": self.topics,
-            "groups": self.groups,
-            "producers": self.producers,
-            "lines": self.lines,
-            "listings": listings,
-            "open_transactions": list(self.open_transactions),
-        }
+        expected = self.expected_state()
+        if self.has_backups:
+            self.back_up()
+            expected |= {"backups": self.backups, "restored": self.restore_first_backup()}
         Path("expected.json").write_text(json.dumps(expected, indent=1))
         self.broker.kill()
 

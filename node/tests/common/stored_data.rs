@@ -9,10 +9,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_core::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_testkit::{Scratch, eventually, free_address};
+use tidelog_testkit::{Command, Scratch, eventually, free_address};
 
 use super::Client;
-use super::broker_process::{BrokerProcess, unpack};
+use super::broker_process::{BrokerProcess, binary, unpack};
 
 /// Committed offsets must not expire as the archives age. Retention and compaction run often, so that they get the
 /// chance to delete records if a topic's configuration was misread.
@@ -253,9 +253,28 @@ fn verify_logins(directory: &Scratch, flags: &str) {
 pub(crate) fn verify_with_security(release: &str, flags: &str) {
     verify_producers(release, flags);
     let (directory, mut expected) = unpack(release);
-    let flags = format!("{BROKER_FLAGS} {flags}");
-    verify_across_restart(&directory, &mut expected, &flags);
-    verify_standalone_worker(&directory, &flags);
-    verify_distributed_worker(&directory, &flags);
-    verify_logins(&directory, &flags);
+    verify_with_services(&directory, &mut expected, &format!("{BROKER_FLAGS} {flags}"));
+}
+
+/// Verifies the stored state, both kinds of Connect workers, and the logins.
+pub(crate) fn verify_with_services(directory: &Scratch, expected: &mut Expected, flags: &str) {
+    verify_across_restart(directory, expected, flags);
+    verify_standalone_worker(directory, flags);
+    verify_distributed_worker(directory, flags);
+    verify_logins(directory, flags);
+}
+
+/// Runs a command of `tidelog backup` that needs no cluster on the archive's store, and parses each line of its output.
+pub(crate) fn run_backup(directory: &Scratch, command: &str) -> Vec<Value> {
+    let command = format!("backup {command} --store=store --json");
+    let output = Command::new(binary()).args(command.split(' ')).current_dir(directory.path()).output();
+    assert!(output.status.success(), "{command}: {output:?}");
+    let values = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    values.map(|value| value.expect("a line of JSON")).collect()
+}
+
+/// Asserts that a restored cluster is paused, and resumes it.
+pub(crate) fn resume(broker: &BrokerProcess) {
+    assert_eq!(broker.json("cluster status")[0]["paused"], true);
+    assert_eq!(broker.json("backup resume")[0]["resumed"], true);
 }

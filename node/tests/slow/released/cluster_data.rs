@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tidelog_testkit::{Scratch, eventually, free_address};
 
 use crate::common::broker_process::{BrokerProcess, unpack};
-use crate::common::stored_data::BROKER_FLAGS;
+use crate::common::stored_data::{BROKER_FLAGS, resume, run_backup};
 
 const HOUR_MS: i64 = 3_600_000;
 /// The stored consumer group members outlive the test, and the stored locks of share groups soon expire.
@@ -26,6 +26,11 @@ struct Expected {
     timestamp: i64,
     last_schema_id: i64,
     paused_query: String,
+    #[serde(default)]
+    has_composite_join: bool,
+    /// For each round, the dead letters of its group. Only the first has been written.
+    #[serde(default)]
+    dead_letters: BTreeMap<u32, Vec<Value>>,
 }
 
 /// Whether `actual` equals `expected`, apart from additional fields and the order of objects in an array.
@@ -51,6 +56,56 @@ fn await_output(node: &BrokerProcess, step: &str, expected: &Value) -> Value {
         let actual: Value = values.filter(|value| value["default"] != true).collect();
         if contains(&actual, expected) { Ok(actual) } else { Err(format!("{step} gives {actual}, not {expected}")) }
     })
+}
+
+impl Expected {
+    fn verify_steps(&self, node: &BrokerProcess, prefix: &str) {
+        for (step, output) in self.steps.iter().filter(|(step, _)| step.starts_with(prefix)) {
+            await_output(node, step, output);
+        }
+    }
+
+    /// Each hour H up to `hour` has the readings H and 10 * H. Adds a late reading, which the windows must ignore, and
+    /// the readings of the next hour, which close the open window.
+    fn continue_queries(&self, node: &BrokerProcess, hour: i64) {
+        let next = hour + 1;
+        for (hour, watts) in [(hour - 1, 0), (next, next), (next, 10 * next)] {
+            let time = self.timestamp + hour * HOUR_MS + watts;
+            node.json(&format!("sql -e INSERT INTO readings (ROWTIME, meter, watts) VALUES ({time}, 'm', {watts});"));
+        }
+        let windows = (1..=next).map(|hour| json!({"TOTAL": 11 * hour, "PARTS": [hour, 10 * hour]}));
+        await_output(node, "tidelog sql -e SELECT total, parts FROM usage;", &windows.collect());
+        await_records(node, "BILLS", (1..next).map(|hour| json!({"TOTAL": 11 * hour})));
+        await_records(node, "NAMED", readings(next).map(|watts| json!({"NAME": "Ada", "WATTS": watts})));
+
+        // A change of the right table reaches the result only if the foreign-key join has kept its state.
+        if self.steps.keys().any(|step| step.contains("FROM owners")) {
+            let row = format!("{}, 'm', STRUCT(name := 'Ada', age := {hour})", self.timestamp + hour);
+            node.json(&format!("sql -e INSERT INTO meters (ROWTIME, meter, person) VALUES ({row});"));
+            await_output(node, "tidelog sql -e SELECT site, age FROM owners;", &json!([{"SITE": "home", "AGE": hour}]));
+        }
+
+        // The stored state has the price 100 for zone 1, whose one unit was charged, and 200 for zone 2.
+        if self.has_composite_join {
+            let row = format!("{}, 'm', 2, {hour}", self.timestamp + hour);
+            node.json(&format!("sql -e INSERT INTO charges (ROWTIME, meter, zone, units) VALUES ({row});"));
+            let costs = [100].into_iter().chain((2..=hour).map(|units| 200 * units));
+            await_records(node, "COSTS", costs.map(|cost| json!({"COST": cost})));
+        }
+    }
+
+    /// The waiting letters of this round are written once their topic accepts them.
+    fn continue_dead_letters(&self, node: &BrokerProcess, round: u32) {
+        let Some(letters) = self.dead_letters.get(&round) else { return };
+        let consume = format!("consume dlq.jobs-{round} --from-beginning --exit-at-end");
+        await_output(node, &format!("tidelog {consume}"), &json!([letters[0]]));
+        node.json(&format!("topic alter dlq.jobs-{round} --config=errors.deadletterqueue.group.enable=true"));
+        await_output(node, &format!("tidelog group describe workers-{round}"), &json!([{"positions": [{"lag": 0}]}]));
+        // An election can repeat a letter.
+        let written = node.json(&consume);
+        assert!(letters.iter().all(|letter| written.iter().any(|it| contains(it, letter))), "{written:?}");
+        assert!(written.iter().all(|it| letters.iter().any(|letter| contains(it, letter))), "{written:?}");
+    }
 }
 
 struct Cluster {
@@ -79,33 +134,6 @@ impl Cluster {
         [1, 3, 4].map(|node| self.spawn(node)).map(BrokerProcess::ready)
     }
 
-    fn verify_steps(&self, node: &BrokerProcess, prefix: &str) {
-        for (step, output) in self.expected.steps.iter().filter(|(step, _)| step.starts_with(prefix)) {
-            await_output(node, step, output);
-        }
-    }
-
-    /// Each hour H up to `hour` has the readings H and 10 * H. Adds a late reading, which the windows must ignore, and
-    /// the readings of the next hour, which close the open window.
-    fn continue_queries(&self, node: &BrokerProcess, hour: i64) {
-        let next = hour + 1;
-        for (hour, watts) in [(hour - 1, 0), (next, next), (next, 10 * next)] {
-            let time = self.expected.timestamp + hour * HOUR_MS + watts;
-            node.json(&format!("sql -e INSERT INTO readings (ROWTIME, meter, watts) VALUES ({time}, 'm', {watts});"));
-        }
-        let windows = (1..=next).map(|hour| json!({"TOTAL": 11 * hour, "PARTS": [hour, 10 * hour]}));
-        await_output(node, "tidelog sql -e SELECT total, parts FROM usage;", &windows.collect());
-        await_records(node, "BILLS", (1..next).map(|hour| json!({"TOTAL": 11 * hour})));
-        await_records(node, "NAMED", readings(next).map(|watts| json!({"NAME": "Ada", "WATTS": watts})));
-
-        // A change of the right table reaches the result only if the foreign-key join has kept its state.
-        if self.expected.steps.keys().any(|step| step.contains("FROM owners")) {
-            let row = format!("{}, 'm', STRUCT(name := 'Ada', age := {hour})", self.expected.timestamp + hour);
-            node.json(&format!("sql -e INSERT INTO meters (ROWTIME, meter, person) VALUES ({row});"));
-            await_output(node, "tidelog sql -e SELECT site, age FROM owners;", &json!([{"SITE": "home", "AGE": hour}]));
-        }
-    }
-
     fn finish_moves(&self, node: &BrokerProcess) {
         let _target = self.spawn(5).ready();
         await_output(node, "tidelog partition list", &json!([]));
@@ -113,7 +141,7 @@ impl Cluster {
             let moved = json!([{"partitions": [{"replicas": [5], "leader": 5}]}]);
             await_output(node, &format!("tidelog topic describe {topic}"), &moved);
         }
-        self.verify_steps(node, "tidelog consume moving");
+        self.expected.verify_steps(node, "tidelog consume moving");
     }
 }
 
@@ -151,9 +179,10 @@ fn verify_cluster(release: &str, feature_level: u32) {
     let cluster = Cluster { directory, expected, peers: [(); 5].map(|()| free_address()) };
     let nodes = cluster.start();
     assert_eq!(nodes[0].json("cluster status")[0]["feature_level"], feature_level);
-    cluster.verify_steps(&nodes[0], "");
+    cluster.expected.verify_steps(&nodes[0], "");
     continue_groups(&nodes[0], 1);
-    cluster.continue_queries(&nodes[0], 2);
+    cluster.expected.continue_dead_letters(&nodes[0], 1);
+    cluster.expected.continue_queries(&nodes[0], 2);
     cluster.finish_moves(&nodes[0]);
     drop(nodes);
 
@@ -162,10 +191,11 @@ fn verify_cluster(release: &str, feature_level: u32) {
     let [node, _third, _fourth, _fifth] = [1, 3, 4, 5].map(|node| cluster.spawn(node)).map(BrokerProcess::ready);
     eventually(|| node.run("cluster upgrade"));
     for prefix in ["tidelog consume", "tidelog cluster config", "tidelog group", "tidelog sql", "registry"] {
-        cluster.verify_steps(&node, prefix);
+        cluster.expected.verify_steps(&node, prefix);
     }
     continue_groups(&node, 2);
-    cluster.continue_queries(&node, 3);
+    cluster.expected.continue_dead_letters(&node, 2);
+    cluster.expected.continue_queries(&node, 3);
     node.json(&format!("sql -e RESUME {};", cluster.expected.paused_query));
     await_records(&node, "COPIES", readings(4).map(|watts| json!({"WATTS": watts})));
 
@@ -173,6 +203,29 @@ fn verify_cluster(release: &str, feature_level: u32) {
     let id = await_output(&node, register, &json!([{}]))[0]["id"].as_i64();
     assert!(id > Some(cluster.expected.last_schema_id), "the schema id {id:?} was reused");
     cluster.spawn(2).await_log("removed");
+}
+
+#[test]
+fn cluster_of_d45a114_is_complete() {
+    verify_cluster("d45a114", 16);
+}
+
+#[test]
+fn backup_of_the_cluster_of_d45a114_is_restored_to_one_node() {
+    let (directory, expected) = unpack::<Expected>("d45a114-cluster");
+    assert_eq!(run_backup(&directory, "verify")[0]["problems"], json!([]));
+    run_backup(&directory, "restore --nodes=1 --node-id=1 --data-dir=data");
+    let flags = format!("{BROKER_FLAGS} {GROUP_FLAGS} --schema-registry --sql");
+    let node = BrokerProcess::spawn(directory.path(), &flags).ready();
+    resume(&node);
+    for prefix in ["tidelog consume", "tidelog group", "tidelog partition balancer", "tidelog sql", "registry"] {
+        expected.verify_steps(&node, prefix);
+    }
+    for round in [1, 2] {
+        continue_groups(&node, round);
+        expected.continue_dead_letters(&node, round);
+    }
+    expected.continue_queries(&node, 2);
 }
 
 #[test]

@@ -1,21 +1,123 @@
 //! Data directories that earlier releases wrote open with all their contents. The program `node` opens the newest one.
 
+use std::collections::BTreeSet;
 use std::{fs, thread};
 
-use tidelog_testkit::eventually;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tidelog_testkit::{Scratch, eventually, wait_until};
 
-use crate::common::broker_process::{AUTHORIZER_FLAGS, BrokerProcess, unpack};
+use crate::common::broker_process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, unpack};
 use crate::common::stored_data::*;
 
+/// The part of `expected.json` that describes the folders `store` and `restored`.
+#[derive(Deserialize)]
+struct Backups {
+    /// A full backup without users and transactions, and an incremental one of the final state.
+    backups: [Backup; 2],
+    restored: Restored,
+}
+
+#[derive(Deserialize)]
+struct Backup {
+    id: String,
+    state: Expected,
+}
+
+/// The result of the release's own restore of the first backup.
+#[derive(Deserialize)]
+struct Restored {
+    cluster: String,
+    token: String,
+}
+
+fn tiered_flags() -> String {
+    format!("{BROKER_FLAGS} {AUTHORIZER_FLAGS} {TIERED_FLAG}")
+}
+
+/// Unpacks an archive without its data directory.
+fn unpack_backups(release: &str) -> (Scratch, Backups) {
+    let (directory, backups) = unpack(release);
+    fs::remove_dir_all(directory.join("data")).expect("the directory is writable");
+    (directory, backups)
+}
+
+/// Starts the restored cluster in `data`, which must be the paused cluster with the contents of the first backup.
+fn verify_first_restore(directory: &Scratch, stored: Backups) {
+    let [Backup { mut state, .. }, _] = stored.backups;
+    state.cluster = stored.restored.cluster;
+    verify_across_restart(directory, &mut state, &tiered_flags());
+    resume(&BrokerProcess::spawn(directory.path(), &tiered_flags()).ready());
+}
+
 #[test]
-fn new_cluster_restores_a_topic_from_the_objects_of_51ca411() {
-    let (directory, expected) = unpack::<Expected>("51ca411");
-    fs::rename(directory.join("data/remote"), directory.join("store")).expect("the archive has this folder");
+fn backups_of_d45a114_are_listed_verified_continued_and_pruned() {
+    let (directory, Backups { backups, .. }) = unpack("d45a114");
+    let listed: Vec<Value> =
+        run_backup(&directory, "list").iter().map(|it| json!([it["backup"], it["cluster"]])).collect();
+    assert_eq!(listed, backups.each_ref().map(|it| json!([it.id, it.state.cluster])));
+    for backup in &backups {
+        assert_eq!(run_backup(&directory, &format!("verify {}", backup.id))[0]["problems"], json!([]));
+    }
+
+    let broker = BrokerProcess::spawn(directory.path(), &tiered_flags()).ready();
+    let created = broker.json("backup create --store=store --remote-store=data/remote").remove(0);
+    assert!(created["new_bytes"].as_u64() < created["bytes"].as_u64(), "no stored file was reused: {created}");
+    assert_eq!(run_backup(&directory, "prune --keep=0s")[0]["deleted"], json!([backups[0].id, backups[1].id]));
+    assert_eq!(run_backup(&directory, "verify")[0]["backup"], created["backup"]);
+}
+
+#[test]
+fn incremental_backup_of_d45a114_is_restored_completely() {
+    let (directory, stored) = unpack_backups("d45a114");
+    let [_, Backup { id, mut state }] = stored.backups;
+    let restored = run_backup(&directory, &format!("restore {id} --node-id=1 --data-dir=data")).remove(0);
+    state.cluster = restored["cluster"].as_str().expect("a string").to_owned();
+    resume(&BrokerProcess::spawn(directory.path(), &tiered_flags()).ready());
+    verify_with_services(&directory, &mut state, &tiered_flags());
+}
+
+#[test]
+fn token_of_d45a114_restores_the_same_cluster() {
+    let (directory, stored) = unpack_backups("d45a114");
+    run_backup(&directory, &format!("restore --token={} --node-id=1 --data-dir=data", stored.restored.token));
+    verify_first_restore(&directory, stored);
+}
+
+#[test]
+fn cluster_that_d45a114_restored_is_complete_and_paused() {
+    let (directory, stored) = unpack_backups("d45a114");
+    fs::rename(directory.join("restored/data"), directory.join("data")).expect("the archive has this folder");
+    verify_first_restore(&directory, stored);
+}
+
+/// A broker raises the counter at its start, and deletes the stored counts only if it knows them as its cluster's.
+#[test]
+fn store_counter_of_d45a114_continues() {
+    let (directory, expected) = unpack::<Expected>("d45a114");
+    let folder = directory.join(&format!("data/remote/{}/!counter", expected.cluster));
+    let counts = || -> BTreeSet<_> {
+        fs::read_dir(&folder).expect("the archive has this folder").flatten().map(|it| it.file_name()).collect()
+    };
+    let stored = counts();
+    assert!(!stored.is_empty());
+    let broker = BrokerProcess::spawn(directory.path(), &tiered_flags()).ready();
+    wait_until(|| counts().is_disjoint(&stored));
+    wait_until(|| broker.json("cluster status")[0]["nodes"][0]["store"] == "usable");
+}
+
+/// A new cluster restores the tiered topics from the objects alone.
+fn verify_objects(release: &str) {
+    let (directory, expected) = unpack::<Expected>(release);
+    fs::rename(directory.join("data/remote"), directory.join("remote")).expect("the archive has this folder");
     fs::remove_dir_all(directory.join("data")).expect("the directory is writable");
     let broker = BrokerProcess::spawn(directory.path(), "").ready();
-    broker.json("topic restore --store=store --verify");
+    // From 0.5.0 on, the store lacks a segment of the topic `gapped`, and so fails a verification as a whole.
+    for name in ["ledger", "tiered-1", "tiered-2"] {
+        broker.json(&format!("topic restore --store=remote --from={}/{name} --verify", expected.cluster));
+    }
     for name in ["tiered-1", "tiered-2"] {
-        broker.json(&format!("topic restore --store=store --from={}/{name} {name}", expected.cluster));
+        broker.json(&format!("topic restore --store=remote --from={}/{name} {name}", expected.cluster));
         let restored = broker.json(&format!("consume {name} --from-beginning --exit-at-end"));
         let stored = &expected.topics[name].records;
         assert!(restored.len() >= stored.len(), "{name} has {} records", restored.len());
@@ -26,6 +128,21 @@ fn new_cluster_restores_a_topic_from_the_objects_of_51ca411() {
             }
         }
     }
+}
+
+#[test]
+fn new_cluster_restores_a_topic_from_the_objects_of_d45a114() {
+    verify_objects("d45a114");
+}
+
+#[test]
+fn new_cluster_restores_a_topic_from_the_objects_of_51ca411() {
+    verify_objects("51ca411");
+}
+
+#[test]
+fn data_of_51ca411_is_complete() {
+    verify_with_security("51ca411", &format!("{AUTHORIZER_FLAGS} {TIERED_FLAG}"));
 }
 
 #[test]
