@@ -34,7 +34,7 @@ pub(crate) fn unpack<T: DeserializeOwned>(name: &str) -> (Scratch, T) {
 }
 
 /// Sends `METHOD PATH STATUS [CONTENT_TYPE] [BODY]` and returns the response body if the response has that status.
-fn http(address: SocketAddr, request: &str) -> Result<String, String> {
+pub(crate) fn http(address: SocketAddr, request: &str) -> Result<String, String> {
     let mut parts = request.splitn(4, ' ');
     let [method, path, status, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
     let (content_type, body) = match body.split_once(' ') {
@@ -127,7 +127,8 @@ impl BrokerProcess {
         let flags: &[&str] = match command.split(' ').next() {
             Some("plugin") => &[],
             _ if command.starts_with("cluster recover") => &["--json"],
-            Some("profile" | "schema" | "sql") => &["--json"],
+            _ if command.starts_with("backup create") || command.starts_with("backup resume") => &[&broker, "--json"],
+            Some("backup" | "profile" | "schema" | "sql") => &["--json"],
             Some("connector") => &[&worker, "--json"],
             Some("apply") => &[&worker, &broker, &sql_flag, "--json"],
             _ => &[&broker, "--json"],

@@ -8,15 +8,24 @@ use tidelog_testkit::Command;
 use crate::fixtures::command::BINARY;
 use crate::fixtures::snapshot;
 
+/// The input files of the steps.
+const FILES: [(&str, &str); 3] = [
+    ("lost-write.jsonl", include_str!("../released/lost-write.jsonl")),
+    ("lab.toml", include_str!("../released/labs/2329cae-defaults.toml")),
+    (
+        "points.toml",
+        "duration = '1s'\n[topic.orders]\n[producer.shop]\n[point.three]\n[point.one]\ncluster.brokers = 1\n",
+    ),
+];
+
 /// Runs the steps of a snapshot in an empty directory of this name.
 fn assert_outputs(directory: &str, snapshot: &str) {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory).expect("the target directory is writable");
-    fs::write(directory.join("lost-write.jsonl"), include_str!("../released/lost-write.jsonl"))
-        .expect("the directory is writable");
-    fs::write(directory.join("lab.toml"), include_str!("../released/labs/2329cae-defaults.toml"))
-        .expect("the directory is writable");
+    for (name, content) in FILES {
+        fs::write(directory.join(name), content).expect("the directory is writable");
+    }
     for (step, keys) in snapshot::steps(snapshot) {
         let output = match step.split_once(' ') {
             Some(("tidelog-sim", args)) => {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
-use tidelog_testkit::{Scratch, eventually, free_address};
+use tidelog_testkit::{Command, Scratch, eventually, free_address};
 
-use crate::common::broker_process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, binary};
+use crate::common::broker_process::{AUTHORIZER_FLAGS, BrokerProcess, TIERED_FLAG, binary, http};
 use crate::common::snapshot::{assert_flags, check_keys, content_lines, steps};
 
 /// The input files of the steps.
@@ -68,17 +68,55 @@ fn released_json_keys_and_metrics_of_tiered_storage_exist() {
     assert_outputs(&flags, include_str!("../../released/outputs-tiered.txt"));
 }
 
-#[test]
-fn released_json_keys_and_variables_of_test_broker_exist() {
-    let output = tidelog_testkit::Command::new(binary()).args(["--log=off", "test-broker", "--", "env"]).output();
+/// Asserts that a test broker's JSON line has these keys, and that its command gets them and the other variables.
+fn assert_test_broker_keys(flags: &[&str], keys: &str, other_variables: &str) {
+    let output = Command::new(binary()).args(["--log=off", "test-broker"]).args(flags).args(["--", "env"]).output();
     let variables = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     let line = stderr.lines().find(|line| line.starts_with('{')).unwrap_or_default();
-    let keys = ["bootstrap_servers", "schema_registry_url", "rest_proxy_url", "connect_url", "sql_url", "console_url"];
+    let keys: Vec<&str> = keys.split_whitespace().collect();
     assert_eq!(check_keys(line, &keys), Ok(()), "{stderr}");
-    for name in keys.map(str::to_uppercase) {
+    for name in keys.into_iter().chain(other_variables.split_whitespace()).map(str::to_uppercase) {
         assert!(variables.lines().any(|line| line.starts_with(&format!("{name}="))), "{name} is not set");
     }
+}
+
+#[test]
+fn released_json_keys_and_variables_of_test_broker_exist() {
+    assert_test_broker_keys(
+        &[],
+        "bootstrap_servers schema_registry_url rest_proxy_url connect_url sql_url console_url control_url \
+         security_protocol client_properties",
+        "TIDELOG_COMMAND_CONFIG TIDELOG_CONNECT_URL TIDELOG_CONTROL_URL TIDELOG_SCHEMA_REGISTRY_URL TIDELOG_SQL_URL",
+    );
+    assert_test_broker_keys(
+        &["--tls", "--user=alice:secret", "--config=listeners=SASL_SSL://127.0.0.1:0,PLAINTEXT://127.0.0.1:0"],
+        "sasl_mechanism sasl_username sasl_password ssl_ca_location ssl_certificate_location ssl_key_location \
+         sasl_ssl_bootstrap_servers plaintext_bootstrap_servers",
+        "",
+    );
+}
+
+#[test]
+fn released_routes_and_actions_of_test_broker_exist() {
+    let mut broker = Command::new(binary()).arg("test-broker").env("KAFKA_CREATE_TOPICS", "orders").spawn();
+    let line: Value = serde_json::from_str(&broker.await_stdout("}")).expect("a line of JSON");
+    let url = line["control_url"].as_str().expect("a string");
+    let address = url.trim_start_matches("http://").parse().expect("an address");
+    // Each request returns when its action is complete, so none is repeated.
+    for (step, keys) in steps(include_str!("../../released/outputs-test-broker.txt")) {
+        let output = match step.split_once(' ') {
+            Some(("control", request)) => http(address, request),
+            Some(("tidelog", args)) => {
+                let output = Command::new(binary()).args(args.split(' ')).env("TIDELOG_CONTROL_URL", url).output();
+                assert!(output.status.success(), "{step}: {output:?}");
+                Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+            }
+            _ => panic!("unknown kind of step: {step}"),
+        };
+        assert_eq!(output.and_then(|output| check_keys(&output, &keys)), Ok(()), "{step}");
+    }
+    broker.stop();
 }
 
 #[test]
@@ -143,4 +181,19 @@ fn log_filter_selects_released_targets() {
     });
     let is_selected = |target: &String| target.starts_with("tidelog::net") || target.starts_with("tidelog::connect");
     assert!(targets.iter().all(is_selected), "{targets:?}");
+}
+
+/// Kafka's tool changes only the loggers that a broker lists.
+#[test]
+fn released_broker_loggers_are_listed() {
+    let scratch = Scratch::new();
+    let broker = BrokerProcess::spawn(scratch.path(), "").ready();
+    let output = Command::new(binary())
+        .args(["kafka-script", "--", "kafka-configs.sh", "--describe", "--broker-logger=1"])
+        .arg(format!("--bootstrap-server={}", broker.address))
+        .output();
+    let text = String::from_utf8_lossy(&output.stdout);
+    for logger in content_lines(include_str!("../../released/broker-loggers.txt")) {
+        assert!(text.contains(&format!(" {logger}=")), "{logger} is not listed: {output:?}");
+    }
 }
