@@ -391,7 +391,7 @@ fn start_on_a_full_disk_moves_no_batch_from_a_bulk_file_to_a_spare() {
     lose_power(&mut cluster);
     let longest = disk(&mut cluster, ONE).writes.iter().map(|write| write.len).max();
     assert!(longest.is_some_and(|len| len < 8_000), "{longest:?}");
-    assert_eq!(status(&mut cluster, ONE, "t").next_offset.0, 2);
+    assert_eq!(status(&cluster, ONE, "t").next_offset.0, 2);
 }
 
 #[test]
