@@ -82,7 +82,9 @@ class Servers:
         def row(message: Any) -> str:
             partition = message.partition() if message.key() and "WINDOW " not in select else None
             time = None if name in OWN_TIMES else message.timestamp()[1]
-            return repr((message.key(), comparable(message.value()), time, partition, message.headers()))
+            # Only the native engine passes its watermark on.
+            headers = [it for it in message.headers() or [] if it[0] != "__sql_watermark"]
+            return repr((message.key(), comparable(message.value()), time, partition, headers))
 
         return Counter(map(row, messages))
 
