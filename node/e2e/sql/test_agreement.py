@@ -21,6 +21,8 @@ NO_PRODUCER = [
     "a record for an unknown topic is a mistake in the test",
     "a topic in another case gets a hint",
     "unions, oneofs and microseconds become structs and timestamps",
+    "an Avro field keeps its column through a chain of aliases",
+    "a Protobuf field keeps its column when it is renamed or its oneof changes",
 ]
 QUICK = "a foreign-key join follows the changes of both tables"
 
