@@ -96,6 +96,8 @@ def client(request: pytest.FixtureRequest) -> Iterator[Client]:
                          "--topic alice- --group alice- --transactional-id alice-")
         yield Client(name, command_of(name), node, AdminClient({**node.login("admin")}, logger=SILENT))
         node.assert_healthy()
+        # The node writes the audit file once a second, and when it stops.
+        node.stop()
         audit = (node.directory / "audit").read_text()
         assert "User:alice" in audit
         # Every JWT starts with "eyJ".
