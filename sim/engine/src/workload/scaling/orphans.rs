@@ -82,7 +82,9 @@ impl Program for OrphanAborter {
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         let shared = &mut cx.shared.scaling;
         let is_over = cx.now >= cx.faults_end;
-        if !self.pending.is_idle() || (is_over && !shared.may_have_orphans) {
+        // A recovery may still follow a dry run that began before the faults ended.
+        let is_needed = !is_over || shared.may_have_orphans || cx.now < shared.recovering_until;
+        if !self.pending.is_idle() || !is_needed {
             return;
         }
         let may_run = shared.may_have_orphans && (shared.has_recovered || (is_over && shared.unsettled.is_none()));
