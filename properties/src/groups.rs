@@ -602,8 +602,9 @@ impl ConsumerGroups {
     fn assigned(&mut self, request: &SyncGroupRequest, assignment: &[u8]) {
         let Some(group) = self.groups.get_mut(&request.group_id) else { return };
         let Some(generation) = group.generations.get_mut(&request.generation_id) else { return };
-        // If the checker assumed that the group expired, it may have dropped the SyncGroup request that took effect.
-        if generation.syncs.is_empty() || (self.expiry != Expiry::Never && generation.membership.is_none()) {
+        // If the checker assumed that the group was recreated, it may have dropped the SyncGroup that took effect.
+        let may_forget = self.expiry != Expiry::Never || self.drops_empty_groups;
+        if generation.syncs.is_empty() || (may_forget && generation.membership.is_none()) {
             return;
         }
         // A static member that has restarted gets the assignment of the id that the group leader knew. Old versions of
