@@ -354,9 +354,12 @@ impl Campaign {
         for (rule, Cases { checked, excused }) in &self.rules {
             text += &format!("{}: {checked} cases checked, {excused} excused\n", tidelog_text::escape(rule));
         }
-        text += &report::count(seeds, "seed");
-        text += &format!(", {simulated_seconds} s simulated, {acknowledged} records acknowledged");
-        text += &format!("; {vacuous} vacuous\n");
+        // A short search runs only the corpus.
+        if *seeds > 0 || self.branches == 0 {
+            text += &report::count(seeds, "seed");
+            text += &format!(", {simulated_seconds} s simulated, {acknowledged} records acknowledged");
+            text += &format!("; {vacuous} vacuous\n");
+        }
         for (fingerprint, Failure { seeds, seed, verdict, sentence, focus }) in &self.failures {
             let name = verdict.name().to_uppercase();
             text +=

@@ -86,7 +86,8 @@ pub(crate) fn lock(file: &Path) -> Result<fs::File, String> {
     if file.exists() && !file.is_file() {
         return Err(in_file(&"not a regular file, so it could not be read back; choose another path"));
     }
-    let lock = fs::File::create(with_suffix(file, ".lock")).map_err(|error| in_file(&error))?;
+    let lock = fs::File::create(with_suffix(file, ".lock"))
+        .map_err(|error| in_file(&format_args!("{error}; choose a path in a writable directory that exists")))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(fs::TryLockError::WouldBlock) => Err(in_file(&"another process is writing it; choose another file")),
