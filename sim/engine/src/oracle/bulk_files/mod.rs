@@ -37,8 +37,17 @@ struct Incarnation {
     measured_at: u64,
     /// The most index files that it has had. It may pause for a tick per extent map that it read from them.
     indexes_max: u64,
-    /// Since when each released bulk file has had too much unused space, and its live bytes.
-    wasteful: BTreeMap<FileId, (u64, u64)>,
+    /// The released bulk files that had too much unused space at the last measurement.
+    wasteful: BTreeMap<FileId, Waste>,
+}
+
+struct Waste {
+    /// The time from which the broker's delay in freeing the space is counted.
+    since: u64,
+    /// The file's live bytes.
+    live: u64,
+    /// Whether the file needs so many holes that the broker may postpone them.
+    may_wait: bool,
 }
 
 struct CheckpointedSegment {
@@ -217,9 +226,11 @@ impl Oracle for BulkFilesOracle {
         }
         for (file, allocated, live, gaps) in wasteful_files(host, broker) {
             let may_wait = gaps >= POSTPONED_HOLES_MIN;
-            let unchanged = before.get(&file).filter(|(_, live_before)| !may_wait || *live_before == live);
-            let since = unchanged.map_or(cx.now, |(since, _)| *since);
-            observed.wasteful.insert(file, (since, live));
+            // A loss of batches renews a postponement. If it leaves few holes, they are due only from then on, so the
+            // time for which the file was allowed to wait does not count.
+            let continued = before.get(&file).filter(|waste| waste.live == live || !(waste.may_wait || may_wait));
+            let since = continued.map_or(cx.now, |waste| waste.since);
+            observed.wasteful.insert(file, Waste { since, live, may_wait });
             if cx.now - since >= timeout + u64::from(may_wait) * 2 * Settings::simulation().retention_look_every.0 {
                 let millis = (cx.now - since) / 1_000;
                 let action = format!("has kept {allocated} bytes of {file} for {millis} ms, but needs only {live}");
