@@ -162,6 +162,18 @@ struct ActiveSegment {
     known: Option<Instant>,
     /// The segment's base offset, or `None` until its first batch is applied.
     base: Option<Offset>,
+    /// Whether Raft has yet to accept the proposal that ends the previous segment.
+    is_tentative: bool,
+}
+
+impl ActiveSegment {
+    /// Records whether Raft has dropped the latest proposals, as it does during a leadership transfer. If one of them
+    /// was to end a segment, that segment is still active, and the next batch must end it.
+    fn confirm(&mut self, were_dropped: bool, segment_bytes: u64) {
+        if std::mem::take(&mut self.is_tentative) && were_dropped {
+            self.bytes = segment_bytes;
+        }
+    }
 }
 
 impl Replica {
@@ -308,7 +320,7 @@ impl Replica {
             let (base, since) = (log.active_base(), log.active_since());
             let same = since.is_some() && self.active_segment.base.is_none_or(|before| Some(before) == base);
             let known = self.active_segment.known.filter(|_| same);
-            self.active_segment = ActiveSegment { bytes: log.active_bytes(), since, known, base };
+            self.active_segment = ActiveSegment { bytes: log.active_bytes(), since, known, base, is_tentative: false };
         }
     }
 
@@ -317,7 +329,7 @@ impl Replica {
     /// would start a segment.
     pub(crate) fn ends_segment(&mut self, bytes: u64, stamp: Timestamp, now: Instant) -> bool {
         self.measure_active_segment();
-        let ActiveSegment { bytes: filled, since, known, base } = self.active_segment;
+        let ActiveSegment { bytes: filled, since, known, .. } = self.active_segment;
         // Only sealed segments are compacted, so the maximum compaction lag also limits a segment's age.
         let lag = if self.config.compacts { self.config.max_compaction_lag_ms } else { i64::MAX };
         let age_max = self.config.segment_ms.min(lag);
@@ -327,12 +339,12 @@ impl Replica {
         let scattered = self.has_large_map(1) && filled >= self.machine.log.active_bytes();
         let rolls = filled > 0 && (old || scattered || self.exceeds_segment(filled.saturating_add(bytes)));
         self.active_segment = match rolls {
-            true => ActiveSegment { bytes, since: Some(stamp), known: Some(now), base: None },
+            true => ActiveSegment { bytes, since: Some(stamp), known: Some(now), base: None, is_tentative: true },
             false => ActiveSegment {
                 bytes: filled.saturating_add(bytes),
                 since: since.or(Some(stamp)),
                 known: known.or(Some(now)),
-                base,
+                ..self.active_segment
             },
         };
         rolls

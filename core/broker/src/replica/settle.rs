@@ -255,6 +255,9 @@ impl Replicas {
         let window_bytes = replica.raft.window_bytes();
         let mut output = Output::default();
         replica.raft.pump(cx.journal, cx.out, &mut output);
+        if !replica.raft.holds_proposals {
+            replica.active_segment.confirm(!output.lost.is_empty(), replica.machine.log.segment_bytes());
+        }
         let mut applied = Vec::new();
         let uncommitted = replica.appended();
         if !output.committed.is_empty() || !uncommitted.is_empty() || replica.repair.waits() {
