@@ -87,6 +87,8 @@ struct Link {
 struct Piece {
     offsets: Range<Offset>,
     segment: Result<(Object, Link), Cause>,
+    /// The folders to which the segment was uploaded again.
+    copies: Vec<Folder>,
 }
 
 /// One version of a partition's log.
@@ -135,6 +137,15 @@ impl Links {
         below.find(|(object, link)| link.is_ok() && is_ancestor(object.folder)).map(|(object, _)| *object)
     }
 
+    /// Returns the later folders that have the same segment. A leader replaces a lost chunk by uploading the segment
+    /// again, which after a forced recovery or a takeover goes to a new folder. Older summaries still name the old one.
+    fn copies(&self, object: Object, link: &Link) -> Vec<Folder> {
+        let later = self.links.range(object..).skip_while(|(it, _)| it.folder == object.folder);
+        let same_end = later.take_while(|(it, _)| it.folder.offset == object.folder.offset);
+        let copies = same_end.filter(|(_, other)| other.as_ref().is_ok_and(|it| it.content == link.content));
+        copies.map(|(it, _)| it.folder).collect()
+    }
+
     /// Returns whether a segment without a predecessor shows that the log start offset had reached it, although no
     /// `start` object does. After a forced recovery, its predecessors may be lost instead.
     fn starts_log(&self, object: Object, link: &Link) -> bool {
@@ -174,12 +185,12 @@ impl Links {
                 start = start.max(link.base.min(end));
             }
             let offsets = link.base.max(start).min(end)..object.folder.offset.min(end);
-            pieces.push(Piece { offsets: offsets.end..end, segment: Err(std::mem::replace(&mut cause, Cause::Gap)) });
+            pieces.push(Piece::lost(offsets.end..end, std::mem::replace(&mut cause, Cause::Gap)));
             end = offsets.start;
-            pieces.push(Piece { offsets, segment: Ok((object, *link)) });
+            pieces.push(Piece { offsets, segment: Ok((object, *link)), copies: self.copies(object, link) });
             next = link.previous;
         }
-        pieces.push(Piece { offsets: start..end, segment: Err(cause) });
+        pieces.push(Piece::lost(start..end, cause));
         pieces.retain(|piece| !piece.offsets.is_empty());
         pieces.reverse();
         (!pieces.is_empty()).then_some(History { offsets: start..last.folder.offset, last, pieces })
@@ -262,6 +273,10 @@ impl History {
 }
 
 impl Piece {
+    fn lost(offsets: Range<Offset>, cause: Cause) -> Self {
+        Self { offsets, segment: Err(cause), copies: Vec::new() }
+    }
+
     /// Returns whether both pieces are of the same log at the offsets that they share.
     fn agrees_with(&self, other: &Self, get: Get<'_>) -> bool {
         let (Ok((own_object, own)), Ok((their_object, theirs))) = (&self.segment, &other.segment) else { return false };
@@ -281,7 +296,10 @@ impl Piece {
     ) -> impl Iterator<Item = Result<Committed, Loss>> + use<'a> {
         let opened = self.segment.clone().and_then(|(object, _)| Ok((object, summary(object, get)?)));
         let loss = opened.as_ref().err().map(|cause| Err(Loss { offsets: offsets.clone(), cause: cause.clone() }));
-        let reader = opened.ok().map(|(object, summary)| SegmentReader::new(object, summary, offsets, get));
+        let reader = opened.ok().map(|(object, summary)| SegmentReader {
+            copies: self.copies.clone(),
+            ..SegmentReader::new(object, summary, offsets, get)
+        });
         loss.into_iter().chain(reader.into_iter().flatten())
     }
 }
@@ -313,6 +331,8 @@ struct SegmentReader<'a> {
     get: Get<'a>,
     object: Object,
     summary: Summary,
+    /// The folders in which to look for a chunk that is missing or damaged.
+    copies: Vec<Folder>,
     /// The offset of each abort marker, by the producer and the first offset of its transaction.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
     /// The offsets that are neither yielded nor reported.
@@ -335,6 +355,7 @@ impl<'a> SegmentReader<'a> {
             get,
             object,
             summary,
+            copies: Vec::new(),
             aborted,
             offsets,
             buffer: BytesMut::new(),
@@ -345,18 +366,33 @@ impl<'a> SegmentReader<'a> {
         }
     }
 
+    /// Reads and verifies a chunk, from the segment's folder or else from a copy.
+    fn chunk(&self, hash: ObjectHash, len: u64) -> Result<Bytes, Cause> {
+        let read = |folder: Folder| -> Result<Bytes, Cause> {
+            let object = Object { folder, kind: Kind::Chunk(hash) };
+            let chunk = (self.get)(object).map_err(|error| Cause::Store(object, error))?;
+            if chunk.len() as u64 != len || !object.holds(&chunk) {
+                return Err(Cause::Chunk(object));
+            }
+            Ok(chunk)
+        };
+        // A failed request ends the search, so that the caller does not take an outage for a loss that it may skip.
+        let ends_search =
+            |result: &Result<Bytes, Cause>| matches!(result, Ok(_) | Err(Cause::Store(_, StoreError::Failed(_))));
+        let own = read(self.object.folder);
+        if ends_search(&own) {
+            return own;
+        }
+        self.copies.iter().copied().map(read).find(ends_search).unwrap_or(own)
+    }
+
     /// Appends the rest of the chunk that contains `position` to the buffer.
     fn load(&mut self) -> Result<(), Cause> {
         let layout = self.summary.layout;
         let nth = (self.position / layout.chunk(0).end) as usize;
         let positions = layout.chunk(nth);
         let skipped = std::mem::replace(&mut self.position, positions.end) - positions.start;
-        let hash = self.summary.chunks[nth];
-        let object = Object { folder: self.object.folder, kind: Kind::Chunk(hash) };
-        let mut chunk = (self.get)(object).map_err(|error| Cause::Store(object, error))?;
-        if chunk.len() as u64 != positions.end - positions.start || !object.holds(&chunk) {
-            return Err(Cause::Chunk(object));
-        }
+        let mut chunk = self.chunk(self.summary.chunks[nth], positions.end - positions.start)?;
         chunk.advance(skipped as usize);
         self.buffer.extend_from_slice(&chunk);
         Ok(())

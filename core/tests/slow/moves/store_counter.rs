@@ -7,8 +7,8 @@ use tidelog_core::id::{NodeId, Offset};
 use tidelog_core::kafka::ErrorCode::{InvalidRequest, KafkaStorageError};
 use tidelog_core::kafka::messages::{DeleteTopicsRequest, UnregisterBrokerRequest};
 use tidelog_core::level::FeatureLevel;
-use tidelog_core::remote::restore::Histories;
-use tidelog_core::store::names::{Count, Object, parse_in_topic};
+use tidelog_core::remote::restore::{Committed, Histories, Loss};
+use tidelog_core::store::names::{Count, Folder, Kind, Object, parse_in_topic};
 use tidelog_core::store::{StoreCommand, StoreError, StoreHealth};
 
 use super::support::Fixture;
@@ -60,11 +60,15 @@ impl Fixture {
         objects
     }
 
+    /// Returns the objects of the only partition of `t`.
+    fn partition_objects(&self) -> BTreeMap<Object, Bytes> {
+        let parse = |name: &str| Some(parse_in_topic(name.split_once("/t/")?.1.split_once('/')?.1)?.2);
+        self.objects().into_iter().filter_map(|(name, bytes)| Some((parse(&name)?, bytes))).collect()
+    }
+
     /// Returns the offsets of each history of `t` that a restore finds.
     fn histories(&self) -> Vec<(i64, i64)> {
-        let parse = |name: &str| Some(parse_in_topic(name.split_once("/t/")?.1.split_once('/')?.1)?.2);
-        let objects = self.objects().into_iter().filter_map(|(name, bytes)| Some((parse(&name)?, bytes)));
-        let objects: BTreeMap<Object, Bytes> = objects.collect();
+        let objects = self.partition_objects();
         let get = |object| objects.get(&object).cloned().ok_or(StoreError::Missing);
         let found = Histories::find(objects.keys().copied(), &get).unwrap();
         found.histories.iter().map(|history| (history.offsets.start.0, history.offsets.end.0)).collect()
@@ -187,6 +191,35 @@ fn takeover_waits_for_the_objects_that_the_abandoned_run_has_deleted() {
     fixture.tier_more();
     let histories = fixture.histories();
     assert_eq!((histories[0], histories[1].0), ((0, fixture.tiered_end()), 30));
+}
+
+/// Reads the only history among a partition's objects.
+fn restore(objects: &BTreeMap<Object, Bytes>) -> Result<Vec<Committed>, Loss> {
+    let get = |object: Object| objects.get(&object).cloned().ok_or(StoreError::Missing);
+    let found = Histories::find(objects.keys().copied(), &get).unwrap();
+    assert_eq!(found.histories.len(), 1);
+    found.histories[0].read(&get).collect()
+}
+
+#[test]
+fn restore_reads_a_lost_chunk_from_its_upload_after_a_recovery() {
+    let original = Fixture::tiered(1, &[1], |_| {}).partition_objects();
+    let records = restore(&original).unwrap();
+    let lost = *original.keys().find(|it| matches!(it.kind, Kind::Chunk(_))).unwrap();
+    let last = *original.keys().rfind(|it| matches!(it.kind, Kind::Summary(_))).unwrap();
+    assert!(lost.folder < last.folder);
+
+    // The last segment continues the old chain after a forced recovery, and the first one is then uploaded again.
+    let mut objects = original.clone();
+    for (object, bytes) in original {
+        if [lost.folder, last.folder].contains(&object.folder) {
+            objects.insert(Object { folder: Folder::new(object.folder.offset, 1, 0), ..object }, bytes);
+        }
+    }
+    objects.insert(lost, Bytes::from_static(b"damaged"));
+    assert!(restore(&objects).unwrap() == records);
+    objects.remove(&lost);
+    assert!(restore(&objects).unwrap() == records);
 }
 
 /// Returns brokers whose store lacks the second half of their remote records, those offsets, and the complete store.
