@@ -4,6 +4,7 @@
 //! The record is per thread, and every run has a new thread.
 
 #![allow(unsafe_code, reason = "the compiler calls these functions by name")]
+#![cfg_attr(test, allow(dead_code, reason = "a build of tests does not export the callbacks"))]
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicUsize, Ordering};
