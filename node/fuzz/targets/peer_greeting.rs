@@ -1,9 +1,9 @@
 //! Both sides of the greeting between brokers. Each side accepts exactly the expected bytes.
 #![no_main]
 
-// The greeting is private to the node, and needs only the identifiers from the core and the parser of addresses.
+// The greeting is private to the node. This crate stands in for the core and Connect, which take long to build.
 extern crate self as tidelog_connect;
-extern crate tidelog_protocol as tidelog_core;
+extern crate self as tidelog_core;
 
 #[path = "../../service/src/advertise.rs"]
 mod advertise;
@@ -16,8 +16,29 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use hello::{Caller, MAGIC, PeerIdentity, Rejection, VERSION};
-use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_protocol::id::{self, DirectoryId, NodeId};
 use tokio::io::{join, sink};
+
+mod transport {
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Lane {
+        Control,
+        Data,
+    }
+
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    pub struct Introduction {
+        pub cluster: crate::id::ClusterId,
+        pub address: crate::advertise::Advertise,
+        pub is_listed: bool,
+    }
+}
+
+mod peer_settings {
+    pub fn peer_address(address: &crate::advertise::Advertise) -> crate::advertise::Advertise {
+        address.clone()
+    }
+}
 
 const OWN: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -35,17 +56,17 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let directory = data.strip_prefix(&greeting[..]).and_then(<[u8]>::first_chunk);
     assert_eq!(accepted.as_ref().ok().map(|caller| caller.identity.directory.0), directory.copied());
 
-    // A broker that also accepts version 2 treats version 1 as before.
+    // A broker that also accepts later versions treats version 1 as before.
     let newer = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, true, authorize));
     assert_eq!(newer.ok().filter(|caller| caller.introduction.is_none()), accepted.ok());
 
-    let own = Caller { identity: PeerIdentity { node: OWN, directory: DirectoryId::ZERO }, introduction: None };
+    let identity = PeerIdentity { node: OWN, directory: DirectoryId::ZERO };
+    let own = Caller { identity, introduction: None, lane: transport::Lane::Control };
     let connected = run(hello::connect(&mut join(data, sink()), &own, PEER));
     let result_code = data.strip_prefix(&header[..]).and_then(|rest| rest.get(size_of_val(&CHALLENGE)));
     assert_eq!(connected.is_ok(), result_code == Some(&0));
 });
 
-/// Stands in for the function of that name in Connect, which would make the build much longer.
 fn strip_listener_name(address: &str) -> Result<&str, Infallible> {
     Ok(address)
 }
