@@ -58,6 +58,8 @@ pub(crate) struct Host {
     pub(crate) wiped: u64,
     /// Whether the current disk belongs to a member of the cluster.
     pub(crate) member: bool,
+    /// Whether the node has ever been a member, even if it has been removed since.
+    pub(crate) has_joined: bool,
     pub(crate) process: Option<Process>,
     /// The duration of a sync or a durable write.
     pub(crate) sync_latency: Latency,
@@ -293,6 +295,7 @@ impl Host {
             former_disk: None,
             wiped: 0,
             member: false,
+            has_joined: false,
             process: None,
             sync_latency: Latency::Weighted(distribution::DISK_SYNC),
             stalled_until: 0,

@@ -311,6 +311,7 @@ impl World {
         self.voter_lists.check_voter_lists(rt, machines, oracles, broker_index);
         network.delayed.redeliver(rt, Kind::Formation, Some(broker_index));
         machines[broker_index].member = replica.0 > 0;
+        machines[broker_index].has_joined |= replica.0 > 0;
         self.triggered.maybe_crash_after(rt, machines, broker_index, 50);
         let role = if replica.0 > 0 { "is a member of" } else { "observes" };
         rt.add_to_timeline(Some(broker_index), format!("broker {node} {role} cluster {cluster}"));

@@ -332,7 +332,7 @@ pub(crate) fn check_bootstrapped(rt: &Runtime, machines: &Machines, oracles: &mu
     let disturbed = !rt.tally.faults.is_empty();
     let founders = rt.scenario.founders();
     let voters = machines.hosts.iter().filter(|host| founders.is_empty() || founders.contains(&host.config.node));
-    let outside = voters.filter(|host| !host.member).map(|host| host.index).next();
+    let outside = voters.filter(|host| !host.has_joined).map(|host| host.index).next();
     if let Some(broker_index) = outside.filter(|_| !disturbed) {
         let limit = rt.election_timeouts(BOOTSTRAP_ELECTIONS);
         let problem =
