@@ -34,6 +34,17 @@ pub enum SnapshotError {
     Field(&'static str),
 }
 
+impl SnapshotError {
+    /// The snapshot has a field or a feature level that this broker does not know. A level need not have a format
+    /// version of its own.
+    const UNKNOWN_FIELD: Self = Self::Field("field (unknown to this broker)");
+
+    /// Returns whether a newer broker has written the snapshot, which is then not damaged.
+    pub(crate) fn is_newer(&self) -> bool {
+        matches!(self, Self::Version(_)) || *self == Self::UNKNOWN_FIELD
+    }
+}
+
 impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -124,7 +135,7 @@ impl Image {
         }
         // Protobuf skips unknown fields silently, so detect them by length.
         if snapshot.encoded_len() < bytes.len() || snapshot.level > newest.0 {
-            return Err(SnapshotError::Field("field (unknown to this broker)"));
+            return Err(SnapshotError::UNKNOWN_FIELD);
         }
         if snapshot.version < 2 && snapshot.topics.iter().any(|topic| topic.former_deleted.is_some()) {
             return Err(SnapshotError::Field("former deletion"));

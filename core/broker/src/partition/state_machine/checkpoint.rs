@@ -5,7 +5,6 @@ use prost::Message as _;
 
 use super::{Machine, ReplicatedState, producers};
 use crate::controller::image::Image;
-use crate::controller::snapshot::SnapshotError;
 use crate::coordinator::Coordinator;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::transactions::table::{self as txn_table, Transactions};
@@ -152,7 +151,7 @@ impl Machine {
         let replicated = match (&self.replicated, parts.next()) {
             (ReplicatedState::Controller(_), Some((IMAGE, bytes))) => {
                 let image = Image::decode(bytes, self.newest).map_err(|error| match error {
-                    SnapshotError::Version(_) => Unreadable::Newer(error.to_string()),
+                    error if error.is_newer() => Unreadable::Newer(error.to_string()),
                     error => Unreadable::malformed(error),
                 })?;
                 ReplicatedState::Controller(Box::new(image))
