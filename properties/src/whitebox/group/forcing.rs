@@ -114,6 +114,14 @@ impl Group {
                 let restarted = self.replicas.get_mut(&replica)?;
                 (restarted.alive, restarted.started) = (true, true);
             }
+            // A leader of the replaced history, whose election was ignored, learns of the new one.
+            Event::Deposed { .. } => {
+                let replica = self.current.get(&at.node).and_then(|id| self.replicas.get(id));
+                let first_term = self.forced.base.unwrap_or_default().1;
+                if replica.is_some_and(|it| it.leads.is_none() && it.hard.0 < first_term) {
+                    return None;
+                }
+            }
             // The checkpoint became durable just before a crash, or in an offline recovery.
             Event::Recovered { replica, applied, term, .. }
                 if applied > Index(0)
