@@ -113,7 +113,7 @@ impl Divergence {
         }
     }
 
-    /// Keeps an object from being copied back, because a broker has deleted it. Returns whether it was missing.
+    /// Keeps an object from being copied back, because it has been deleted. Returns whether it was missing.
     pub(super) fn forget(&mut self, name: &str) -> bool {
         let Self::RolledBack { hidden, .. } = self else { return false };
         hidden.remove(name).is_some()

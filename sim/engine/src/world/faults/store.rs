@@ -317,6 +317,7 @@ impl Store {
         let Some(name) = self.rng.pick(&names) else { return };
         if self.hits(rt, "lifecycle_deletion", self.spec.lifecycle_deletions) {
             self.shared.objects.remove(name);
+            self.divergence.forget(name);
             let text = format!("fault: a lifecycle rule deletes {}", describe_object(name));
             rt.add_lasting_fault(broker_index, text, 0);
             notify(rt, oracles, NodeId(broker_index + 1), StoreChange::Expired(name));
