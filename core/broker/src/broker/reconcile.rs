@@ -87,8 +87,10 @@ impl Broker {
                 is_unfinished = true;
                 continue;
             }
-            let (replica, term) = self.replicas.get(group).map(|it| (it.raft.replica(), it.raft.term())).unzip();
-            self.cluster.leaders.expire_before(group, term.unwrap_or_default());
+            if let Some(local) = self.replicas.get(group) {
+                self.cluster.leaders.expire_before(local, self.config.node);
+            }
+            let replica = self.replicas.get(group).map(|it| it.raft.replica());
             out.event(Event::Placement(PlacementEvent::Deleted { group, replica }));
             self.remove_group(group, out);
             self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));

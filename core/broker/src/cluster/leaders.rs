@@ -111,10 +111,15 @@ impl Leaders {
         }
     }
 
-    /// Marks the route as lost if it is older than `term`, that of a local replica which is being deleted. Otherwise
+    /// Marks the route as lost if it is older than the term of a local replica which is being deleted. Otherwise
     /// Metadata would return to an earlier leader epoch.
-    pub(crate) fn expire_before(&mut self, group: RaftGroupId, term: Term) {
-        self.routes.entry(group).and_modify(|route| route.lost |= route.term < term);
+    pub(crate) fn expire_before(&mut self, replica: &Replica, here: NodeId) {
+        // Late announcements must be ignored too, but only up to the term of the last entry. A newer term may be that of
+        // a failed campaign, after which the earlier leader is still serving.
+        let (term, _) = replica.raft.last_entry();
+        let route = self.routes.entry(replica.raft.id()).or_insert(Route { node: here, term, lost: true });
+        route.lost |= route.term < replica.raft.term();
+        route.term = route.term.max(term);
     }
 
     /// Marks the routes to `node` as lost, except those in `leading`, which lists all that it leads. A broker without a
