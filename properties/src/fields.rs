@@ -322,6 +322,12 @@ impl Fields {
         self.cluster.forget(|(of, _)| *of == node);
     }
 
+    /// Records that the metadata of `node` has no registration of it, so that it need not list itself.
+    #[doc(hidden)]
+    pub fn unregistered(&mut self, node: NodeId) {
+        self.cluster.unregistered(node, self.pending.keys().map(|(connection, _)| *connection));
+    }
+
     /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
         self.violations.is_empty()

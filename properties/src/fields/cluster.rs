@@ -25,6 +25,8 @@ pub(super) struct ClusterInfo {
     addresses: BTreeMap<(i32, u8), (String, i32)>,
     /// The connections on which the broker has listed itself.
     listed_itself: BTreeSet<Connection>,
+    /// The connections on which a queued response may still list a registration of the broker that has been removed.
+    outdated: BTreeSet<Connection>,
     /// The last reported leader epoch and high watermark of the controller quorum on each connection.
     quorum: BTreeMap<Connection, (i32, i64)>,
 }
@@ -33,7 +35,14 @@ impl ClusterInfo {
     /// Drops the state of closed connections.
     pub(super) fn forget(&mut self, gone: impl Fn(&Connection) -> bool) {
         self.listed_itself.retain(|connection| !gone(connection));
+        self.outdated.retain(|connection| !gone(connection));
         self.quorum.retain(|connection, _| !gone(connection));
+    }
+
+    /// Forgets that `node` has listed itself. `waiting` has the connections with pending requests.
+    pub(super) fn unregistered(&mut self, node: NodeId, waiting: impl Iterator<Item = Connection>) {
+        self.listed_itself.retain(|(of, _)| *of != node);
+        self.outdated.extend(waiting.filter(|(of, _)| *of == node));
     }
 
     /// Checks a list of (id, host, port) and returns the ids.
@@ -52,7 +61,9 @@ impl ClusterInfo {
         match !brokers.contains(&own) && self.listed_itself.contains(&connection) {
             true => Err(wrong(format!("broker {own} in its own list"), format!("broker {own} no longer lists itself"))),
             false => {
-                self.listed_itself.extend(brokers.contains(&own).then_some(connection));
+                if brokers.contains(&own) && !self.outdated.contains(&connection) {
+                    self.listed_itself.insert(connection);
+                }
                 Ok(brokers)
             }
         }

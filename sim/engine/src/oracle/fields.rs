@@ -57,6 +57,10 @@ impl Oracle for FieldsOracle {
             && *group == RaftGroupId::CONTROLLER
         {
             self.current.retain(|(node, ..)| *node != cx.node);
+            // A node that joins again with its former id applies its former registration, and then its removal.
+            if emitted.broker.inspect().image().is_some_and(|image| !image.brokers().contains_key(&cx.node)) {
+                self.checker.unregistered(cx.node);
+            }
         }
         match emitted.event {
             Event::Elected { group, term } => self.checker.elected(cx.now, *group, cx.node, leader_epoch(*term)),
