@@ -292,8 +292,9 @@ pub(crate) fn kill_on_full_disk(
 /// Suspends a broker's process.
 fn pause(rt: &mut Runtime, machines: &mut Machines, fault: &Fault, target: Target, lasts: u64) {
     let broker_index = machines.resolve(rt, target);
-    if machines[broker_index].process.is_some() {
-        machines[broker_index].paused_until = rt.now.saturating_add(lasts);
+    let host = &mut machines[broker_index];
+    if host.process.is_some() {
+        host.paused_until = host.paused_until.max(rt.now.saturating_add(lasts));
         rt.record_fault(fault, Some(broker_index));
     }
 }
