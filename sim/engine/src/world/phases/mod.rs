@@ -8,6 +8,7 @@ mod transactions;
 use std::collections::BTreeSet;
 
 use tidelog_core::id::NodeId;
+use tidelog_core::limits::HAND_OVER_AGAIN_TICKS;
 use tidelog_properties::{Details, Fact, Subject};
 
 use super::checks::audit::check_offsets_replicas;
@@ -17,6 +18,7 @@ use super::cluster::Cluster;
 use super::cluster::brokers::end_all_faults;
 use super::faults::disks::DiskFaults;
 use super::faults::store::Store;
+use super::machines::Machines;
 use super::network::Network;
 use super::runtime::Runtime;
 use super::{Phase, SimEvent};
@@ -75,7 +77,7 @@ impl Phases {
             Phase::Liveness => None,
             Phase::Reading { .. } => clients.stuck_clients(rt, 0),
             Phase::Closing { until } => {
-                if rt.now >= until {
+                if rt.now >= until && !awaits_repair(rt, machines, until) {
                     notify_run(rt, machines, clients, oracles, |oracle, run, findings| {
                         oracle.on_drained(run, findings)
                     });
@@ -198,4 +200,12 @@ fn check_unmuted(rt: &Runtime, network: &Network, oracles: &mut Oracles) {
             .fact(Fact::new(rt.now - CLOSING_TIME, "The final reads end"));
         oracles.findings.late("muted", rt.now, CLOSING_TIME, details);
     }
+}
+
+/// Whether to extend the closing phase because a broker knows of damage. A damaged leader whose leadership transfer has
+/// timed out waits before it tries again, and only a follower can be repaired.
+fn awaits_repair(rt: &Runtime, machines: &Machines, until: u64) -> bool {
+    let mut processes = machines.hosts.iter().filter_map(|host| host.process.as_ref());
+    processes.any(|process| process.broker.inspect().is_damaged())
+        && rt.now < until + u64::from(HAND_OVER_AGAIN_TICKS) * rt.scenario.settings().tick.0
 }
