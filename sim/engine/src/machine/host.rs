@@ -268,8 +268,7 @@ impl Host {
     pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
         let node = index + 1;
         let seed = scenario.seed;
-        let at = u64::from(index);
-        let mut clock_rng = Rng::stream(seed, &[streams::CLOCK, at]);
+        let stream = |kind| Rng::stream(seed, &[kind, u64::from(index)]);
         let racks = scenario.variations.scaling.map_or(0, |spec| spec.racks);
         Self {
             index,
@@ -330,11 +329,11 @@ impl Host {
             is_rebuilding: false,
             is_given_up: false,
             paused_until: 0,
-            wall_offset_ms: clock_rng.below(401) as i64 - 200,
+            wall_offset_ms: stream(streams::CLOCK).below(401) as i64 - 200,
             epoch_shift_ms: 0,
-            step_rng: Rng::stream(seed, &[streams::PROCESS, at]),
-            disk_rng: Rng::stream(seed, &[streams::DISK, at]),
-            crash_rng: Rng::stream(seed, &[streams::CRASH, at]),
+            step_rng: stream(streams::PROCESS),
+            disk_rng: stream(streams::DISK),
+            crash_rng: stream(streams::CRASH),
             seed,
         }
     }
