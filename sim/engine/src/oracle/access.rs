@@ -177,6 +177,23 @@ fn check_shares(
     Ok(is_explained)
 }
 
+/// Whether a Produce response denies topics, and only those that the user may not write in one of `models`. A broker can
+/// apply a change of the ACLs between the arrival of a request and its authorization.
+fn is_denied_write(broker: &Broker, user: &str, response: &ResponseBody, models: &[&AccessModel]) -> bool {
+    let (ResponseBody::Produce(produce), Some(image)) = (response, broker.inspect().image()) else { return false };
+    let mut is_denied = false;
+    for topic in &produce.responses {
+        if topic.partition_responses.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code()) {
+            let name = image.topics().get(&topic.topic_id).map_or(&topic.name, |it| &it.name);
+            if models.iter().all(|model| model.allows(user, AclOperation::Write, ResourceType::Topic, name)) {
+                return false;
+            }
+            is_denied = true;
+        }
+    }
+    is_denied
+}
+
 /// Updates [`Session::timed_out`]. Returns whether it has gained a partition.
 fn note_timeouts(timed_out: &mut BTreeSet<(String, i32)>, response: &ProduceResponse) -> bool {
     let mut is_new = false;
@@ -372,10 +389,12 @@ impl AccessOracle {
             format!("denies {user} a {api:?} request, but also sends what it asked for")
         })?;
         let errors = authorization_errors(response);
-        let acls_changed = states(&self.models, pending.applied, applied).len() > 1;
+        let since_arrival = states(&self.models, pending.applied, applied);
+        let acls_changed = since_arrival.len() > 1;
         let may_differ =
             check_shares(broker, user, &response.body, (&errors, &pending.errors), (&models, acls_changed))?
-                || may_differ(response, &errors, &pending.errors, acls_changed);
+                || may_differ(response, &errors, &pending.errors, acls_changed)
+                || (acls_changed && is_denied_write(broker, user, &response.body, &since_arrival));
         require(
             errors == pending.errors || may_differ,
             "wrong-authorization",
