@@ -6,7 +6,7 @@ use tidelog_core::id::{FileId, FileKind};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
 
-use super::{Disk, Extent, File};
+use super::{Disk, Extent, File, SECTOR};
 
 /// Returns `at` if a reader of the segment can detect a bit flip there, and otherwise the start of the enclosing batch.
 ///
@@ -85,12 +85,17 @@ impl Disk {
     /// Flips a random bit in a byte range of a file, and returns the byte position. Returns `None` if the range is
     /// outside the file.
     pub fn flip_bit_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
-        let cache = &mut self.files.get_mut(&file)?.cache;
+        let File { cache, dirty, .. } = self.files.get_mut(&file)?;
         let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
         // Favour the first batch header, because a search for a batch reads only headers.
         let last = if rng.per_mille(300) { last.min(bytes.start + 60) } else { last };
         let at = detectable_position(cache, rng.between(bytes.start, last));
-        cache[at as usize] ^= 1 << rng.below(8);
+        let bit = 1 << rng.below(8);
+        cache[at as usize] ^= bit;
+        // Otherwise a synced byte would seem unsynced if its sector also has later writes.
+        if let Some(sector) = dirty.get_mut(&((at as usize / SECTOR) as u32)) {
+            sector.durable[at as usize % SECTOR] ^= bit;
+        }
         Some(at)
     }
 
