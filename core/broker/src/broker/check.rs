@@ -37,6 +37,8 @@ pub struct BeforeStep {
     rejected_messages: u64,
     strays: u64,
     routes: BTreeMap<RaftGroupId, (NodeId, Term, bool)>,
+    /// The Raft groups with a running replica.
+    groups: Vec<RaftGroupId>,
     trigger: Trigger,
 }
 
@@ -134,6 +136,7 @@ impl Broker {
             rejected_messages: self.replicas.rejected_messages(),
             strays: self.cluster.dropped_envelopes(),
             routes: self.cluster.leaders.check_routes(),
+            groups: self.replicas.iter().map(|(group, _)| group).collect(),
             trigger,
         })
     }
@@ -268,7 +271,7 @@ impl Broker {
     }
 
     /// Asserts that the leader cache changes only when a leader is announced or relayed, a broker is lost, or a local
-    /// replica campaigns.
+    /// replica campaigns or is deleted.
     fn check_routes(&self, before: &BeforeStep) {
         let mut routes = before.routes.clone();
         match &before.trigger {
@@ -302,10 +305,12 @@ impl Broker {
             Trigger::Peer(..) => {}
             Trigger::Request(_) | Trigger::Other => return,
         }
-        assert!(
-            routes.len() >= STRANGE_ROUTES_MAX || routes == self.cluster.leaders.check_routes(),
-            "the leader cache holds the announced leaders"
-        );
+        let mut cached = self.cluster.leaders.check_routes();
+        for group in before.groups.iter().filter(|group| self.replicas.get(**group).is_none()) {
+            routes.remove(group);
+            cached.remove(group);
+        }
+        assert!(routes.len() >= STRANGE_ROUTES_MAX || routes == cached, "the leader cache holds the announced leaders");
     }
 
     /// Checks a step that accepted an envelope from another broker of this cluster.
