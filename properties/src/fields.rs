@@ -311,7 +311,7 @@ impl Fields {
         self.pending.retain(|(of, _), _| *of != connection);
         self.last_fetched.retain(|(of, _), _| *of != connection);
         self.epochs.retain(|(of, _), _| *of != connection);
-        self.cluster.forget(|of| *of == connection);
+        self.cluster.forget(&|of| *of == connection);
     }
 
     /// Records that `node` crashed, which closes its connections.
@@ -319,7 +319,7 @@ impl Fields {
         self.pending.retain(|((of, _), _), _| *of != node);
         self.last_fetched.retain(|((of, _), _), _| *of != node);
         self.epochs.retain(|((of, _), _), _| *of != node);
-        self.cluster.forget(|(of, _)| *of == node);
+        self.cluster.forget(&|(of, _)| *of == node);
     }
 
     /// Records that the metadata of `node` has no registration of it, so that it need not list itself.

@@ -33,9 +33,10 @@ pub(super) struct ClusterInfo {
 
 impl ClusterInfo {
     /// Drops the state of closed connections.
-    pub(super) fn forget(&mut self, gone: impl Fn(&Connection) -> bool) {
-        self.listed_itself.retain(|connection| !gone(connection));
-        self.outdated.retain(|connection| !gone(connection));
+    pub(super) fn forget(&mut self, gone: &dyn Fn(&Connection) -> bool) {
+        for connections in [&mut self.listed_itself, &mut self.outdated] {
+            connections.retain(|connection| !gone(connection));
+        }
         self.quorum.retain(|connection, _| !gone(connection));
     }
 
