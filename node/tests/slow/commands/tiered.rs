@@ -213,7 +213,11 @@ fn lost_objects_are_reported_and_a_repeated_restore_continues() {
         let (path, bytes) = store.segment(4, extension).remove(0);
         fs::write(&path, &bytes[1..]).expect("damage the object");
         let out = fails(&mut restore("--verify --json"), "does not match its hash");
-        assert_eq!(objects(&out)[0]["records"], 3);
+        let report = &objects(&out)[0];
+        assert_eq!(report["records"], 3);
+        let lost = &report["lost"][0];
+        assert_eq!([&lost["start"], &lost["end"]], [2, 4]);
+        assert!(lost["cause"].as_str().is_some_and(|cause| cause.contains("does not match its hash")), "{lost}");
         fs::remove_file(&path).expect("delete the object");
         fails(&mut restore("--verify"), "cannot read offsets 2 to 3 of ");
 
