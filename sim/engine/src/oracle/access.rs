@@ -66,6 +66,8 @@ struct Session {
 
 struct Pending {
     errors: BTreeSet<ErrorCode>,
+    /// For a write, the errors under each change of the ACLs that the broker applied in the step of its arrival.
+    errors_in_step: Vec<BTreeSet<ErrorCode>>,
     applied: Index,
     /// No earlier request can hold up the response, so it is sent in the step that builds it.
     is_first: bool,
@@ -83,6 +85,8 @@ struct BrokerState {
     /// The last step that applied controller entries, and the index before it.
     last_applying_step: (u64, Index),
     sessions: BTreeMap<ConnId, Session>,
+    /// The writes of the current step, each with the index that was applied before it.
+    writes_in_step: Vec<(ConnId, RequestId, Request, Index)>,
     /// For each login with an account's password: its salt, and the index that was applied when the login began.
     logins: BTreeMap<ConnId, (String, Index)>,
     /// For each user, quota and rate: when the bytes so far will have been earned.
@@ -106,6 +110,11 @@ pub(super) struct AccessOracle {
 
 fn applied(broker: &Broker) -> Index {
     broker.inspect().image().map_or(Index(0), |image| image.applied())
+}
+
+fn topic_names(broker: &Broker) -> Topics {
+    let Some(image) = broker.inspect().image() else { return Topics::new() };
+    image.topics().values().map(|topic| (topic.id, topic.name.clone())).collect()
 }
 
 /// The states that a broker has had from index `from` to index `to`.
@@ -175,23 +184,6 @@ fn check_shares(
         is_explained &= !is_denied || acls_changed || !models.iter().all(may_read);
     }
     Ok(is_explained)
-}
-
-/// Whether a Produce response denies topics, and only those that the user may not write in one of `models`. A broker can
-/// apply a change of the ACLs between the arrival of a request and its authorization.
-fn is_denied_write(broker: &Broker, user: &str, response: &ResponseBody, models: &[&AccessModel]) -> bool {
-    let (ResponseBody::Produce(produce), Some(image)) = (response, broker.inspect().image()) else { return false };
-    let mut is_denied = false;
-    for topic in &produce.responses {
-        if topic.partition_responses.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code()) {
-            let name = image.topics().get(&topic.topic_id).map_or(&topic.name, |it| &it.name);
-            if models.iter().all(|model| model.allows(user, AclOperation::Write, ResourceType::Topic, name)) {
-                return false;
-            }
-            is_denied = true;
-        }
-    }
-    is_denied
 }
 
 /// Updates [`Session::timed_out`]. Returns whether it has gained a partition.
@@ -335,8 +327,7 @@ impl AccessOracle {
         require(!session.is_stored || model.has_user(user), "unauthenticated", "a closed connection", || {
             format!("serves {api:?} to the deleted user {user}")
         })?;
-        let topics: Topics = image.topics().values().map(|topic| (topic.id, topic.name.clone())).collect();
-        let errors = model.expected_errors(user, request, &topics, self.auto_create);
+        let errors = model.expected_errors(user, request, &topic_names(broker), self.auto_create);
         let throttled_write = (api == ApiKey::Produce && model.quota(user, PRODUCE_QUOTA).is_some()).then_some(now);
         if let (MIRROR_USER, RequestBody::CreateAcls(acls), true) = (user.as_str(), &request.body, errors.is_empty()) {
             forbid(forbidden_changes::in_mirrored_acls(acls))?;
@@ -351,19 +342,41 @@ impl AccessOracle {
                 RequestBody::DescribeShareGroupOffsets(it) => it.groups.iter().any(|group| group.topics.is_some()),
                 _ => false,
             };
-            session.pending.insert(id, Pending { errors, applied, is_first, names_topics, throttled_write });
+            let errors_in_step = Vec::new();
+            session
+                .pending
+                .insert(id, Pending { errors, errors_in_step, applied, is_first, names_topics, throttled_write });
         }
-        if let RequestBody::Produce(produce) = &request.body {
-            let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
-            for (topic, batch) in targets.zip(&request.batches) {
-                let name = topics.get(&topic.topic_id).unwrap_or(&topic.name);
-                if let (true, Ok(batch)) = (model.allows(user, AclOperation::Write, ResourceType::Topic, name), batch) {
-                    *self.permitted_records.entry(name.clone()).or_default() += i64::from(batch.record_count());
-                }
-            }
+        if api == ApiKey::Produce {
+            state.writes_in_step.push((conn, id, request.clone(), applied));
             state.charge(conn, (applied, model), PRODUCE_QUOTA, request.bytes.into(), now);
         }
         Ok(())
+    }
+
+    /// A write can share its step with inputs that change the ACLs, so any state of that step may have authorized it.
+    fn authorize_writes(&mut self, node: NodeId, broker: &Broker) {
+        let state = self.brokers.entry(node).or_default();
+        while let Some((conn, id, request, before)) = state.writes_in_step.pop() {
+            let (Some(session), RequestBody::Produce(produce)) = (state.sessions.get_mut(&conn), &request.body) else {
+                continue;
+            };
+            let (user, topics) = (&session.user, topic_names(broker));
+            let models = states(&self.models, before, applied(broker));
+            if let Some(pending) = session.pending.get_mut(&id) {
+                for model in &models[1..] {
+                    pending.errors_in_step.push(model.expected_errors(user, &request, &topics, self.auto_create));
+                }
+            }
+            let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
+            for (topic, batch) in targets.zip(&request.batches) {
+                let name = topics.get(&topic.topic_id).unwrap_or(&topic.name);
+                let may_write = models.iter().any(|it| it.allows(user, AclOperation::Write, ResourceType::Topic, name));
+                if let (true, Ok(batch)) = (may_write, batch) {
+                    *self.permitted_records.entry(name.clone()).or_default() += i64::from(batch.record_count());
+                }
+            }
+        }
     }
 
     fn response(
@@ -389,12 +402,11 @@ impl AccessOracle {
             format!("denies {user} a {api:?} request, but also sends what it asked for")
         })?;
         let errors = authorization_errors(response);
-        let since_arrival = states(&self.models, pending.applied, applied);
-        let acls_changed = since_arrival.len() > 1;
+        let acls_changed = states(&self.models, pending.applied, applied).len() > 1;
         let may_differ =
             check_shares(broker, user, &response.body, (&errors, &pending.errors), (&models, acls_changed))?
                 || may_differ(response, &errors, &pending.errors, acls_changed)
-                || (acls_changed && is_denied_write(broker, user, &response.body, &since_arrival));
+                || pending.errors_in_step.contains(&errors);
         require(
             errors == pending.errors || may_differ,
             "wrong-authorization",
@@ -562,6 +574,7 @@ impl Oracle for AccessOracle {
             Access::Stepped => {
                 // The broker drops the requests of a connection that it is ending. Another command then gets the origin.
                 self.proposed.remove(&process.broker.inspect().next_origin());
+                self.authorize_writes(cx.node, &process.broker);
                 Ok(())
             }
             Access::Response(id, response) => self.response(cx, &process.broker, (conn, id), response, now),

@@ -186,7 +186,7 @@ pub(crate) enum Access<'a> {
     /// The host read a request on the SASL listener and queued it for the broker.
     Admitted,
     Request(RequestId, &'a Request),
-    /// The broker has taken the step with that request.
+    /// The broker has taken a step with requests, and the oracles have seen its events.
     Stepped,
     Response(RequestId, &'a Response),
 }

@@ -64,7 +64,6 @@ impl World {
             _ => None,
         };
         let lost = if let Input::Lost { node } = input { Some(*node) } else { None };
-        let requester = if let Input::Request { conn, .. } = input { Some(*conn) } else { None };
         let is_batchable = input.is_batchable();
         let actor = Actor::Broker(broker_index, Cause::from(input));
         let true_clocks = process.clock.read(now);
@@ -80,6 +79,7 @@ impl World {
                 inputs.push(input);
             }
         }
+        let requester = requester(&inputs);
         let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
         if inputs.len() > 1 {
             oracles.findings.situations.insert("inputs_batched");
@@ -93,19 +93,19 @@ impl World {
         let paused = process.was_paused(clocks.mono);
         process.busy_until = next;
         rt.steps += 1;
-        self.since_check += 1;
-        if self.since_check >= CHECK_EVERY {
-            self.since_check = 0;
+        self.since_check = (self.since_check + 1) % CHECK_EVERY;
+        if self.since_check == 0 {
             process.broker.check();
         }
         process.next_step = (!process.inbox.is_empty()).then_some(next);
         if process.next_step.is_some() {
             rt.queue.push(next, SimEvent::Step { broker_index, incarnation, at: next });
         }
+        self.handle_events(broker_index, true_clocks, paused, &mut effects);
         if let Some(conn) = requester {
+            let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
             observe_access(rt, machines, oracles, broker_index, conn, Access::Stepped);
         }
-        self.handle_events(broker_index, true_clocks, paused, &mut effects);
         self.apply_effects(broker_index, incarnation, now + cost, &mut effects);
         let Cluster { rt, machines, oracles, .. } = &mut self.cluster;
         effects.clear();
@@ -630,6 +630,16 @@ impl World {
             }
         }
     }
+}
+
+/// Returns the connection of the first request among a step's inputs.
+fn requester(inputs: &[Input]) -> Option<ConnId> {
+    for input in inputs {
+        if let Input::Request { conn, .. } = input {
+            return Some(*conn);
+        }
+    }
+    None
 }
 
 /// Draws the number of queued inputs that share a broker's next step.
