@@ -62,7 +62,7 @@ impl Broker {
         let is_on_disk = |it: &SetAside| matches!(it.step, Step::Allocating(_) | Step::Writing(_));
         self.set_aside.take_if(|it| self.replicas.get(it.group).is_none() && !is_on_disk(it));
         let copy = self.set_aside.get_or_insert_with(|| {
-            let known = recovery.survivor_term();
+            let known = recovery.last_reported_term(local.raft.last_entry().0);
             let late = local.raft.entries_after(local.machine.applied).into_iter().filter(|entry| entry.term > known);
             let first = i32::try_from(known.0).ok().and_then(|epoch| log.epoch_end(epoch)).map_or(end, |(_, at)| at);
             let parts = log.total_bytes().div_ceil(KEPT_BYTES_MAX).max(1).cast_signed();

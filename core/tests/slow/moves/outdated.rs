@@ -1,5 +1,6 @@
 //! Brokers whose state is outdated after an operator's mistake or a forced recovery.
 
+use bytes::Bytes;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::batch::{Check, views};
@@ -172,11 +173,17 @@ fn leader_that_lacks_committed_records_does_not_serve_in_silence() {
     fixture.until("the records are restored or reported", |it| is_restored(it) || it.waits_for(1).contains("t-0"));
 }
 
-#[test]
-fn given_up_brokers_stop_serving_when_any_broker_knows_of_the_recovery() {
+/// Lets two given-up brokers return together and accept a record. Returns the values that their leader sets aside.
+fn write_to_given_up_brokers(is_recovered_twice: bool) -> Vec<Bytes> {
     let mut fixture = Fixture::new(7, &[4, 5, 1], 2);
     let lost = fixture.stop([4, 5]);
     assert_error(&fixture.elect(RECOVER), ErrorCode::None, "");
+    if is_recovered_twice {
+        fixture.pass(500);
+        let survivor = fixture.stop([1]);
+        assert_error(&fixture.elect(RESTART_EMPTY), ErrorCode::None, "");
+        fixture.start(survivor);
+    }
     fixture.pass(500);
     let others = [1, 2, 3, 6, 7].map(|node| (node, fixture.kill(node)));
     fixture.start(lost);
@@ -190,15 +197,28 @@ fn given_up_brokers_stop_serving_when_any_broker_knows_of_the_recovery() {
     fixture.pass(1_000);
     assert_eq!(fixture.try_write(leader), ErrorCode::NotLeaderOrFollower);
     others.for_each(|(node, copy)| fixture.start_on(node, copy));
-    fixture.assert_ends_on(&[4, 5, 1]);
+    if is_recovered_twice {
+        fixture.until("the replica is deleted", |it| said(&it.cluster, NodeId(leader), "deleting the replica") > 0);
+    } else {
+        fixture.assert_ends_on(&[4, 5, 1]);
+    }
     fixture.cluster.restart(NodeId(leader));
     fixture.pass(1_000);
     let files = &fixture.cluster.nodes[&NodeId(leader)].disk.files;
     let (id, file) = files.iter().find(|(id, _)| id.is_set_aside()).expect("a file has the records");
     assert_eq!(said(&fixture.cluster, NodeId(leader), &format!("accepted later, which are now in the file {id}")), 1);
     let batches = views(file.durable.clone().into(), Check::Crc).map(Result::unwrap);
-    let values: Vec<_> = batches.flat_map(|it| it.records().unwrap()).map(|it| it.value.unwrap()).collect();
-    assert_eq!(values, ["late"]);
+    batches.flat_map(|it| it.records().unwrap()).map(|it| it.value.unwrap()).collect()
+}
+
+#[test]
+fn given_up_brokers_stop_serving_when_any_broker_knows_of_the_recovery() {
+    assert_eq!(write_to_given_up_brokers(false), ["late"]);
+}
+
+#[test]
+fn brokers_that_missed_two_recoveries_set_their_records_aside() {
+    assert_eq!(write_to_given_up_brokers(true).last().unwrap(), "late");
 }
 
 #[test]
