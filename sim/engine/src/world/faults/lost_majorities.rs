@@ -110,6 +110,12 @@ impl LostMajorities {
             Some(Step::GiveUp { group, brokers }) => {
                 let mut lost = newest_image(&machines.hosts).map_or(Vec::new(), |it| recoverable(&rt.scenario, it));
                 lost.retain(|it| it.group == group || it.survivor_of(brokers).is_some());
+                for partition in &lost {
+                    // No replica would have an intact copy, from which the survivor could be repaired.
+                    if partition.survivor_of(brokers).is_some_and(|survivor| machines[survivor].is_corrupt()) {
+                        return;
+                    }
+                }
                 give_up(rt, machines, network, oracles, &lost, brokers);
                 clients.shared.scaling.given_up = lost.into_iter().map(|it| it.name).collect();
                 clients.shared.scaling.given_up_at = Some(now);
