@@ -39,12 +39,12 @@ struct Violation {
     action: String,
 }
 
-fn require(holds: bool, rule: &'static str, expected: &str, action: impl FnOnce() -> String) -> Result<(), Violation> {
+fn require(holds: bool, rule: &'static str, expected: &str, action: &dyn Fn() -> String) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation { rule, expected: expected.to_owned(), action: action() }) }
 }
 
 fn forbid(change: Option<String>) -> Result<(), Violation> {
-    require(change.is_none(), "unauthorized-change", "no change", || change.unwrap_or_default())
+    require(change.is_none(), "unauthorized-change", "no change", &|| change.clone().unwrap_or_default())
 }
 
 /// A connection whose client has logged in. Times are on the broker's clock.
@@ -177,7 +177,7 @@ fn check_shares(
         let Some(name) = image.topics().get(&topic.topic_id).map(|it| &it.name) else { continue };
         let may_read = |model: &&AccessModel| model.allows(user, AclOperation::Read, ResourceType::Topic, name);
         let has_records = topic.partitions.iter().any(|it| !it.records.is_empty() || !it.acquired_records.is_empty());
-        require(!has_records || models.iter().any(may_read), "unauthorized-read", "only what the ACLs allow", || {
+        require(!has_records || models.iter().any(may_read), "unauthorized-read", "only what the ACLs allow", &|| {
             format!("sends {user} a ShareFetch response that needs Read on Topic {name}")
         })?;
         let is_denied = topic.partitions.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
@@ -255,17 +255,17 @@ impl BrokerState {
         };
         let is_current =
             states(models, since, applied).iter().any(|model| model.has_salt(&session.user, salt.as_bytes()));
-        require(is_current, "unauthenticated", "a failed login", || {
+        require(is_current, "unauthenticated", "a failed login", &|| {
             format!("accepts a former password of {}", session.user)
         })
     }
 
     fn admitted(&self, conn: ConnId, now: Instant) -> Result<(), Violation> {
         let session = self.sessions.get(&conn).filter(|session| now < session.expires);
-        require(session.is_some(), "unauthenticated", "a valid login", || {
+        require(session.is_some(), "unauthenticated", "a valid login", &|| {
             "reads a request without a valid login".into()
         })?;
-        require(session.is_some_and(|it| now >= it.muted_until), "over-quota", "a muted connection", || {
+        require(session.is_some_and(|it| now >= it.muted_until), "over-quota", "a muted connection", &|| {
             "reads a request from a client that is above its quota".into()
         })
     }
@@ -303,11 +303,11 @@ impl AccessOracle {
         now: Instant,
     ) -> Result<(), Violation> {
         let api = request.header.api_key;
-        require(!contains_secret(request), "secret-in-broker", "no secret", || {
+        require(!contains_secret(request), "secret-in-broker", "no secret", &|| {
             format!("receives a secret in {api:?}")
         })?;
         let is_intruder = request.header.client_id.as_deref() == Some(INTRUDER_CLIENT_ID);
-        require(!is_intruder, "unauthenticated", "a failed login", || format!("receives {api:?} from the intruder"))?;
+        require(!is_intruder, "unauthenticated", "a failed login", &|| format!("receives {api:?} from the intruder"))?;
         let Some(image) = broker.inspect().image().filter(|_| broker.accepts_clients()) else { return Ok(()) };
         let state = self.brokers.entry(node).or_default();
         let Some(session) = state.sessions.get_mut(&conn) else {
@@ -321,10 +321,10 @@ impl AccessOracle {
         };
         let (user, applied) = (&session.user, image.applied());
         let model = states(&self.models, applied, applied)[0];
-        require(applied >= state.changed_before_start, "stale-acls", "a closed connection", || {
+        require(applied >= state.changed_before_start, "stale-acls", "a closed connection", &|| {
             format!("serves {user} with the ACLs of entry {applied}, which had changed before the broker started")
         })?;
-        require(!session.is_stored || model.has_user(user), "unauthenticated", "a closed connection", || {
+        require(!session.is_stored || model.has_user(user), "unauthenticated", "a closed connection", &|| {
             format!("serves {api:?} to the deleted user {user}")
         })?;
         let errors = model.expected_errors(user, request, &topic_names(broker), self.auto_create);
@@ -395,10 +395,10 @@ impl AccessOracle {
         let is_rechecked = pending.is_first && !pending.names_topics;
         let models = states(&self.models, if is_rechecked { before_step } else { pending.applied }, applied);
         let missing: Option<Vec<String>> = models.iter().map(|model| model.missing_right(user, response)).collect();
-        require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", || {
-            format!("sends {user} a {api:?} response that needs {}", missing.unwrap_or_default()[0])
+        require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", &|| {
+            format!("sends {user} a {api:?} response that needs {}", missing.as_deref().unwrap_or_default()[0])
         })?;
-        require(!has_content_despite_denial(&response.body), "unauthorized-read", "only the error", || {
+        require(!has_content_despite_denial(&response.body), "unauthorized-read", "only the error", &|| {
             format!("denies {user} a {api:?} request, but also sends what it asked for")
         })?;
         let errors = authorization_errors(response);
@@ -411,11 +411,11 @@ impl AccessOracle {
             errors == pending.errors || may_differ,
             "wrong-authorization",
             &format!("{:?}", pending.errors),
-            || format!("responds to {api:?} of {user} with the authorization errors {errors:?}"),
+            &|| format!("responds to {api:?} of {user} with the authorization errors {errors:?}"),
         )?;
         cx.findings.situations.insert(if errors.is_empty() { "request_allowed" } else { "request_denied" });
         let port = ports(&response.body).into_iter().find(|port| *port > 0 && *port != i32::from(SASL_PORT));
-        require(port.is_none(), "wrong-listener", "the SASL port", || {
+        require(port.is_none(), "wrong-listener", "the SASL port", &|| {
             format!("sends {user} port {} in a {api:?} response", port.unwrap_or_default())
         })?;
         match (&response.body, &models[..]) {
@@ -428,7 +428,7 @@ impl AccessOracle {
                     !is_first_timeout || pending.throttled_write != Some(now),
                     "over-quota",
                     "a delayed write",
-                    || format!("rejects a write of {user}, who has a quota, as timed out when it arrives"),
+                    &|| format!("rejects a write of {user}, who has a quota, as timed out when it arrives"),
                 )?;
             }
             (ResponseBody::Fetch(it), [model]) if pending.is_first => {
@@ -462,7 +462,7 @@ impl AccessOracle {
                         && !topic.configs.is_empty()
                         && (topic.partitions[0].group != group || is_permitted)
                 });
-            require(is_intact, "unauthorized-change", "no change", || {
+            require(is_intact, "unauthorized-change", "no change", &|| {
                 format!("applies a denied change to topic {name}")
             })?;
         }
