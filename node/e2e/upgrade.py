@@ -36,7 +36,7 @@ from harness import (
     write_properties,
 )
 
-PREVIOUS_RELEASE = "51ca411"
+PREVIOUS_RELEASE = "c1f113f"
 #: The last release whose clusters have fixed members and no balancer.
 RELEASE_0_2 = "7605460"
 PARTITIONS = 3

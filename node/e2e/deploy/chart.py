@@ -24,7 +24,7 @@ from .processes import DEPLOY, expect_failure
 
 CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
-PREVIOUS_RELEASE = "51ca411"
+PREVIOUS_RELEASE = "c1f113f"
 #: Its chart sends HTTP requests to unready pods.
 RELEASE_0_3 = "2329cae"
 #: Its chart has no value `founders`.
