@@ -23,6 +23,6 @@ fn only_an_unoptimized_build_says_so() {
 }
 
 #[test]
-fn data_of_d45a114_is_complete() {
-    verify_with_security("d45a114", &format!("{AUTHORIZER_FLAGS} {TIERED_FLAG}"));
+fn data_of_c1f113f_is_complete() {
+    verify_with_security("c1f113f", &format!("{AUTHORIZER_FLAGS} {TIERED_FLAG}"));
 }

@@ -206,13 +206,13 @@ fn verify_cluster(release: &str, feature_level: u32) {
 }
 
 #[test]
-fn cluster_of_d45a114_is_complete() {
-    verify_cluster("d45a114", 16);
+fn cluster_of_c1f113f_is_complete() {
+    verify_cluster("c1f113f", 16);
 }
 
 #[test]
-fn backup_of_the_cluster_of_d45a114_is_restored_to_one_node() {
-    let (directory, expected) = unpack::<Expected>("d45a114-cluster");
+fn backup_of_the_cluster_of_c1f113f_is_restored_to_one_node() {
+    let (directory, expected) = unpack::<Expected>("c1f113f-cluster");
     assert_eq!(run_backup(&directory, "verify")[0]["problems"], json!([]));
     run_backup(&directory, "restore --nodes=1 --node-id=1 --data-dir=data");
     let flags = format!("{BROKER_FLAGS} {GROUP_FLAGS} --schema-registry --sql");

@@ -51,8 +51,8 @@ fn verify_first_restore(directory: &Scratch, stored: Backups) {
 }
 
 #[test]
-fn backups_of_d45a114_are_listed_verified_continued_and_pruned() {
-    let (directory, Backups { backups, .. }) = unpack("d45a114");
+fn backups_of_c1f113f_are_listed_verified_continued_and_pruned() {
+    let (directory, Backups { backups, .. }) = unpack("c1f113f");
     let listed: Vec<Value> =
         run_backup(&directory, "list").iter().map(|it| json!([it["backup"], it["cluster"]])).collect();
     assert_eq!(listed, backups.each_ref().map(|it| json!([it.id, it.state.cluster])));
@@ -68,8 +68,8 @@ fn backups_of_d45a114_are_listed_verified_continued_and_pruned() {
 }
 
 #[test]
-fn incremental_backup_of_d45a114_is_restored_completely() {
-    let (directory, stored) = unpack_backups("d45a114");
+fn incremental_backup_of_c1f113f_is_restored_completely() {
+    let (directory, stored) = unpack_backups("c1f113f");
     let [_, Backup { id, mut state }] = stored.backups;
     let restored = run_backup(&directory, &format!("restore {id} --node-id=1 --data-dir=data")).remove(0);
     state.cluster = restored["cluster"].as_str().expect("a string").to_owned();
@@ -78,23 +78,23 @@ fn incremental_backup_of_d45a114_is_restored_completely() {
 }
 
 #[test]
-fn token_of_d45a114_restores_the_same_cluster() {
-    let (directory, stored) = unpack_backups("d45a114");
+fn token_of_c1f113f_restores_the_same_cluster() {
+    let (directory, stored) = unpack_backups("c1f113f");
     run_backup(&directory, &format!("restore --token={} --node-id=1 --data-dir=data", stored.restored.token));
     verify_first_restore(&directory, stored);
 }
 
 #[test]
-fn cluster_that_d45a114_restored_is_complete_and_paused() {
-    let (directory, stored) = unpack_backups("d45a114");
+fn cluster_that_c1f113f_restored_is_complete_and_paused() {
+    let (directory, stored) = unpack_backups("c1f113f");
     fs::rename(directory.join("restored/data"), directory.join("data")).expect("the archive has this folder");
     verify_first_restore(&directory, stored);
 }
 
 /// A broker raises the counter at its start, and deletes the stored counts only if it knows them as its cluster's.
 #[test]
-fn store_counter_of_d45a114_continues() {
-    let (directory, expected) = unpack::<Expected>("d45a114");
+fn store_counter_of_c1f113f_continues() {
+    let (directory, expected) = unpack::<Expected>("c1f113f");
     let folder = directory.join(&format!("data/remote/{}/!counter", expected.cluster));
     let counts = || -> BTreeSet<_> {
         fs::read_dir(&folder).expect("the archive has this folder").flatten().map(|it| it.file_name()).collect()
@@ -131,8 +131,8 @@ fn verify_objects(release: &str) {
 }
 
 #[test]
-fn new_cluster_restores_a_topic_from_the_objects_of_d45a114() {
-    verify_objects("d45a114");
+fn new_cluster_restores_a_topic_from_the_objects_of_c1f113f() {
+    verify_objects("c1f113f");
 }
 
 #[test]
