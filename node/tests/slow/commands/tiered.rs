@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -41,12 +41,22 @@ fn objects(lines: &str) -> Vec<Value> {
     lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
+/// Returns `None` if a running broker has renamed or removed the file or directory since it was listed.
+fn unless_gone<T>(result: io::Result<T>) -> Option<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        result => Some(result.expect("the store is readable")),
+    }
+}
+
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for path in fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path()) {
-        match path.is_dir() {
-            true => found.extend(files(&path)),
-            false => _ = found.insert(path.clone(), fs::read(path).expect("a file")),
+    for entry in unless_gone(fs::read_dir(directory)).into_iter().flatten() {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else if let Some(bytes) = unless_gone(fs::read(&path)) {
+            found.insert(path, bytes);
         }
     }
     found
