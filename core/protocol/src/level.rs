@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(16);
+    pub const NEWEST: Self = Self(17);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -107,6 +107,9 @@ impl FeatureLevel {
     /// The first level with dead letter topics for share groups (KIP-1191).
     #[doc(hidden)]
     pub const DEAD_LETTERS: Self = Self(16);
+    /// The first level with outlines in the journal, checksums on envelopes and replicated retention defaults.
+    #[doc(hidden)]
+    pub const LAST_COPY: Self = Self(17);
 
     /// Returns the formats written at this level.
     ///
@@ -187,6 +190,9 @@ impl FeatureLevel {
             }
             15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.define_formats() },
             16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.define_formats() },
+            17 => {
+                Formats { envelope: 19, image: 12, command: 13, formation: 19, ..Self::DEAD_LETTERS.define_formats() }
+            }
             _ => panic!("unsupported feature level"),
         }
     }
