@@ -11,7 +11,7 @@ use crate::random::streams;
 /// The share of long runs that test a rolling upgrade.
 const UPGRADE_PER_MILLE: u64 = 150;
 /// The newest feature levels of the earlier releases.
-const RELEASED: [u32; 4] = [4, 8, 11, 13];
+const RELEASED: [u32; 5] = [4, 8, 11, 13, 16];
 /// The highest level that [`Scenario::unlisted_versions`] draws. This value must not change.
 const DRAWN_MAX: FeatureLevel = FeatureLevel::BROKER_STATE;
 
