@@ -52,6 +52,10 @@ pub const LEASE_EXPIRED: &str = "lease-expired";
 pub const ADMITTED: &str = "admitted";
 /// Journal damage suspended Raft groups whose votes or acknowledgements may have been lost.
 pub const SUSPENDED: &str = "suspended";
+/// Journal damage left entries of which only the index and the term are known.
+pub const HOLES_FOUND: &str = "holes-found";
+/// A peer sent an entry that the journal had lost.
+pub const HOLE_FILLED: &str = "hole-filled";
 /// A broker with a damaged journal received new replica ids for its partitions.
 pub const REPLICAS_RENEWED: &str = "replicas-renewed";
 /// A broker with a damaged journal received a new replica id for the controller.

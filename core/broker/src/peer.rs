@@ -140,6 +140,11 @@ pub enum MessageKind {
     PreVoteResponse = 8,
     /// Makes the receiver campaign immediately, to transfer leadership (section 3.10).
     TimeoutNow = 9,
+    /// A request for the entries of term `log_term` from `index` to `commit`, whose data the sender has lost. Requires
+    /// feature level 17.
+    WantEntries = 60,
+    /// The response to `WantEntries`. Neither of the two has a term, or reaches Raft.
+    Entries = 61,
 }
 
 impl MessageKind {
@@ -154,6 +159,8 @@ impl MessageKind {
             7 => Self::PreVote,
             8 => Self::PreVoteResponse,
             9 => Self::TimeoutNow,
+            60 => Self::WantEntries,
+            61 => Self::Entries,
             _ => return None,
         })
     }

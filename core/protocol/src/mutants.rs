@@ -23,6 +23,8 @@ pub enum Mutant {
     WipedKeepsIdentity,
     /// A broker that lost journal data keeps its replica ids.
     SuspendedKeepsIdentity,
+    /// A broker drops its suspended replicas without proof that another copy exists.
+    RenewedWithoutProof,
     /// The Raft hard state is persisted without the vote.
     VoteForgotten,
     /// A completed write marks the entries that have since replaced it as durable.

@@ -129,6 +129,8 @@ fn raft(cluster: &TestCluster, message: &GroupMessage) -> Option<String> {
         MessageKind::Vote => format!("RequestVote {group}: term {term}"),
         MessageKind::VoteResponse => format!("RequestVote {group}: {granted}"),
         MessageKind::TimeoutNow => format!("TimeoutNow {group}"),
+        MessageKind::WantEntries => format!("WantEntries {group}: {index} to {commit}"),
+        MessageKind::Entries => format!("Entries {group}: {} after {index}", raft.entries.len()),
         MessageKind::Heartbeat if !raft.context.is_empty() => format!("Heartbeat {group}: do I still lead?"),
         MessageKind::HeartbeatResponse if !raft.context.is_empty() => format!("Heartbeat {group}: yes"),
         MessageKind::Heartbeat | MessageKind::HeartbeatResponse => return None,

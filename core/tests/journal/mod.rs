@@ -6,6 +6,7 @@ mod file_release;
 mod file_sizes;
 mod foreign_files;
 mod group_commit;
+mod outlines;
 mod recovery;
 mod recovery_reads;
 mod recycling;

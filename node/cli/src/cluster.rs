@@ -56,6 +56,9 @@ pub enum ClusterCommand {
         /// Node ID of the broker, as shown by `tidelog cluster status`
         #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
         node: u32,
+        /// Admit the broker even if its former data directory has the only replica of a partition
+        #[arg(long)]
+        accept_data_loss: bool,
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
@@ -154,9 +157,9 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
         ClusterCommand::TakeOverStore { accept_data_loss, client } => client
             .run(client.config(), async |mut driver| takeover::run(&mut driver, accept_data_loss, client.json).await),
         ClusterCommand::Config(args) => configs::run(args),
-        ClusterCommand::Admit { node, client } => {
-            client.run(client.config(), async |mut driver| admit(&mut driver, NodeId(node), client.json).await)
-        }
+        ClusterCommand::Admit { node, accept_data_loss, client } => client.run(client.config(), async |mut driver| {
+            admit(&mut driver, NodeId(node), accept_data_loss, client.json).await
+        }),
         ClusterCommand::Decommission { node, cancel, client } => {
             client.run(client.config(), async |mut driver| match cancel {
                 true => members::cancel_decommission(&mut driver, NodeId(node), client.json).await,
@@ -283,7 +286,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     Ok(out.flush()?)
 }
 
-async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), CommandError> {
+async fn admit(driver: &mut Driver, node: NodeId, accepts_data_loss: bool, json: bool) -> Result<(), CommandError> {
     let state = fetch_state(driver).await?;
     let pending =
         state.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && awaits_admission(member));
@@ -297,6 +300,16 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
         && let Err(error) = no_leader_hint(&state.members)
     {
         return Err(CommandError::Failed(format!("cannot admit broker {node}: {error}")));
+    }
+    // The disk may only be unmounted, and the admission would retire it for good.
+    let sole = state.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.replicas == [pending.node]));
+    let sole: Vec<&str> = sole.map(|topic| topic.name.as_str()).collect();
+    if !sole.is_empty() && !accepts_data_loss {
+        return Err(CommandError::Failed(format!(
+            "cannot admit broker {node}: its former data directory has the only replica of partitions of {}; start the \
+             broker on that directory, or repeat the command with --accept-data-loss",
+            sole.join(", ")
+        )));
     }
     let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
     let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));

@@ -77,7 +77,7 @@ def test_cluster_continues_from_the_newest_snapshots(has_majority: bool) -> None
         for node in outdated:
             node.spawn()
             wait_until(lambda: "waiting for admission" in cluster.cli("cluster", "status"), "the empty directory")
-            cluster.cli("cluster", "admit", node.node_id)
+            cluster.cli("cluster", "admit", node.node_id, "--accept-data-loss")
         recover = ("partition", "recover", "--accept-data-loss")
         assert "--empty" in attempt(TIDELOG, *recover, "-b", cluster.bootstrap).stderr
         cluster.cli(*recover, "--empty")

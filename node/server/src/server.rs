@@ -567,7 +567,8 @@ impl Ended {
             Self::Halted(Halt::Corrupt(why)) => Some(format!(
                 "the data is damaged ({why}), so this broker may have lost acknowledged writes or votes: in a \
                      cluster of three or more brokers, empty its data directory, restart it and run `tidelog \
-                     cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup"
+                     cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup, or \
+                     run `tidelog cluster recover` to continue from the readable part of the metadata"
             )),
             Self::Halted(Halt::Foreign(why)) => Some(format!(
                 "the data directory does not match this node's settings (such as --data-dir or --cluster): {why}"

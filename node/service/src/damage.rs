@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{DamagedReplica, Topic};
 use tidelog_protocol::id::Offset;
 
-const UNDELETABLE_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-
 /// How the damage of a partition can end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Remedy {
@@ -15,9 +13,8 @@ enum Remedy {
     DeleteRecords {
         before: Offset,
     },
-    DeleteTopic,
-    /// An internal topic cannot be deleted.
-    Restore,
+    /// The partition has no leader, and needs a forced recovery.
+    Recover,
 }
 
 /// A partition with at least one damaged replica.
@@ -36,15 +33,15 @@ impl DamagedPartition {
         self.remedy == Remedy::Repair
     }
 
-    /// Returns the command that gives up the damaged data, if one is needed and exists.
+    /// Returns the command that gives up the damaged data, if one is needed.
     pub fn command(&self) -> Option<String> {
         let Self { topic, partition, .. } = self;
         match self.remedy {
             Remedy::DeleteRecords { before } => {
                 Some(format!("tidelog topic delete-records {topic} --partition {partition} --before {before}"))
             }
-            Remedy::DeleteTopic => Some(format!("tidelog topic delete {topic}")),
-            Remedy::Repair | Remedy::Restore => None,
+            Remedy::Recover => Some(format!("tidelog partition recover {topic} --partition {partition}")),
+            Remedy::Repair => None,
         }
     }
 
@@ -59,10 +56,10 @@ impl DamagedPartition {
                 "some records before offset {before} are unreadable, and no replica is intact; restore a backup, or \
                  delete all records before that offset with `{command}`"
             ),
-            Remedy::DeleteTopic => format!(
-                "it is unavailable and cannot be repaired; restore a backup, or delete the whole topic with `{command}`"
+            Remedy::Recover => format!(
+                "it is unavailable, because too few replicas have an intact journal and checkpoint; if that lasts for a \
+                 minute, restore a backup, or continue from the readable records with `{command}`"
             ),
-            Remedy::Restore => "it is unavailable and cannot be repaired or deleted; restore a backup".to_owned(),
         };
         format!("{}-{} is damaged on broker{plural} {brokers}: {advice}", self.topic, self.partition)
     }
@@ -94,9 +91,8 @@ pub fn damaged_partitions(
         let can_elect = has_leader || is_unknown || 2 * intact > replicas || damaged.values().all(Option::is_some);
         let remedy = match damaged.values().flatten().min() {
             _ if intact > 0 && can_elect => Remedy::Repair,
-            Some(before) => Remedy::DeleteRecords { before: *before },
-            None if UNDELETABLE_TOPICS.contains(&topic.as_str()) => Remedy::Restore,
-            None => Remedy::DeleteTopic,
+            Some(before) if can_elect => Remedy::DeleteRecords { before: *before },
+            Some(_) | None => Remedy::Recover,
         };
         DamagedPartition { topic, partition, brokers: damaged.into_keys().collect(), remedy }
     };

@@ -258,6 +258,7 @@ impl<'a> Inspection<'a> {
         files.extend(self.broker.replicas.scrubber.file.exists().then(ProgressFile::id));
         if self.broker.replicas.keeps_unreferenced_files() {
             files.extend(self.broker.replicas.listed.keys().copied());
+            files.extend(&self.broker.replicas.kept_files.markers);
         }
         let mut groups = Vec::new();
         for (group, replica) in self.broker.replicas.iter() {

@@ -108,7 +108,8 @@ impl Broker {
         let trigger = match (input, now.mono >= self.next_tick) {
             // The step that ends a hold appends the proposals of earlier steps.
             _ if self.replicas.next_tick_slice().is_some() || self.replicas.hold.is_on => Trigger::Other,
-            (Input::Wake, true) if self.stopping.is_none() => {
+            _ if self.stopping.is_some() => Trigger::Other,
+            (Input::Wake, true) => {
                 let (transferring, waits) = self.cluster.preferred.check_waits();
                 let replicas = self.replicas.check_before_tick(journal, &self.config);
                 let full = journal.is_full() || self.replicas.loads.full > 0;

@@ -1,18 +1,18 @@
 //! This broker's traffic with the controller: registration, commands, and their results.
 
-use super::Broker;
+use super::{Broker, journal_damage};
 use crate::cluster::commands::Purpose;
-use crate::controller::command::{Command, Origin, RegisterBroker, RenewReplicas};
-use crate::controller::image::{Applied, Image, Rejection};
+use crate::controller::command::{Command, Origin, RegisterBroker};
+use crate::controller::image::{Applied, Rejection};
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{Index, NodeId, RaftGroupId};
+use crate::id::{NodeId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::membership::MembershipChange;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
-use crate::time::{Duration, Instant};
+use crate::time::Duration;
 
 /// A node that cannot register for this long may have been removed.
 const REMOVAL_SUSPECTED_AFTER: Duration = Duration::from_secs(10);
@@ -23,9 +23,7 @@ impl Broker {
         match (purpose, outcome) {
             (Purpose::Request(token), outcome) => self.resume(token.into(), outcome, out),
             (Purpose::RenewReplicas, Outcome::CommandApplied(result)) => {
-                if self.with_replicas(out, |replicas, cx| replicas.renewed(result, cx)) {
-                    self.reconcile(out);
-                }
+                journal_damage::renewed(self, &result, out);
                 self.requests.changed = true;
             }
             (Purpose::RenewReplicas, _) => {}
@@ -37,20 +35,6 @@ impl Broker {
                 self.with_tiering(out, |tiering, cx| tiering.command_done(is_applied, cx));
             }
         }
-    }
-
-    /// Requests new replica ids for suspended Raft groups, once this incarnation is registered with the controller.
-    pub(super) fn renew_replicas(&mut self) {
-        if !self.replicas.suspended.awaits_renewal() || !self.registered() {
-            return;
-        }
-        let Some(lost) = self.replicas.suspended.request() else { return };
-        let known = self.replicas.image().map_or(Index(0), Image::applied);
-        let (origin, directory) = (self.numbers.next_origin(), self.config.directory);
-        // At most one such request is pending. Either this broker sees its result, or it was applied inside a snapshot
-        // and cannot be applied again.
-        let command = Command::RenewReplicas(RenewReplicas { origin, directory, lost, known });
-        self.cluster.commands.submit(&command, Purpose::RenewReplicas, self.now.mono, Instant(u64::MAX));
     }
 
     /// Fails the commands that have timed out and sends those that are due.

@@ -39,8 +39,9 @@ impl Broker {
         if matches!(self.cluster.membership(), Membership::Forming | Membership::Observer) {
             return self.halt(Halt::Foreign("this node has never been a member of a cluster".to_owned()), out);
         }
-        if self.replicas.suspended.contains(RaftGroupId::CONTROLLER) {
-            return self.halt(Halt::Corrupt("the controller's log is damaged".to_owned()), out);
+        let group = RaftGroupId::CONTROLLER;
+        if self.replicas.suspended.contains(group) && !self.replicas.knows(group) {
+            return self.halt(Halt::Corrupt("no part of the controller's log is readable".to_owned()), out);
         }
         if let Some((index, replica)) = self.cluster.members.forced
             && self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|it| it.checkpoint_index >= index)

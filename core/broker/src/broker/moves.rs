@@ -15,6 +15,7 @@ use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::peer::moves::{MoveState, MovesStatus};
 use crate::raft::MoveStep;
+use crate::replica::suspended_report;
 use crate::requests::view::View;
 
 /// The most leadership transfers that one request for preferred leaders starts in a gossip round.
@@ -170,10 +171,14 @@ impl Broker {
     /// Adds to `status` what a broker has requested in `theirs`.
     fn respond_to(&self, theirs: &MovesStatus, mut status: MovesStatus, is_disk_full: bool) -> MovesStatus {
         // A replica that has not started yet must not be mistaken for a lost one.
-        let is_starting =
-            |group: &RaftGroupId| self.replicas.owner(*group).is_some() && self.replicas.get(*group).is_none();
+        let replicas = &self.replicas;
+        let is_starting = |group: &RaftGroupId| {
+            replicas.owner(*group).is_some() && replicas.get(*group).is_none() && !replicas.suspended.is_listed(*group)
+        };
+        let report =
+            |group| replicas.replica_report(group).or_else(|| suspended_report(replicas, group, self.config.node));
         for (call, groups) in theirs.inquiries.iter().filter(|(_, groups)| !groups.iter().any(is_starting)) {
-            let reports = groups.iter().filter_map(|group| Some((*group, self.replicas.replica_report(*group)?)));
+            let reports = groups.iter().filter_map(|group| Some((*group, report(*group)?)));
             status.replicas.insert(*call, reports.collect_map());
         }
         if theirs.wants_usage {

@@ -9,6 +9,7 @@ use crate::requests::view::View;
 
 /// The number of partitions that a warning names.
 const NAMED_PARTITIONS_MAX: usize = 10;
+const RECOVERY_HINT: &str = "if all nodes are running and this lasts, stop them and run `tidelog cluster recover`";
 
 impl Broker {
     /// Returns why the broker is not ready, as a phrase that follows "waiting for", or an empty string if it is.
@@ -17,11 +18,17 @@ impl Broker {
             if self.storage.full.is_some() {
                 return format!("disk space: {} bytes are needed to start", self.storage.bytes_needed);
             }
+            if self.replicas.suspended.contains(RaftGroupId::CONTROLLER) {
+                return format!("a majority of the controller, because the journal was damaged; {RECOVERY_HINT}");
+            }
             return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
         }
         let view = self.view();
         if let Some(problem) = view.problem(self.config.node) {
             return format!("an operator: {problem}");
+        }
+        if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|controller| controller.first_hole().is_some()) {
+            return format!("a broker that has the damaged entries of the controller; {RECOVERY_HINT}");
         }
         if self.replicas.image().is_none() {
             return "the controller".into();
@@ -31,10 +38,19 @@ impl Broker {
         if !self.registered() || self.unregistered_listeners().is_some() || has_new_address {
             return "this broker's registration".into();
         }
-        if self.replicas.suspended.awaits_renewal() {
+        let name_of = |group| view.public_name(group);
+        if self.replicas.suspended.has_unknown_groups() {
             return "new replica ids, because the journal was damaged".into();
         }
-        let name_of = |group| view.public_name(group);
+        if let Some(group) = self.replicas.suspended.awaiting_renewal().next() {
+            return format!(
+                "an in-sync majority of {} on other brokers, because the journal was damaged",
+                name_of(group)
+            );
+        }
+        if !self.caught_up && self.replicas.unreconciled {
+            return "its replicas to start".into();
+        }
         let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node) && !self.is_lost(*group);
         // Until this replica is a voter, the quorum still depends on the replica that it replaces.
         let outside = self.replicas.iter().find(|(group, replica)| !replica.raft.votes() && here(group));

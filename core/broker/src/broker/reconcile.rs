@@ -40,7 +40,7 @@ impl Broker {
         for (group, name) in deleted {
             self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));
             self.remove_group(group, out);
-            self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));
+            self.with_replicas(out, |replicas, cx| replicas.remove_suspended(group, cx));
         }
         for (assignment, name) in wanted {
             let group = assignment.group;
@@ -59,12 +59,10 @@ impl Broker {
         let mut stopped = Vec::new();
         let mut removed = Vec::new();
         let mut recoveries = Vec::new();
-        let mut can_renew = false;
         for partition in image.moved_partitions() {
             let group = partition.group;
             let listed = image.replica_on(partition, node);
             recoveries.extend(image.recovery_of(group).filter(|it| Some(it.replica) == listed).map(|it| (group, it)));
-            can_renew |= suspended.is_unrecoverable(group) && listed.is_some() && image.can_rebuild(group, node);
             let duty = self.duty(image, partition);
             if duty == Duty::Delete
                 || (suspended.is_listed(group) && listed.is_none() && image.has_retired_replicas(group))
@@ -77,8 +75,17 @@ impl Broker {
             }
         }
         stopped.into_iter().for_each(|group| self.replicas.stop(group));
-        recoveries.into_iter().for_each(|(group, recovery)| self.replicas.recover_from(group, recovery));
         let mut is_unfinished = removed.len() > count;
+        for (group, recovery) in recoveries {
+            // The recovery drops the entries after a hole. A suspended survivor starts later in this step.
+            let has_holes = self.replicas.get(group).is_some_and(|it| it.first_hole().is_some());
+            let must_set_aside = has_holes && !self.replicas.moves.recoveries.contains_key(&group);
+            if self.replicas.suspended.contains(group) || (must_set_aside && !self.set_aside(group, out)) {
+                is_unfinished = true;
+                continue;
+            }
+            self.replicas.recover_from(group, recovery);
+        }
         for group in removed.into_iter().take(count) {
             if let Some(assignment) = self.replaced_replica(group) {
                 self.start_replica(assignment, out);
@@ -93,11 +100,8 @@ impl Broker {
             let replica = self.replicas.get(group).map(|it| it.raft.replica());
             out.event(Event::Placement(PlacementEvent::Deleted { group, replica }));
             self.remove_group(group, out);
-            self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));
+            self.with_replicas(out, |replicas, cx| replicas.remove_suspended(group, cx));
             self.requests.changed = true;
-        }
-        if can_renew {
-            self.replicas.suspended.retry();
         }
         if self.replicas.has_moves() {
             self.replicas.refill_throttles(node, self.now.mono);
@@ -163,10 +167,16 @@ impl Broker {
             let group = info.group;
             let replicas = &self.replicas;
             image.replica_on(info, node)?;
-            if replicas.get(group).is_some() || replicas.suspended.contains(group) || replicas.is_retiring(group) {
+            if replicas.get(group).is_some() || replicas.is_retiring(group) {
                 return None;
             }
             let Duty::Run { replica, owner, stopped_below } = self.duty(image, info) else { return None };
+            // What is left of a suspended replica starts only as the survivor of a forced recovery, which never votes.
+            let is_survivor =
+                image.recovery_of(group).is_some_and(|it| it.survivor == Some(replica)) && replicas.knows(group);
+            if replicas.suspended.contains(group) && !is_survivor {
+                return None;
+            }
             Some((self.assignment((topic, info), defaults, (replica, owner), stopped_below), (topic.name.clone(), at)))
         });
         unstarted.take(count).collect()
@@ -181,8 +191,7 @@ impl Broker {
         let founding = info.founding.iter().find(|(other, _)| *other == node).map(|(_, replica)| *replica);
         let replica = owner.0.or(self.replicas.stored_member(group, node)).or(founding)?;
         let defaults = &image.topic_defaults(node, &self.config.settings.topics).merged();
-        let assignment = self.assignment((topic, info), defaults, (replica, owner), Index(u64::MAX));
-        (!self.replicas.suspended.contains(group)).then_some(assignment)
+        Some(self.assignment((topic, info), defaults, (replica, owner), Index(u64::MAX)))
     }
 
     fn assignment(

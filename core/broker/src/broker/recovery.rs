@@ -4,7 +4,7 @@
 //! Recovery uses ordinary disk effects and inputs, so the simulator tests it like any other code.
 
 use super::storage::Owner;
-use super::{Broker, Phase};
+use super::{Broker, Phase, journal_damage};
 use crate::cluster::outdated::Cause;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
@@ -16,10 +16,12 @@ use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::formation::{BootstrapRecord, Report, Role};
 use crate::halt::Halt;
-use crate::id::{FileId, FileKind, ProducerId, RaftGroupId, ReplicaId};
+use crate::id::{FileId, FileKind, Index, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
+use crate::level::FeatureLevel;
 use crate::peer::Envelope;
-use crate::replica::{Assignment, ProgressFile};
+use crate::replica::kept_files::KeptFiles;
+use crate::replica::{Assignment, ProgressFile, Replica};
 
 /// Each kind of memory that recovery needs is limited to the budget for Raft entries divided by this number. The kinds
 /// are recovered entries, unwritten batches, and applied entries that are kept for followers.
@@ -45,6 +47,7 @@ impl Broker {
                     let command = self.replicas.scrubber.file.read();
                     self.disk(Owner::Scrubber, command, out);
                 }
+                FileKind::State if KeptFiles::is_marker(file) => self.replicas.kept_files.markers.push(file),
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => {
                     self.replicas.listed.insert(file, len);
                 }
@@ -121,7 +124,8 @@ impl Broker {
             (Role::Member(_), Some(_)) if self.cluster.members.forced.is_some() => self.halt(Halt::Stopped, out),
             (Role::Member(_), Some(journal)) => {
                 // This broker now has a new replica id in the controller's Raft group.
-                self.replicas.suspended.controller_renewed(journal);
+                journal.forget(RaftGroupId::CONTROLLER);
+                self.replicas.suspended.remove(RaftGroupId::CONTROLLER);
                 self.start_if_restored(out);
             }
             (Role::Member(_), None) => {
@@ -132,6 +136,10 @@ impl Broker {
                 }
                 let bytes = self.recovery_bytes();
                 self.storage.journal().limit_recovery(bytes);
+                self.storage.journal().keep_files_before(self.replicas.kept_files.boot());
+                if self.cluster.formation().durable_level() >= FeatureLevel::LAST_COPY {
+                    self.storage.journal().write_outlines();
+                }
                 let bytes_min = self.options.bulk_batch_bytes_min.filter(|min| *min > 0);
                 let busy_bytes_min = self.options.bulk_busy_batch_bytes_min.filter(|min| *min > 0);
                 self.storage.journal().set_large_entry_bytes(bytes_min, busy_bytes_min);
@@ -149,16 +157,8 @@ impl Broker {
             match done {
                 journal::Done::Durable(ticket) => self.durable(ticket, out),
                 journal::Done::Recovered(recovered) => self.recovered(*recovered, out),
-                journal::Done::Corrupt(damage) => {
-                    if self.cluster.is_needed_for_majority() {
-                        return self.halt(Halt::Corrupt(format!("{damage}: acknowledged data may be lost")), out);
-                    }
-                    let node = self.config.node;
-                    out.event(Event::Note(format!(
-                        "broker {node}: {damage}: the affected replicas are suspended until they can be \
-                             rebuilt from other brokers"
-                    )));
-                }
+                journal::Done::Corrupt(_) if matches!(self.phase, Phase::Halted) => return,
+                journal::Done::Corrupt(damage) => journal_damage::found(self, &damage, out),
                 journal::Done::Foreign(detail) => return self.halt(Halt::Foreign(detail), out),
                 journal::Done::Newer(detail) => return self.halt(Halt::Newer(detail), out),
                 journal::Done::Failed(detail) => return self.halt(Halt::DiskFailed(detail), out),
@@ -178,23 +178,23 @@ impl Broker {
         }
     }
 
-    fn recovered(&mut self, recovered: journal::Recovered, out: &mut Effects) {
-        let damaged = recovered.all_suspended || !recovered.suspended.is_empty();
-        if damaged && self.cluster.is_needed_for_majority() {
-            return self.halt(Halt::Corrupt("the journal was found damaged on an earlier start".into()), out);
+    fn recovered(&mut self, mut recovered: journal::Recovered, out: &mut Effects) {
+        if !journal_damage::recovered(self, &mut recovered, out) {
+            return;
         }
         if recovered.cut.is_some() {
             out.event(Event::Sometimes(coverage::JOURNAL_CUT));
         }
-        self.replicas.suspend(&recovered, self.storage.journal(), self.config.mutants, out);
-        if self.replicas.suspended.contains(RaftGroupId::CONTROLLER) {
-            let boot = self.boot.counter;
-            self.cluster.formation().renew(boot);
-        }
         let bootstrap = self.cluster.bootstrap();
-        for (group, recovered) in recovered.groups {
+        for (group, state) in recovered.groups.into_iter().chain(recovered.remains) {
             let deferred_last = self.storage.journal().deferred().and_then(|deferred| deferred.last_index(group));
-            if let Err(reason) = self.replicas.recover(group, recovered, deferred_last, &self.config, bootstrap) {
+            let is_empty = state.mark.is_none() && state.entries.is_empty() && deferred_last.is_none();
+            if is_empty && recovered.suspended.contains(&group) {
+                continue;
+            }
+            let has_holes = recovered.holes.contains(&group) || recovered.suspended.contains(&group);
+            if let Err(reason) = self.replicas.recover(group, state, deferred_last, has_holes, &self.config, bootstrap)
+            {
                 return self.halt(reason, out);
             }
         }
@@ -220,7 +220,9 @@ impl Broker {
     /// durable. The record must precede the first vote, so that the loss of the journal can be detected.
     pub(super) fn start_if_restored(&mut self, out: &mut Effects) {
         let opened = self.storage.journal().opened();
-        let lost = self.replicas.suspended.contains(RaftGroupId::CONTROLLER);
+        let is_suspended = self.replicas.suspended.contains(RaftGroupId::CONTROLLER);
+        // Only an offline recovery has loaded what is left of a suspended controller.
+        let lost = is_suspended && !self.replicas.knows(RaftGroupId::CONTROLLER);
         if opened == 0 || lost || self.replicas.is_restoring() || self.replicas.get(RaftGroupId::CONTROLLER).is_some() {
             return;
         }
@@ -237,9 +239,13 @@ impl Broker {
             kind: TopicKind::Records,
             heirs_below: ProducerId(0),
             owner: Default::default(),
-            stopped_below: Default::default(),
+            stopped_below: Index(if is_suspended { u64::MAX } else { 0 }),
         };
         self.start_replica(assignment, out);
+        let is_unrecoverable = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(Replica::is_unrecoverable);
+        if is_unrecoverable && self.options.membership.recovery.is_none() {
+            return self.halt(Halt::Corrupt("entries of the controller's log are damaged".to_owned()), out);
+        }
         for (assignment, _) in self.unstarted_replicas(usize::MAX) {
             self.replicas.assign_for_replay(&assignment, out);
         }

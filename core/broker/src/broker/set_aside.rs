@@ -2,7 +2,7 @@
 //!
 //! Brokers that return together can elect a leader before they learn of the recovery. Its term is above the survivor's,
 //! so the batches from that leader epoch on are copied to a file of their own before the replica is deleted. The broker
-//! never reads or removes that file.
+//! never reads or removes that file. It also gets the batches after a hole, which no recovery can apply.
 
 use bytes::Bytes;
 
@@ -12,7 +12,8 @@ use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::halt::Halt;
-use crate::id::{FileId, Offset, RaftGroupId};
+use crate::id::{FileId, Index, Offset, RaftGroupId};
+use crate::journal::Entry;
 use crate::kafka::batch::Batch;
 use crate::log::{Read, ReadError, ReadId, end_offset};
 
@@ -50,7 +51,7 @@ fn len_of(piece: &[Bytes]) -> u64 {
 }
 
 impl Broker {
-    /// Advances the copy for a stopped replica that must be deleted. Returns whether it may be deleted now.
+    /// Advances the copy for a stopped replica that is deleted or loses entries. Returns whether the copy is complete.
     pub(super) fn set_aside(&mut self, group: RaftGroupId, out: &mut Effects) -> bool {
         let recovery = self.replicas.image().and_then(|image| image.last_recovery(group));
         let Some((recovery, local)) = recovery.zip(self.replicas.get(group)) else { return true };
@@ -59,12 +60,17 @@ impl Broker {
         }
         let (name, log) = (self.replicas.name_of(group), &local.machine.log);
         let end = log.next_offset();
+        let is_survivor = self.replicas.image().and_then(|image| image.recovery_of(group)).and_then(|it| it.survivor)
+            == Some(local.raft.replica());
         let is_on_disk = |it: &SetAside| matches!(it.step, Step::Allocating(_) | Step::Writing(_));
         self.set_aside.take_if(|it| self.replicas.get(it.group).is_none() && !is_on_disk(it));
         let copy = self.set_aside.get_or_insert_with(|| {
             let known = recovery.last_reported_term(local.raft.last_entry().0);
-            let late = local.raft.entries_after(local.machine.applied).into_iter().filter(|entry| entry.term > known);
-            let first = i32::try_from(known.0).ok().and_then(|epoch| log.epoch_end(epoch)).map_or(end, |(_, at)| at);
+            let first_hole = local.first_hole().unwrap_or(Index(u64::MAX));
+            let is_late = |entry: &Entry| entry.index > first_hole || (entry.term > known && !is_survivor);
+            let late = local.raft.entries_after(local.machine.applied).into_iter().filter(is_late);
+            let epoch_end = i32::try_from(known.0).ok().and_then(|epoch| log.epoch_end(epoch));
+            let first = if is_survivor { end } else { epoch_end.map_or(end, |(_, at)| at) };
             let parts = log.total_bytes().div_ceil(KEPT_BYTES_MAX).max(1).cast_signed();
             SetAside {
                 group,
@@ -86,7 +92,12 @@ impl Broker {
             0 => String::new(),
             _ => format!(", except those that it accepted later, which are now in the file {}", copy.file),
         };
-        if end > log.log_start() || copy.len > 0 {
+        if is_survivor && copy.len > 0 {
+            out.event(Event::Note(format!(
+                "the intact batches of {name} after its damage are now in the file {}",
+                copy.file
+            )));
+        } else if !is_survivor && (end > log.log_start() || copy.len > 0) {
             out.event(Event::Note(format!(
                 "deleting the replica of {name} with end offset {end}, which a forced recovery has replaced: its records \
                  that the recovered replica lacks are lost{kept}"

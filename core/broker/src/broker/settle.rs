@@ -1,8 +1,9 @@
 //! The body of a step: runs timers, receives messages from other brokers, settles every replica that changed, and emits
 //! the resulting effects.
 
+use super::shutdown::Shutdown;
 use super::storage::Owner;
-use super::{Broker, JobOwner, Phase};
+use super::{Broker, JobOwner, Phase, journal_damage};
 use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
 use crate::controller::restore;
@@ -77,6 +78,7 @@ impl Broker {
             self.with_replicas(out, Replicas::release_journal);
             self.with_replicas(out, Replicas::snapshot_tick);
             self.with_replicas(out, Replicas::repair_tick);
+            journal_damage::tick(self, out);
             self.remove_orphans(out);
             if self.replicas.unreconciled {
                 self.reconcile(out);
@@ -95,7 +97,6 @@ impl Broker {
             self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
             self.cluster.hand_over_controller(&mut self.replicas, &self.config);
             self.storage.seal_if_idle(now, &self.config);
-            self.renew_replicas();
             if let Some(image) = self.replicas.image() {
                 self.buckets.sweep(now, &image.security().quotas);
             }
@@ -153,6 +154,9 @@ impl Broker {
         let supported = self.cluster.formation().durable_level() >= FeatureLevel::BULK_FILES
             || self.config.mutants.planted(Mutant::BulkUngated);
         self.storage.journal().allow_bulk_files(supported && !disk_full);
+        if self.cluster.formation().durable_level() >= FeatureLevel::LAST_COPY {
+            self.storage.journal().write_outlines();
+        }
         if disk_full || self.lacks_space() {
             self.with_replicas(out, replica::backup::free_space);
         }
@@ -522,24 +526,6 @@ impl Broker {
         self.storage.note_disk_full(needed, self.now.mono, !matches!(self.phase, Phase::Running), out);
     }
 
-    /// Starts a leadership transfer in every Raft group where another broker can take over. Returns whether none is
-    /// left to transfer, so that the broker can stop before its shutdown deadline.
-    pub(super) fn prepare_shutdown(&mut self, out: &mut Effects) -> bool {
-        let mutants = self.config.mutants;
-        if mutants.planted(Mutant::StopKeepsLeading) {
-            return true;
-        }
-        let mut leads = false;
-        if matches!(self.phase, Phase::Running) {
-            leads = self.replicas.transfer_all_leadership(self.now.mono, &self.config);
-            self.settle(out);
-        }
-        if mutants.planted(Mutant::StopLingers) {
-            return false;
-        }
-        !leads
-    }
-
     /// Handles the hint that another broker is down. The Raft groups that it led have no known leader until one
     /// announces itself.
     pub(super) fn broker_lost(&mut self, node: NodeId) {
@@ -556,6 +542,9 @@ impl Broker {
 
     /// Handles an envelope from another broker.
     pub(super) fn receive_envelope(&mut self, from: NodeId, mut envelope: Envelope, out: &mut Effects) {
+        if self.stopping.is_some_and(Shutdown::ignores_peers) {
+            return;
+        }
         if self.config.mutants.planted(Mutant::AnyClusterHeard) && envelope.formation.is_none() {
             envelope.cluster = self.cluster.id();
         }

@@ -23,7 +23,9 @@ pub(crate) struct ReplicaReport {
     pub(crate) term: Term,
     /// The term and index of its last entry.
     pub(crate) last: (Term, Index),
-    /// The log end offset once all its entries are applied, at most.
+    /// The same for the entry before its first hole, if it has holes. It then still votes, but cannot serve.
+    pub(crate) before_hole: Option<(Term, Index)>,
+    /// The log end offset once all its readable entries are applied, at most.
     pub(crate) end: Offset,
     /// The start and the end of the offsets that a tiered replica has in neither tier, at most.
     pub(crate) gap: Option<(Offset, Offset)>,
@@ -41,6 +43,11 @@ impl ReplicaReport {
         !self.is_state_lost && (self.last.1 > Index(0) || self.voters.contains(&self.replica))
     }
 
+    /// Returns the term and the index of the last entry that a recovery from this replica would keep.
+    pub(crate) fn last_readable(&self) -> (Term, Index) {
+        self.before_hole.unwrap_or(self.last)
+    }
+
     /// Returns whether the reporting replicas would elect this one (Raft, section 5.4.1).
     fn is_electable(&self, reports: &Reports<'_>) -> bool {
         let grants = |voter: &&ReplicaId| {
@@ -48,7 +55,8 @@ impl ReplicaReport {
         };
         let wins = |voters: &[ReplicaId]| voters.is_empty() || voters.iter().filter(grants).count() * 2 > voters.len();
         let is_voter = self.voters.contains(&self.replica) || self.outgoing.contains(&self.replica);
-        is_voter && !self.is_stopped && !self.is_state_lost && wins(&self.voters) && wins(&self.outgoing)
+        let can_serve = !self.is_stopped && !self.is_state_lost && self.before_hole.is_none();
+        is_voter && can_serve && wins(&self.voters) && wins(&self.outgoing)
     }
 }
 
@@ -96,7 +104,7 @@ pub(crate) fn recovery(
     let force = |node, survivor, term| MoveChange::Force { node, survivor, term, last, fenced, next_replica };
     let is_listed = |node: NodeId, report: &ReplicaReport| image.replica_on(partition, node) == Some(report.replica);
     let survivors = reports.iter().filter(|(node, report)| report.is_survivor() && is_listed(**node, report));
-    if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last, !report.is_damaged)) {
+    if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last_readable(), !report.is_damaged)) {
         // Returning brokers set aside the terms above this one. Failed elections may have taken the survivor further, by
         // much less than a recovery skips, but so may a recovery that the controller has forgotten.
         let is_near = term.0.saturating_sub(report.last.0.0) < FAILED_ELECTIONS_MAX;

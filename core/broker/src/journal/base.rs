@@ -1,13 +1,16 @@
 //! The base record, which starts every journal file and holds the state of all Raft groups except their entries.
 //!
 //! For each group, the base record repeats the hard state, checkpoint record and append number, and lists the live
-//! entries with the file that holds them. Recovery therefore needs older files only for entry payloads. The base record
-//! also lists those files with their exact end offsets. This makes the truncation of a torn block permanent: bytes past
-//! the recorded end are never read again.
+//! entries with the file that holds them. From feature level 17 on, it has their [outline](super::outline) too. Recovery
+//! therefore needs older files only for entry payloads. The base record also lists those files with their exact end
+//! offsets. This makes the truncation of a torn block permanent: bytes past the recorded end are never read again.
 
 use bytes::Bytes;
 
 use super::cursor::{Cursor, length};
+use super::deferred::detached;
+use super::frame::{get_entries, put_entries};
+use super::outline::Outline;
 use super::{Cut, HardState, Mark};
 use crate::id::{FileId, Index, ReplicaId, Term};
 
@@ -25,7 +28,7 @@ pub(super) struct UsedFile {
     pub(super) end: u64,
     pub(super) first_block: u64,
     pub(super) last_block: u64,
-    /// Inclusive ranges of damaged blocks that were already reported, and whose groups were suspended.
+    /// Inclusive ranges of damaged blocks that were already reported.
     pub(super) damaged: Vec<(u64, u64)>,
 }
 
@@ -51,6 +54,8 @@ pub(super) struct Run {
     pub(super) append: u64,
     /// The sequence number of the file that holds them.
     pub(super) sequence: u64,
+    /// Whether recovery did not find them there. This is not stored, so each start looks again.
+    pub(super) is_missing: bool,
 }
 
 /// The per-group part of a base record.
@@ -60,12 +65,14 @@ pub(super) struct BaseGroup {
     pub(super) mark: Option<Mark>,
     pub(super) suspended: bool,
     pub(super) runs: Vec<Run>,
+    pub(super) outline: Outline,
 }
 
 const ALL_SUSPENDED: u32 = 1;
 const HAS_CUT: u32 = 2;
 const HAS_MARK: u32 = 1;
 const SUSPENDED: u32 = 2;
+const HAS_OUTLINE: u32 = 4;
 
 impl Base {
     pub(super) fn put(&self, meta: &mut Vec<u8>) {
@@ -115,7 +122,10 @@ impl Base {
 
 impl BaseGroup {
     pub(super) fn put(&self, meta: &mut Vec<u8>, payload: &mut Vec<Bytes>) {
-        let flags = if self.mark.is_some() { HAS_MARK } else { 0 } | if self.suspended { SUSPENDED } else { 0 };
+        let outline = Vec::from(self.outline.0.clone());
+        let flags = if self.mark.is_some() { HAS_MARK } else { 0 }
+            | if self.suspended { SUSPENDED } else { 0 }
+            | if outline.is_empty() { 0 } else { HAS_OUTLINE };
         meta.extend_from_slice(&flags.to_le_bytes());
         meta.extend_from_slice(&(self.runs.len() as u32).to_le_bytes());
         for number in [self.hard.term.0, self.hard.vote.0, self.hard.commit.0] {
@@ -125,6 +135,11 @@ impl BaseGroup {
             for number in [run.first.0, run.last.0, run.append, run.sequence] {
                 meta.extend_from_slice(&number.to_le_bytes());
             }
+        }
+        if !outline.is_empty() {
+            let mut contents = Vec::new();
+            put_entries(meta, &mut contents, &outline);
+            contents.iter().for_each(|bytes| meta.extend_from_slice(bytes));
         }
         if let Some(mark) = &self.mark {
             put_mark(meta, payload, mark);
@@ -138,10 +153,12 @@ impl BaseGroup {
         let mut runs = Vec::with_capacity(count);
         for _ in 0..count {
             let (first, last) = (Index(cursor.u64()?), Index(cursor.u64()?));
-            runs.push(Run { first, last, append: cursor.u64()?, sequence: cursor.u64()? });
+            runs.push(Run { first, last, append: cursor.u64()?, sequence: cursor.u64()?, is_missing: false });
         }
+        let outline =
+            if flags & HAS_OUTLINE == 0 { Outline::default() } else { Outline(detached(&get_entries(cursor)?).into()) };
         let mark = if flags & HAS_MARK == 0 { None } else { Some(get_mark(cursor)?) };
-        Some(Self { hard, mark, suspended: flags & SUSPENDED != 0, runs })
+        Some(Self { hard, mark, suspended: flags & SUSPENDED != 0, runs, outline })
     }
 }
 

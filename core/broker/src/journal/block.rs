@@ -3,7 +3,8 @@
 //! A block consists of a header (magic u32, CRC-32C u32, frame count u32, zero u32, file sequence u64, boot u64, block
 //! number u64, length u64), the block directory, the frames, zero padding, and a second copy of the directory that ends
 //! on a sector boundary. The directory lists the Raft groups that have frames in the block. It is stored twice so that
-//! recovery can usually determine which groups a damaged block affects.
+//! recovery can usually determine which groups a damaged block affects. From feature level 17 on, the last frame outlines
+//! the previous block of the file.
 //!
 //! The first sector of each file holds the file header: magic, format version, CRC-32C, and the identity of the file.
 //!
@@ -258,12 +259,21 @@ pub(super) fn read(bytes: &Bytes, at: usize, salt: Salt, stamp: Stamp) -> BlockR
 pub(super) struct Found {
     pub(super) at: usize,
     pub(super) stamp: Stamp,
-    /// Whether it is a block header.
-    pub(super) header: bool,
-    /// The listed groups, if it is a block directory.
-    pub(super) directory: Option<Vec<RaftGroupId>>,
-    /// The append number of a frame.
-    pub(super) append: u64,
+    /// The offset just past it.
+    pub(super) end: usize,
+    /// `None` for a block header.
+    pub(super) frame: Option<Frame>,
+}
+
+impl Found {
+    /// The append number of a frame, or zero.
+    pub(super) fn append(&self) -> u64 {
+        self.frame.as_ref().map_or(0, |frame| frame.append)
+    }
+
+    pub(super) fn body(&self) -> Option<&Body> {
+        self.frame.as_ref().map(|frame| &frame.body)
+    }
 }
 
 /// Finds every valid block header and frame at or after `from`, optionally restricted to one file sequence number.
@@ -278,7 +288,7 @@ pub(super) fn scan(bytes: &Bytes, from: usize, salt: Salt, sequence: Option<u64>
             if let Some(header) = parse_header(bytes, at, salt) {
                 next = at + BLOCK_HEADER_BYTES as usize;
                 if wanted(&header.stamp) {
-                    found.push(Found { at, stamp: header.stamp, header: true, directory: None, append: 0 });
+                    found.push(Found { at, stamp: header.stamp, end: next, frame: None });
                 }
             }
         } else if magic == FRAME_MAGIC
@@ -287,9 +297,7 @@ pub(super) fn scan(bytes: &Bytes, from: usize, salt: Salt, sequence: Option<u64>
             // Skip the payload, which may contain bytes that resemble a frame.
             next = end;
             if wanted(&frame.stamp) {
-                let Frame { stamp, append, body, .. } = frame;
-                let directory = if let Body::Directory(groups) = body { Some(groups) } else { None };
-                found.push(Found { at, stamp, header: false, directory, append });
+                found.push(Found { at, stamp: frame.stamp, end, frame: Some(frame) });
             }
         }
         at = next;

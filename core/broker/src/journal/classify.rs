@@ -12,8 +12,9 @@ use bytes::Bytes;
 
 use super::Damage;
 use super::block::{self, Found};
-use super::frame::{Frame, Salt, Stamp};
+use super::frame::{Body, Frame, Salt, Stamp};
 use crate::collections::{CollectTree, VecMap};
+use crate::id::RaftGroupId;
 use crate::mutants::{Mutant, Mutants};
 
 /// Prior knowledge about the end of the log in a file.
@@ -30,8 +31,13 @@ pub(super) enum FileEnd {
 pub(super) enum Piece {
     /// The valid frames of one block, with the block's stamp and the bytes that it takes up to their end.
     Block(Stamp, Range<usize>, Vec<Frame>),
-    /// One or more corrupt blocks.
-    Damage(Damage),
+    /// One or more corrupt blocks, and the frames in them that are valid. `Outlined` and `Lost` pieces follow, which
+    /// cover these blocks in order.
+    Damage(Damage, Vec<Frame>),
+    /// All frames of a corrupt block, as the next block outlines them.
+    Outlined(Vec<Frame>),
+    /// Corrupt blocks without an outline, and their groups if those are known.
+    Lost(Option<BTreeSet<RaftGroupId>>),
 }
 
 /// The result of [`classify`].
@@ -50,12 +56,38 @@ pub(super) struct Classification {
 }
 
 /// Returns the groups with frames in blocks `first..=last`, or `None` if one of the blocks has lost both directories.
-fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<crate::id::RaftGroupId>> {
+fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<RaftGroupId>> {
     let items = found.iter().filter(|item| (first..=last).contains(&item.stamp.block));
-    let directories: VecMap<_, _> =
-        items.filter_map(|item| Some((item.stamp.block, item.directory.as_ref()?))).collect();
+    let directories: VecMap<_, _> = items
+        .filter_map(|item| match item.body()? {
+            Body::Directory(groups) => Some((item.stamp.block, groups)),
+            _ => None,
+        })
+        .collect();
     let all = directories.len() as u64 == (last - first).saturating_add(1);
     all.then(|| directories.into_values().flatten().copied().collect_set())
+}
+
+/// Passes the corrupt blocks of `damage` to `visit`. `found` holds everything valid from their start on.
+fn visit_damage(damage: Damage, found: &[Found], visit: &mut impl FnMut(Piece)) {
+    let (first, last) = (damage.first_block, damage.last_block);
+    let valid = found.iter().filter(|item| item.stamp.block <= last).filter_map(|item| item.frame.clone());
+    visit(Piece::Damage(damage, valid.collect()));
+    let mut next = first;
+    for item in found.iter().filter(|item| item.stamp.block > first && item.stamp.block - 1 <= last) {
+        let Some(Body::Outline(frames)) = item.body() else { continue };
+        let outlined = item.stamp.block - 1;
+        if next < outlined {
+            visit(Piece::Lost(groups_of_blocks(found, next, outlined - 1)));
+        }
+        if next <= outlined {
+            visit(Piece::Outlined(frames.clone()));
+            next = item.stamp.block;
+        }
+    }
+    if next <= last {
+        visit(Piece::Lost(groups_of_blocks(found, next, last)));
+    }
 }
 
 /// Classifies the blocks from offset `start`, where a block stamped `first` is expected, and passes the regions to
@@ -100,7 +132,7 @@ pub(super) fn classify(
         found.retain(|item| item.stamp.boot == stamp.boot && item.stamp.block >= stamp.block);
         let seen = found.iter().map(|item| item.stamp.block).max().unwrap_or(0);
         result.highest_block = result.highest_block.max(seen);
-        result.highest_append = found.iter().map(|item| item.append).fold(result.highest_append, u64::max);
+        result.highest_append = found.iter().map(Found::append).fold(result.highest_append, u64::max);
         let to = (at as u64).saturating_add(block::claimed_bytes(bytes, at, salt, stamp));
         let has_read_error = unreadable.iter().any(|range| range.start < to && (at as u64) < range.end);
         let proven = last_synced(file_end, seen, stamp.block, has_read_error, mutants);
@@ -114,20 +146,25 @@ pub(super) fn classify(
             }
             break;
         }
-        let resume = found.iter().find(|item| item.header && item.stamp.block > stamp.block);
+        let resume = found.iter().find(|item| item.frame.is_none() && item.stamp.block > stamp.block);
         let last = resume.map_or(proven, |item| item.stamp.block - 1);
-        visit(Piece::Damage(Damage {
+        let damage = Damage {
             sequence: stamp.sequence,
             at: at as u64,
             first_block: stamp.block,
             last_block: last,
             groups: groups_of_blocks(&found, stamp.block, last),
-        }));
+        };
+        visit_damage(damage, &found, &mut visit);
         match resume {
             Some(item) => (at, stamp.block) = (item.at, item.stamp.block),
             None => {
                 if seen > last {
                     result.torn = Some(seen);
+                }
+                // The file must not end before the valid frames of the corrupt blocks, whose entries are still needed.
+                if let Some(item) = found.iter().rfind(|item| item.stamp.block <= last) {
+                    (result.end, result.last_block) = (item.end, last);
                 }
                 break;
             }

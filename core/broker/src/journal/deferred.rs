@@ -168,7 +168,7 @@ impl Deferred {
         let (file_end, mut is_damaged) = (FileEnd::Closed { end: (end - at) as usize, last_block }, false);
         let found = classify(&bytes, &[], (0, first), self.salt, file_end, Mutants::default(), |piece| match piece {
             Piece::Block(.., frames) => frames.iter().for_each(|frame| self.keep(frame, table)),
-            Piece::Damage(_) => is_damaged = true,
+            Piece::Damage(..) | Piece::Outlined(_) | Piece::Lost(_) => is_damaged = true,
         });
         if is_damaged || found.end as u64 != end - at {
             return Err(format!("{file} changed after byte {at} while the broker was starting; check the disk"));

@@ -6,6 +6,9 @@
 //! The CRC covers the rest of the header and the payload. It is seeded with the cluster and data directory ids, so a
 //! frame from another data directory never validates. Stale frames in a recycled file are recognized by their
 //! [`Stamp`].
+//!
+//! The payload of an outline frame repeats each frame of the previous block: kind u8, flags u8, group u64, append number
+//! u64, payload length u32, and the payload with only the entries of its [`outline`].
 
 use std::ops::Range;
 
@@ -14,7 +17,7 @@ use bytes::{BufMut, Bytes};
 use super::base::{Base, BaseGroup, get_hard, get_mark, put_hard, put_mark};
 use super::cursor::{Cursor, length};
 use super::gather::{Gather, round_up};
-use super::{DataCrcs, Entry, HardState, Identity, Mark};
+use super::{DataCrcs, Entry, HardState, Identity, Mark, outline};
 use crate::id::{Index, RaftGroupId, Term};
 use crate::kafka::batch::crc::combine;
 
@@ -64,12 +67,16 @@ pub(super) enum Body {
     Mark(Mark),
     /// The checkpoint record of an installed snapshot. Discards all entries of the group.
     Install(Mark),
+    /// The checkpoint record of a forced recovery. Like `Install`, but it also ends the group's suspension.
+    Resume(Mark),
     /// Relocated entries, with their original append number. Never truncates the log.
     Rewrite(Vec<Entry>),
     /// Removes the group.
     Forget,
     /// Ends the suspension of unknown groups, and suspends the listed ones instead.
     LiftSuspension(Vec<RaftGroupId>),
+    /// The frames of the previous block, with only the entries of their outlines.
+    Outline(Vec<Frame>),
 }
 
 /// A decoded frame.
@@ -85,8 +92,11 @@ pub(super) struct Frame {
 
 const HAS_TRUNCATION: u8 = 1;
 const HAS_HARD: u8 = 2;
+const RESUMES: u8 = 1;
+const OUTLINE_KIND: u8 = 11;
 
 /// An encoded frame that lacks only its stamp.
+#[derive(Default, Debug)]
 pub(super) struct Draft {
     kind: u8,
     flags: u8,
@@ -94,6 +104,8 @@ pub(super) struct Draft {
     append: u64,
     meta: Vec<u8>,
     payload: Vec<Bytes>,
+    /// For a frame with entries: where they start in `meta`, and their outline.
+    outline: Option<(usize, Vec<Entry>)>,
     /// The CRC of `payload`, if it was computed in advance.
     pub(super) payload_crc: Option<u32>,
     /// The large entries, each with the range of its data within the frame.
@@ -115,9 +127,8 @@ fn get_groups(cursor: &mut Cursor<'_>, len: usize) -> Option<Vec<RaftGroupId>> {
     (0..len / 8).map(|_| cursor.u64().map(RaftGroupId)).collect()
 }
 
-fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) {
+pub(super) fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) {
     meta.reserve(4 + ENTRY_HEADER_BYTES as usize * entries.len());
-    payload.reserve(2 * entries.len());
     meta.extend_from_slice(&length(entries.len()).to_le_bytes());
     for entry in entries {
         meta.extend_from_slice(&entry.index.0.to_le_bytes());
@@ -142,7 +153,7 @@ pub(super) fn payload_crc(entries: &[Entry], known: &DataCrcs) -> u32 {
     })
 }
 
-fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
+pub(super) fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
     let count = cursor.count(ENTRY_HEADER_BYTES as usize)?;
     let mut entries = Vec::with_capacity(count);
     let mut lengths = Vec::with_capacity(count);
@@ -162,6 +173,7 @@ fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
 impl Draft {
     pub(super) fn new(group: RaftGroupId, append: u64, body: &Body) -> Self {
         let (mut flags, mut meta, mut payload) = (0, Vec::with_capacity(FRAME_HEADER_BYTES as usize), Vec::new());
+        let mut outline = None;
         let kind = match body {
             Body::Directory(groups) => {
                 put_groups(&mut meta, groups);
@@ -184,6 +196,8 @@ impl Draft {
                     flags |= HAS_HARD;
                     put_hard(&mut meta, hard);
                 }
+                outline = Some((meta.len(), outline::of_frame(entries)));
+                payload.reserve(2 * entries.len());
                 put_entries(&mut meta, &mut payload, entries);
                 4
             }
@@ -195,11 +209,16 @@ impl Draft {
                 put_mark(&mut meta, &mut payload, mark);
                 6
             }
-            Body::Install(mark) => {
+            Body::Install(mark) | Body::Resume(mark) => {
+                if let Body::Resume(_) = body {
+                    flags |= RESUMES;
+                }
                 put_mark(&mut meta, &mut payload, mark);
                 10
             }
             Body::Rewrite(entries) => {
+                outline = Some((meta.len(), outline::of_frame(entries)));
+                payload.reserve(2 * entries.len());
                 put_entries(&mut meta, &mut payload, entries);
                 7
             }
@@ -208,6 +227,7 @@ impl Draft {
                 put_groups(&mut meta, groups);
                 9
             }
+            Body::Outline(_) => unreachable!("an outline frame is encoded from drafts"),
         };
         let data_entries = match body {
             Body::Append { entries, .. } | Body::Rewrite(entries) => {
@@ -215,8 +235,32 @@ impl Draft {
             }
             _ => 0,
         };
-        let large = Vec::new();
-        Self { kind, flags, group, append, meta, payload, payload_crc: None, large, data_entries, is_movable: false }
+        Self { kind, flags, group, append, meta, payload, outline, data_entries, ..Self::default() }
+    }
+
+    /// Encodes the outline frame that the block after `frames` carries.
+    pub(super) fn outline_of(frames: &[Draft]) -> Self {
+        let mut meta = Vec::with_capacity(frames.len() * 128);
+        for frame in frames {
+            meta.extend_from_slice(&[frame.kind, frame.flags]);
+            meta.extend_from_slice(&frame.group.0.to_le_bytes());
+            meta.extend_from_slice(&frame.append.to_le_bytes());
+            meta.extend_from_slice(&[0; 4]);
+            let start = meta.len();
+            let mut outlined_payload = Vec::new();
+            let payload = if let Some((entries_at, entries)) = &frame.outline {
+                meta.extend_from_slice(&frame.meta[..*entries_at]);
+                put_entries(&mut meta, &mut outlined_payload, entries);
+                &outlined_payload
+            } else {
+                meta.extend_from_slice(&frame.meta);
+                &frame.payload
+            };
+            payload.iter().for_each(|bytes| meta.extend_from_slice(bytes));
+            let len = length(meta.len() - start);
+            meta[start - 4..start].copy_from_slice(&len.to_le_bytes());
+        }
+        Self { kind: OUTLINE_KIND, meta, ..Self::default() }
     }
 
     /// Records which of the frame's `entries` have at least `bytes_min` of data.
@@ -229,9 +273,9 @@ impl Draft {
         }
     }
 
-    /// Whether the frame belongs to a group. `Directory`, `Base` and `LiftSuspension` frames do not.
+    /// Whether the frame belongs to a group. `Directory`, `Base`, `LiftSuspension` and `Outline` frames do not.
     pub(super) fn names_group(&self) -> bool {
-        !matches!(self.kind, 1 | 2 | 9)
+        !matches!(self.kind, 1 | 2 | 9 | OUTLINE_KIND)
     }
 
     fn payload_bytes(&self) -> usize {
@@ -288,9 +332,28 @@ pub(super) fn parse(bytes: &Bytes, at: usize, salt: Salt) -> Option<(Frame, usiz
     }
     let stamp = Stamp { sequence: number(header, 16), boot: number(header, 24), block: number(header, 32) };
     let (group, append) = (RaftGroupId(number(header, 40)), number(header, 48));
-    let body = decode(header[12], header[13], &bytes.slice(start..payload_end))?;
+    let payload = bytes.slice(start..payload_end);
+    let body = match header[12] {
+        OUTLINE_KIND => Body::Outline(decode_outline(&payload, Stamp { block: stamp.block.checked_sub(1)?, ..stamp })?),
+        kind => decode(kind, header[13], &payload)?,
+    };
     let end = payload_end.checked_next_multiple_of(FRAME_ALIGN as usize)?;
     Some((Frame { stamp, group, append, body }, end))
+}
+
+/// Decodes the payload of an outline frame. `stamp` is that of the block that it describes.
+fn decode_outline(payload: &Bytes, stamp: Stamp) -> Option<Vec<Frame>> {
+    let cursor = &mut Cursor::new(payload);
+    let mut frames = Vec::new();
+    while !cursor.is_at_end() {
+        let kind = cursor.u8()?;
+        let flags = cursor.u8()?;
+        let group = RaftGroupId(cursor.u64()?);
+        let append = cursor.u64()?;
+        let len = cursor.u32()?;
+        frames.push(Frame { stamp, group, append, body: decode(kind, flags, &cursor.bytes(len)?)? });
+    }
+    Some(frames)
 }
 
 fn decode(kind: u8, flags: u8, payload: &Bytes) -> Option<Body> {
@@ -309,7 +372,8 @@ fn decode(kind: u8, flags: u8, payload: &Bytes) -> Option<Body> {
         7 => Body::Rewrite(get_entries(cursor)?),
         8 => Body::Forget,
         9 => Body::LiftSuspension(get_groups(cursor, payload.len())?),
-        10 => Body::Install(get_mark(cursor)?),
+        10 if flags & RESUMES == 0 => Body::Install(get_mark(cursor)?),
+        10 => Body::Resume(get_mark(cursor)?),
         _ => return None,
     };
     cursor.is_at_end().then_some(body)

@@ -16,7 +16,9 @@
 //!   that index that have not been truncated are **live**; recovery needs no others.
 //! - A **base record** starts each file. It summarizes the state of all groups, and lists the older files that still
 //!   hold live entries.
-//! - A **suspended** group has lost journal data to corruption. Its replica may have forgotten a vote or an
+//! - An **outline** describes frames or entries without the entries' data, and is stored apart from them.
+//! - A **hole** is a live entry whose data is corrupt, and whose index and term an outline has preserved.
+//! - A **suspended** group has lost frames without an outline. Its replica may have forgotten a vote or an
 //!   acknowledged entry, so it must not take part in Raft again.
 //!
 //! # Files
@@ -32,8 +34,9 @@
 //!
 //! Recovery replays the newest file from its base record, and then loads the live entries from older files. Because
 //! only one block is in flight, any valid part of block n+1 proves that block n was synced. Damage in the last block is
-//! thus treated as a torn write and truncated. Damage in an earlier block is corruption: it suspends the groups in that
-//! block's directory, or all groups if the directory is lost too.
+//! thus treated as a torn write and truncated. Damage in an earlier block is corruption. Recovery then replays the
+//! block's outline, and its corrupt frames leave holes. Without an outline, it suspends the groups in that block's
+//! directory, or all groups if the directory is lost too.
 //!
 //! A broker limits the memory for recovered entries. Recovery still verifies them all, but *defers* those beyond the
 //! limit: the broker reads them again a few at a time, and applies them as they arrive.
@@ -41,8 +44,9 @@
 //! # Guarantees
 //!
 //! - An append with ticket `t` survives any crash once [`Journal::durable`] is at least `t`.
-//! - Recovery returns each group in a state that it actually had, or suspends it. It never invents entries, and never
-//!   silently drops ones that are known to have been synced.
+//! - Recovery returns each group in a state that it actually had, apart from holes, or suspends it. It never invents
+//!   entries, and never silently drops ones that are known to have been synced.
+//! - After damage, no older file is overwritten until the owner calls [`Journal::stop_keeping_files`].
 //! - A file is reused only when a later base record is synced and no group needs the file's entries.
 //! - The journal recovers and acknowledges only durable data, and writes only into allocated space.
 
@@ -53,6 +57,7 @@ mod cursor;
 mod deferred;
 mod frame;
 mod gather;
+mod outline;
 mod recovery;
 mod table;
 mod writer;
@@ -67,7 +72,7 @@ use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, Rep
 use crate::mutants::Mutants;
 use deferred::Deferred;
 use recovery::{Recovery, Step};
-use writer::{Shares, Writer, erasure};
+use writer::{Shares, Writer, erasure, kept};
 
 /// The journal format version that this release writes and reads.
 pub const FORMAT_VERSION: u32 = 2;
@@ -79,12 +84,26 @@ pub struct Entry {
     pub index: Index,
     /// The term in which the entry was proposed.
     pub term: Term,
-    /// The entry type, opaque to the journal.
+    /// The entry type. An outline keeps the data of entries whose type is not zero, so those must be rare and small.
     pub kind: u8,
     /// Metadata supplied by the proposer.
     pub context: Bytes,
     /// The payload, shared and never copied.
     pub data: Bytes,
+}
+
+impl Entry {
+    const HOLE_KIND: u8 = u8::MAX;
+
+    /// Returns the placeholder for an entry whose data is lost.
+    pub fn hole(index: Index, term: Term) -> Self {
+        Self { index, term, kind: Self::HOLE_KIND, context: Bytes::new(), data: Bytes::new() }
+    }
+
+    /// Returns whether only the index and the term are known.
+    pub fn is_hole(&self) -> bool {
+        self.kind == Self::HOLE_KIND
+    }
 }
 
 /// The data of large entries in bulk files. Index and term identify an entry (Raft's Log Matching property), so the
@@ -178,7 +197,7 @@ pub struct Cut {
 /// Synced journal data that is corrupt or missing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The file's sequence number, or zero if live entries are missing and no particular file is identified.
+    /// The file's sequence number.
     pub sequence: u64,
     /// The offset of the first damaged block.
     pub at: u64,
@@ -193,9 +212,8 @@ pub struct Damage {
 impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { sequence, at, first_block, last_block, groups: _ } = self;
-        match (sequence, first_block) {
-            (0, _) => write!(f, "journal entries are missing"),
-            (_, 0) => write!(f, "journal file {sequence} is missing, or its start is damaged"),
+        match first_block {
+            0 => write!(f, "journal file {sequence} is missing, or its start is damaged"),
             _ => write!(f, "journal file {sequence} is damaged at byte {at} (blocks {first_block} to {last_block})"),
         }
     }
@@ -215,8 +233,15 @@ pub struct RecoveredGroup {
 /// The result of recovery. Everything in it, including truncations and suspensions, is durable when it is reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovered {
-    /// The intact groups.
+    /// The groups that are not suspended.
     pub groups: BTreeMap<RaftGroupId, RecoveredGroup>,
+    /// Those of `groups` that have holes. [`Journal::rewrite`] fills a hole.
+    pub holes: BTreeSet<RaftGroupId>,
+    /// What is left of the suspended groups. Their holes may have wrong terms, and their hard states may be outdated.
+    pub remains: BTreeMap<RaftGroupId, RecoveredGroup>,
+    /// The incarnation whose predecessors' files the journal keeps because of damage, or zero. The owner must store it,
+    /// and pass it to [`Journal::keep_files_before`] at each start.
+    pub keeps_files_before: u64,
     /// Groups that this or an earlier recovery suspended, and that have not been forgotten since. Their replicas must
     /// not vote or acknowledge entries.
     pub suspended: BTreeSet<RaftGroupId>,
@@ -291,6 +316,48 @@ impl Journal {
     pub fn expect(&mut self, sequence: u64) {
         if let State::Recovering(recovery) = &mut self.state {
             recovery.expected = sequence;
+        }
+    }
+
+    /// Continues to keep files; see [`Recovered::keeps_files_before`]. Call this right after [`Journal::open`].
+    pub fn keep_files_before(&mut self, boot: u64) {
+        if let State::Recovering(recovery) = &mut self.state {
+            recovery.kept.boot = boot;
+        }
+    }
+
+    /// Stops keeping files, now that the damage is repaired. Returns the files that the owner must remove.
+    pub fn stop_keeping_files(&mut self) -> Vec<FileId> {
+        match &mut self.state {
+            State::Open { writer, .. } => kept::end(writer),
+            State::Recovering(_) | State::Stopped => Vec::new(),
+        }
+    }
+
+    /// Writes outlines from now on. Releases before 0.6.0 cannot read them.
+    pub fn write_outlines(&mut self) {
+        match &mut self.state {
+            State::Recovering(recovery) => recovery.is_outlined = true,
+            State::Open { writer, .. } => writer.is_outlined = true,
+            State::Stopped => {}
+        }
+    }
+
+    /// Returns the result of recovery while it is not durable yet. Nothing has been written when [`Done::Corrupt`] is
+    /// reported, so an owner that halts then leaves the files as they are.
+    pub(crate) fn pending_recovery(&self) -> Option<&Recovered> {
+        match &self.state {
+            State::Open { recovered, .. } => recovered.as_deref(),
+            State::Recovering(_) | State::Stopped => None,
+        }
+    }
+
+    /// Prepares for a stop: starts a new file and seals it, so that a later recovery depends on as few bytes as possible.
+    /// Call this on every step until it returns true.
+    pub fn close(&mut self) -> bool {
+        match &mut self.state {
+            State::Open { writer, recovered: None, .. } => writer::close(writer),
+            State::Open { .. } | State::Recovering(_) | State::Stopped => true,
         }
     }
 
@@ -484,7 +551,7 @@ impl Journal {
     }
 
     /// Relocates live entries to the current file, so that older files can be released. The entries keep their append
-    /// numbers, and the log is not truncated. Entries that are no longer live are skipped.
+    /// numbers, and the log is not truncated. Holes and entries that are no longer live are skipped.
     pub fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
         self.enqueue(|writer| writer.rewrite(group, entries))
     }
@@ -607,7 +674,6 @@ impl Journal {
 
     /// Returns the groups whose entries pin the oldest files, if the journal exceeds [`Settings::files_target`] or,
     /// while quiet, [`Settings::rest_bytes`]. The owner should checkpoint these groups or relocate their entries.
-    /// Suspended groups have no live entries and are never returned.
     pub fn groups_pinning_oldest(&self) -> Vec<RaftGroupId> {
         self.open_writer().map_or_else(Vec::new, Writer::groups_pinning_oldest)
     }
@@ -673,20 +739,5 @@ impl Journal {
         if let Some(writer) = self.open_writer() {
             writer.check_group(group, hard, last);
         }
-    }
-}
-
-// Deprecated names, kept for compatibility.
-impl Journal {
-    #[doc(hidden)]
-    #[deprecated(note = "use `sample_write_rate`")]
-    pub fn look(&mut self) {
-        self.sample_write_rate();
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `can_accept`")]
-    pub fn takes(&self, bytes: u64) -> bool {
-        self.can_accept(bytes)
     }
 }

@@ -6,8 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::base::{BaseGroup, Run};
-use super::{HardState, Mark};
-use crate::id::{Index, RaftGroupId};
+use super::outline::Outline;
+use super::{Entry, HardState, Mark};
+use crate::id::{Index, RaftGroupId, ReplicaId};
+
+/// The most entries that a suspended group may lack between two of its frames. Each takes memory as a hole.
+const GAP_ENTRIES_MAX: u64 = 1 << 16;
 
 /// The journal's state for one Raft group.
 ///
@@ -21,6 +25,7 @@ pub(super) struct GroupState {
     /// Whether the group may have lost acknowledged data to corruption.
     pub(super) suspended: bool,
     runs: VecDeque<Run>,
+    pub(super) outline: Outline,
 }
 
 /// The state of all groups, and an index of the files that hold their live entries.
@@ -39,24 +44,28 @@ pub(super) struct Table {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 struct LiveRuns {
     by_file: BTreeMap<u64, BTreeMap<RaftGroupId, u64>>,
+    /// The same for the missing runs. Their groups cannot release them on request.
+    missing: BTreeMap<u64, BTreeMap<RaftGroupId, u64>>,
     all: u64,
 }
 
 impl LiveRuns {
-    fn add(&mut self, id: RaftGroupId, sequence: u64) {
-        *self.by_file.entry(sequence).or_default().entry(id).or_default() += 1;
+    fn add(&mut self, id: RaftGroupId, run: &Run) {
+        let files = if run.is_missing { &mut self.missing } else { &mut self.by_file };
+        *files.entry(run.sequence).or_default().entry(id).or_default() += 1;
         self.all += 1;
     }
 
-    fn remove(&mut self, id: RaftGroupId, sequence: u64) {
-        let groups = self.by_file.get_mut(&sequence).expect("every live run is counted");
+    fn remove(&mut self, id: RaftGroupId, run: &Run) {
+        let files = if run.is_missing { &mut self.missing } else { &mut self.by_file };
+        let groups = files.get_mut(&run.sequence).expect("every live run is counted");
         let left = groups.get_mut(&id).expect("every live run is counted");
         *left -= 1;
         if *left == 0 {
             groups.remove(&id);
         }
         if groups.is_empty() {
-            self.by_file.remove(&sequence);
+            files.remove(&run.sequence);
         }
         self.all -= 1;
     }
@@ -88,12 +97,13 @@ impl GroupState {
     }
 
     /// The group's part of a base record.
-    pub(super) fn base(&self) -> BaseGroup {
+    pub(super) fn base(&self, is_outlined: bool) -> BaseGroup {
         BaseGroup {
             hard: self.hard,
             mark: self.mark.clone(),
             suspended: self.suspended,
             runs: self.runs.iter().copied().collect(),
+            outline: if is_outlined { self.outline.clone() } else { Outline::default() },
         }
     }
 }
@@ -108,7 +118,7 @@ impl Table {
         self.groups.get(&id)
     }
 
-    /// The sequence numbers of the files that hold live entries, in ascending order.
+    /// The sequence numbers of the files that hold readable live entries, in ascending order.
     pub(super) fn sequences(&self) -> impl ExactSizeIterator<Item = u64> {
         self.live.by_file.keys().copied()
     }
@@ -118,9 +128,9 @@ impl Table {
         self.live.all
     }
 
-    /// Whether the file holds live entries.
+    /// Whether the file holds live entries, or should hold some that are missing.
     pub(super) fn needs(&self, sequence: u64) -> bool {
-        self.live.by_file.contains_key(&sequence)
+        self.live.by_file.contains_key(&sequence) || self.live.missing.contains_key(&sequence)
     }
 
     /// The groups with live entries in the file, in id order.
@@ -138,23 +148,25 @@ impl Table {
         match self.groups.get(&id) {
             // A new group may skip numbers, because recovery does not see the frames that were lost to damage.
             None if append <= self.max_append => return Err("append number of a new group was used before"),
+            // The same holds for a suspended group, whose remaining frames serve only a forced recovery.
+            Some(group) if group.suspended => {}
             Some(group) if group.append.checked_add(1) != Some(append) => return Err("append number out of order"),
             None | Some(_) => {}
         }
         self.max_append = self.max_append.max(append);
         let group = self.groups.entry(id).or_default();
-        group.append = append;
+        group.append = group.append.max(append);
         Ok(group)
     }
 
-    /// Applies an append of the entries in the inclusive `range`, stored in file `sequence`.
+    /// Applies an append that is stored in file `sequence`. `entries` may be just their outline.
     pub(super) fn append(
         &mut self,
         id: RaftGroupId,
         append: u64,
         truncate_from: Option<Index>,
         hard: Option<HardState>,
-        range: Option<(Index, Index)>,
+        entries: &[Entry],
         sequence: u64,
     ) -> Result<(), Inconsistency> {
         self.accept_frame(id, append)?;
@@ -165,18 +177,36 @@ impl Table {
         if let Some(hard) = hard {
             group.hard = hard;
         }
-        if let Some((first, last)) = range {
-            if group.last().0.checked_add(1) != Some(first.0) {
-                return Err("entries do not follow the last index");
-            }
-            group.runs.push_back(Run { first, last, append, sequence });
-            self.live.add(id, sequence);
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
+        if group.suspended {
+            self.bridge_lost_frames(id, first.index, append, sequence);
         }
+        let group = self.groups.get_mut(&id).expect("accept_frame creates the group");
+        if group.last().0.checked_add(1) != Some(first.index.0) || last.index < first.index {
+            return Err("entries do not follow the last index");
+        }
+        let run = Run { first: first.index, last: last.index, append, sequence, is_missing: false };
+        group.runs.push_back(run);
+        group.outline.append(entries);
+        self.live.add(id, &run);
         Ok(())
+    }
+
+    /// Makes a suspended group's log end right before `next`, where lost frames have truncated or extended it.
+    fn bridge_lost_frames(&mut self, id: RaftGroupId, next: Index, append: u64, sequence: u64) {
+        self.truncate(id, next);
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let gap = next.0.saturating_sub(group.last().0).saturating_sub(1);
+        if (1..=GAP_ENTRIES_MAX).contains(&gap) {
+            let run = Run { first: group.last().next(), last: Index(next.0 - 1), append, sequence, is_missing: false };
+            group.runs.push_back(run);
+            self.live.add(id, &run);
+        }
     }
 
     pub(super) fn truncate(&mut self, id: RaftGroupId, from: Index) {
         let Some(group) = self.groups.get_mut(&id) else { return };
+        group.outline.truncate(from);
         while let Some(run) = group.runs.back_mut() {
             if run.last < from {
                 break;
@@ -185,7 +215,7 @@ impl Table {
                 run.last = Index(from.0 - 1);
                 break;
             }
-            self.live.remove(id, run.sequence);
+            self.live.remove(id, run);
             group.runs.pop_back();
         }
     }
@@ -204,6 +234,7 @@ impl Table {
         }
         let covered = mark.applied;
         group.mark = Some(mark);
+        group.outline.release(covered);
         while let Some(run) = group.runs.front_mut() {
             if run.first > covered {
                 break;
@@ -212,7 +243,7 @@ impl Table {
                 run.first = covered.next();
                 break;
             }
-            self.live.remove(id, run.sequence);
+            self.live.remove(id, run);
             group.runs.pop_front();
         }
         Ok(())
@@ -224,6 +255,26 @@ impl Table {
         self.mark(id, append, mark)?;
         self.truncate(id, covered.next());
         Ok(())
+    }
+
+    /// Applies the checkpoint record of a forced recovery, from which the group continues as a new replica.
+    pub(super) fn resume(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
+        let hard = HardState { term: mark.applied_term, vote: ReplicaId(0), commit: mark.applied };
+        self.install(id, append, mark)?;
+        let group = self.groups.get_mut(&id).expect("accept_frame creates the group");
+        group.hard = hard;
+        group.suspended = false;
+        Ok(())
+    }
+
+    /// Records that recovery did not find the run that starts at `first`.
+    pub(super) fn set_missing(&mut self, id: RaftGroupId, first: Index) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let at = group.runs.partition_point(|run| run.last < first);
+        let run = &mut group.runs[at];
+        self.live.remove(id, run);
+        run.is_missing = true;
+        self.live.add(id, run);
     }
 
     /// Relocates the entries in `first..=last` that are live with append number `append` to file `sequence`.
@@ -238,11 +289,14 @@ impl Table {
                 continue;
             }
             let (from, to) = (run.first.max(first), run.last.min(last));
-            self.live.remove(id, run.sequence);
+            self.live.remove(id, run);
             let before = (run.first < from).then(|| Run { last: Index(from.0 - 1), ..*run });
             let after = (to < run.last).then(|| Run { first: to.next(), ..*run });
-            for part in [before, Some(Run { first: from, last: to, append, sequence }), after].into_iter().flatten() {
-                self.live.add(id, part.sequence);
+            for part in [before, Some(Run { first: from, last: to, append, sequence, is_missing: false }), after]
+                .into_iter()
+                .flatten()
+            {
+                self.live.add(id, &part);
                 parts.push(part);
             }
         }
@@ -258,15 +312,13 @@ impl Table {
     pub(super) fn forget(&mut self, id: RaftGroupId, append: u64) {
         self.max_append = self.max_append.max(append);
         if let Some(group) = self.groups.remove(&id) {
-            group.runs.iter().for_each(|run| self.live.remove(id, run.sequence));
+            group.runs.iter().for_each(|run| self.live.remove(id, run));
         }
     }
 
-    /// Suspends a group, creating it if necessary, and releases its entries.
+    /// Suspends a group, creating it if necessary. Its checkpoint and its entries stay, because they may be the last copy.
     pub(super) fn suspend(&mut self, id: RaftGroupId) {
-        let group = self.groups.entry(id).or_default();
-        group.suspended = true;
-        group.runs.drain(..).for_each(|run| self.live.remove(id, run.sequence));
+        self.groups.entry(id).or_default().suspended = true;
     }
 
     /// Suspends all groups, including unknown ones.
@@ -288,10 +340,10 @@ impl Table {
         if self.groups.contains_key(&id) {
             return Err("the base record lists a group twice");
         }
-        base.runs.iter().for_each(|run| self.live.add(id, run.sequence));
+        base.runs.iter().for_each(|run| self.live.add(id, run));
         self.max_append = self.max_append.max(append);
-        let BaseGroup { hard, mark, suspended, runs } = base;
-        self.groups.insert(id, GroupState { hard, mark, append, suspended, runs: runs.into() });
+        let BaseGroup { hard, mark, suspended, runs, outline } = base;
+        self.groups.insert(id, GroupState { hard, mark, append, suspended, runs: runs.into(), outline });
         Ok(())
     }
 
@@ -301,8 +353,8 @@ impl Table {
             assert!(group.append <= self.max_append, "group {id}: append number exceeds the maximum");
             let mut last = group.covered();
             for run in &group.runs {
-                live.add(*id, run.sequence);
-                let follows = run.first == last.next() && !group.suspended;
+                live.add(*id, run);
+                let follows = run.first == last.next();
                 assert!(follows && run.first <= run.last, "group {id}: runs must be contiguous from the checkpoint");
                 last = run.last;
             }
@@ -325,7 +377,7 @@ mod tests {
 
     /// Appends entries to file 1.
     fn append(table: &mut Table, id: RaftGroupId, append: u64, (first, last): (u64, u64)) -> Result<(), Inconsistency> {
-        table.append(id, append, None, None, Some((Index(first), Index(last))), 1)
+        table.append(id, append, None, None, &[first, last].map(|index| Entry::hole(Index(index), Term(1))), 1)
     }
 
     /// A table in which group `A` has a checkpoint at 2, entries 3 and 4 from append 1, and entries 5 and 6 from append
@@ -360,13 +412,24 @@ mod tests {
     #[test]
     fn restore_rejects_duplicate_groups_and_gaps() {
         let restore = |id, runs: &[(u64, u64)]| {
-            let run =
-                |(first, last): &(u64, u64)| Run { first: Index(*first), last: Index(*last), append: 4, sequence: 1 };
+            let run = |(first, last): &(u64, u64)| Run {
+                first: Index(*first),
+                last: Index(*last),
+                append: 4,
+                sequence: 1,
+                is_missing: false,
+            };
             let runs = runs.iter().map(run).collect();
             table().restore(
                 id,
                 4,
-                BaseGroup { hard: HardState::default(), mark: Some(mark(2)), suspended: false, runs },
+                BaseGroup {
+                    hard: HardState::default(),
+                    mark: Some(mark(2)),
+                    suspended: false,
+                    runs,
+                    outline: Outline::default(),
+                },
             )
         };
         assert_eq!(restore(B, &[(3, 3), (4, 5)]), Ok(()));

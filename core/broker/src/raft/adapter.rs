@@ -83,6 +83,7 @@ pub(super) fn inbound(
         MessageKind::PreVote => MessageType::MsgRequestPreVote,
         MessageKind::PreVoteResponse => MessageType::MsgRequestPreVoteResponse,
         MessageKind::TimeoutNow => MessageType::MsgTimeoutNow,
+        MessageKind::WantEntries | MessageKind::Entries => return Err(Refused::Malformed),
     });
     raft.from = from.0;
     raft.to = to.0;
@@ -124,6 +125,7 @@ pub(super) fn validate_message(message: &RaftMessage, last: Index, leading: Opti
         | MessageKind::PreVote
         | MessageKind::PreVoteResponse
         | MessageKind::TimeoutNow => message.context.is_empty(),
+        MessageKind::WantEntries | MessageKind::Entries => false,
     };
     if !context_fits {
         return Err(Refused::Malformed);
@@ -143,7 +145,9 @@ pub(super) fn validate_message(message: &RaftMessage, last: Index, leading: Opti
         | MessageKind::Heartbeat
         | MessageKind::HeartbeatResponse
         | MessageKind::PreVote
-        | MessageKind::PreVoteResponse => {}
+        | MessageKind::PreVoteResponse
+        | MessageKind::WantEntries
+        | MessageKind::Entries => {}
     }
     Ok(())
 }

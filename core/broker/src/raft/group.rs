@@ -725,18 +725,3 @@ impl RaftGroup {
         }
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl RaftGroup {
-    #[doc(hidden)]
-    #[deprecated(note = "use `all_members_active`")]
-    pub fn hears_all(&self) -> bool {
-        self.all_members_active()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `reset_election_timer`")]
-    pub fn heard_leader(&mut self, node: NodeId) {
-        self.reset_election_timer(node);
-    }
-}

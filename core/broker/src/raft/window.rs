@@ -112,6 +112,18 @@ impl Window {
         entries.iter().for_each(|entry| self.push(entry.clone()));
     }
 
+    /// Replaces entries by others with the same index and term.
+    pub(super) fn replace(&mut self, entries: impl Iterator<Item = Entry>) {
+        let mut all = std::mem::take(&mut self.entries);
+        for entry in entries {
+            let position =
+                usize::try_from(entry.index - self.base.0.0 - 1).expect("an in-memory offset fits in a usize");
+            all[position] = entry;
+        }
+        self.starts.clear();
+        all.into_iter().for_each(|entry| self.push(entry));
+    }
+
     /// Releases the entries up to and including `to`.
     pub(super) fn release(&mut self, to: Index) {
         self.release_while(to, |_| true);

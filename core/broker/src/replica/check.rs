@@ -231,7 +231,7 @@ impl Replicas {
         );
         assert!(self.window_full_at <= self.window_bytes + budget / 4, "the trim threshold falls again after a peak");
         let runs = |group| self.running.contains_key(&group) || self.recovering.contains_key(&group);
-        journal.check_settled(|group, suspended| if suspended { self.suspended.contains(group) } else { runs(group) });
+        journal.check_settled(|group, suspended| runs(group) || (suspended && self.suspended.contains(group)));
         self.check_loads();
         self.check_follower_lag(&config.settings);
         self.check_retiring(journal.durable(), |group| in_flight(group).1);
@@ -373,8 +373,8 @@ impl Replicas {
             self.running.values().any(|it| it.is_state_lost()) || self.recovering.values().any(|it| it.lost.is_some());
         assert_eq!(
             self.keeps_unreferenced_files(),
-            lost || self.suspended.may_own_files(),
-            "unreferenced files are kept exactly while a replica's state is lost or suspended"
+            lost || !self.suspended.is_empty() || !self.kept_files.markers.is_empty(),
+            "unreferenced files are kept exactly while a replica's state is lost, suspended or being rebuilt"
         );
         self.check_reconfiguring();
     }

@@ -1,6 +1,7 @@
 //! Rewrites the controller's replica in an offline recovery, after the majority of its voters was lost.
 
-use super::{Cx, Replicas, committed};
+use super::forced::before_first_hole;
+use super::{Cx, Repair, Replicas, committed};
 use crate::collections::CollectTree;
 use crate::config::Config;
 use crate::effect::Effects;
@@ -17,20 +18,22 @@ use crate::raft::{CONTROLLER_TERMS_SKIPPED, Conf, RaftGroup, Recovered, Setup};
 const INDEXES_SKIPPED: u64 = 1 << 24;
 
 impl Replicas {
-    /// Applies the rest of the controller's log in memory, whether or not it is known to be committed. Configuration
-    /// changes have no effect.
+    /// Applies the rest of the controller's log in memory, up to any hole, whether or not it is known to be committed.
+    /// Configuration changes have no effect.
     pub(crate) fn apply_whole_controller_log(
         &mut self,
         config: &Config,
         out: &mut Effects,
     ) -> Result<RecoveryReport, Halt> {
         let damaged = || Halt::Corrupt("the controller's state file is damaged".to_owned());
-        let replica = self.running.get_mut(&RaftGroupId::CONTROLLER).filter(|it| !it.is_state_lost());
+        let replica = self.running.get_mut(&RaftGroupId::CONTROLLER).filter(|it| !it.repair.is_state_file_lost());
         let replica = replica.ok_or_else(damaged)?;
-        for entry in replica.raft.entries_after(replica.machine.applied) {
+        replica.repair = Repair::default();
+        let unapplied = replica.raft.entries_after(replica.machine.applied);
+        for entry in before_first_hole(&unapplied) {
             let index = entry.index;
             let newer = |_| Halt::Newer(format!("entry {index} of the controller was written by a newer version"));
-            let outcome = replica.machine.apply(&committed(&entry), None).map_err(newer)?;
+            let outcome = replica.machine.apply(&committed(entry), None).map_err(newer)?;
             if let Outcome::Command(Some(origin), result) = outcome {
                 out.event(Event::Commanded { index, origin, ruling: CommandOutcome::of(&result) });
             }

@@ -5,7 +5,8 @@
 //! returned with the opaque token of its proposal.
 //!
 //! [`Replicas`] holds all replicas of a broker. [`transfer`] sends snapshots to followers that are too far behind,
-//! [`repair`] replaces damaged files, and [`suspended`] handles Raft groups whose journal data was lost.
+//! [`repair`] replaces damaged files, [`holes`] replaces damaged entries, and [`suspended`] handles Raft groups whose
+//! Raft state was lost.
 
 pub(crate) mod backup;
 mod batch_cache;
@@ -16,6 +17,8 @@ mod controller_recovery;
 pub(crate) mod erasure;
 mod follower_lag;
 mod forced;
+mod holes;
+pub(crate) mod kept_files;
 mod members;
 mod moves;
 mod quiescence;
@@ -36,6 +39,7 @@ mod work_set;
 
 use compaction::Horizon;
 use erasure::ErasedBelow;
+use holes::Holes;
 use recovering::Recovering;
 use repair::Repair;
 use transfer::Transfer;
@@ -60,6 +64,7 @@ pub(crate) use check::{BeforeRequest, BeforeTick};
 pub(crate) use checkpoint_body::CheckpointBody;
 pub(crate) use compaction::LogJob;
 pub(crate) use follower_lag::FollowersInWindow;
+pub(crate) use forced::suspended_report;
 pub(crate) use moves::BrokerHealth;
 pub(crate) use scrub::ProgressFile;
 pub(crate) use set::{Message, Part, Replicas};
@@ -182,7 +187,8 @@ impl Replica {
         let checks = recovering.machine.log.checks;
         test_check!(checks, recovering::check_replayed(&recovering));
         let Recovering { hard, checkpoint, base, entries, released_changes, machine, conf, lost, .. } = recovering;
-        let Recovering { rewriting, unknown, owner, last_change, .. } = recovering;
+        let Recovering { rewriting, unknown, owner, last_change, has_holes, .. } = recovering;
+        let holes = has_holes.then(|| Holes::among(&entries));
         let (mutants, (checkpoint_index, checkpoint_term)) = (setup.mutants, checkpoint);
         let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
         let recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
@@ -193,7 +199,7 @@ impl Replica {
             raft.conf_index == last_change.max(checkpoint_index),
             "raft-rs does not deliver applied entries again, so the replay has applied their changes"
         );
-        raft.disable_campaigns(lost.is_some());
+        raft.disable_campaigns(lost.is_some() || has_holes);
         let window_bytes = raft.window_bytes();
         raft.emit_configured(out);
         Self {
@@ -216,7 +222,7 @@ impl Replica {
             checks,
             transfer: Transfer::default(),
             backup_pins: Vec::new(),
-            repair: Repair::of(lost, window_bytes),
+            repair: Repair::of(lost, holes, window_bytes),
             unknown,
             idle_ticks: 0,
             unflushed_ticks: 0,

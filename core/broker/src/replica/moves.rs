@@ -23,7 +23,7 @@ pub(crate) struct LocalMoves {
     /// The moves that this broker leads, each with the index of its latest change and the result of its last step.
     pub(super) led: BTreeMap<RaftGroupId, (Index, MoveStep)>,
     /// The forced recoveries whose survivor is on this broker, until it has become the new voter.
-    pub(super) recoveries: BTreeMap<RaftGroupId, Recovery>,
+    pub(crate) recoveries: BTreeMap<RaftGroupId, Recovery>,
 }
 
 /// This broker's view of the health of the other brokers.

@@ -5,6 +5,7 @@
 //!
 //! - If the **state file** of its last checkpoint is damaged, the replica applies nothing and does not campaign until
 //!   it is repaired.
+//! - The same holds while the journal has lost the data of some entries ([`super::holes`]).
 //! - If a **segment** is damaged, only the records in that segment are unreadable. A leader first transfers its
 //!   leadership.
 //!
@@ -19,6 +20,7 @@
 //! A sole replica cannot be repaired. Clients of that partition get a storage error, and other partitions are
 //! unaffected. The operator can delete the records up to the end of the [`Damage`], or the topic.
 
+use super::holes::{self, Holes};
 use super::transfer::message;
 use super::{Cx, Replica, Replicas};
 use crate::collections::VecMap;
@@ -26,6 +28,7 @@ use crate::config::Config;
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
+use crate::journal::Entry;
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::peer::{MessageKind, RaftMessage, SnapshotBody, SnapshotMessage};
@@ -38,6 +41,8 @@ use crate::time::{Duration, Instant};
 pub(crate) struct Repair {
     /// Why the state file cannot be read. While this is set, nothing is applied.
     lost: Option<String>,
+    /// Set while entries lack their data, and for what is left of a suspended replica. Nothing is applied then either.
+    pub(super) holes: Option<Holes>,
     /// The size of the replica's in-memory entries when it started.
     initial_window_bytes: u64,
     /// Whether applying is paused until a snapshot covers the applied index.
@@ -57,8 +62,8 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
-    pub(crate) fn of(lost: Option<String>, initial_window_bytes: u64) -> Self {
-        Self { lost, initial_window_bytes, ..Self::default() }
+    pub(super) fn of(lost: Option<String>, holes: Option<Holes>, initial_window_bytes: u64) -> Self {
+        Self { lost, holes, initial_window_bytes, ..Self::default() }
     }
 
     /// Returns whether committed entries are waiting to be applied.
@@ -66,14 +71,32 @@ impl Repair {
         !self.waiting.is_empty()
     }
 
-    /// Returns whether the state file is unreadable.
+    /// Returns whether the state file or an entry after it is unreadable.
     pub(crate) fn is_state_lost(&self) -> bool {
+        self.lost.is_some() || self.holes.is_some()
+    }
+
+    pub(super) fn is_state_file_lost(&self) -> bool {
         self.lost.is_some()
+    }
+
+    /// Returns the index that a snapshot must cover to repair a replica that has applied this much.
+    fn needed_index(&self, applied: Index) -> Index {
+        self.holes.as_ref().and_then(Holes::last).unwrap_or(applied)
+    }
+
+    /// Gives the waiting holes the data of these entries.
+    pub(super) fn replace_waiting(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            if let Ok(position) = self.waiting.binary_search_by_key(&entry.index, |waiting| waiting.index) {
+                self.waiting[position] = super::committed(entry);
+            }
+        }
     }
 
     /// Returns whether no repair is pending or in progress.
     pub(crate) fn is_idle(&self) -> bool {
-        self.lost.is_none() && !self.reported && !self.apply_paused && self.waiting.is_empty()
+        !self.is_state_lost() && !self.reported && !self.apply_paused && self.waiting.is_empty()
     }
 }
 
@@ -83,12 +106,12 @@ impl Replica {
         self.repair.is_state_lost() || self.machine.log.damage().is_some()
     }
 
-    /// Returns whether the state file is unreadable, so that the replica can neither apply entries nor serve.
+    /// Returns whether the state file or an entry after it is unreadable, so that the replica can neither apply entries nor serve.
     pub(crate) fn is_state_lost(&self) -> bool {
         self.repair.is_state_lost()
     }
 
-    /// Returns whether the state file is unreadable and there is no other replica to repair it from.
+    /// Returns whether the state is lost and there is no other replica to repair it from.
     pub(crate) fn is_unrecoverable(&self) -> bool {
         self.repair.is_state_lost() && self.raft.conf().is_alone(self.raft.replica())
     }
@@ -133,7 +156,7 @@ impl Replica {
         // Raft has not yet delivered entries that are committed but not durable locally. If the snapshot covered them,
         // they would be applied twice.
         let delivered = self.raft.commit().min(self.raft.persisted());
-        let covers = *index >= self.machine.applied && *index <= delivered;
+        let covers = *index >= self.repair.needed_index(self.machine.applied) && *index <= delivered;
         self.repairs_files() && covers && self.raft.agrees(*index, *index_term)
     }
 
@@ -175,12 +198,15 @@ impl Replica {
         }
         let detail = match (&self.repair.lost, self.machine.log.damage()) {
             (Some(detail), _) => format!("the state file is damaged ({detail})"),
+            (None, _) if self.repair.holes.is_some() => "entries in the journal are damaged".to_owned(),
             (None, Some((file, detail))) => format!("{file} is damaged ({detail})"),
             (None, None) => return None,
         };
         let alone = self.raft.conf().is_alone(self.raft.replica());
         let remedy = if alone {
             "there is no other replica, so the damaged data is unavailable; `tidelog cluster status` shows what to do"
+        } else if self.repair.holes.is_some() {
+            "requesting them from the other replicas; if that fails, `tidelog cluster status` shows what to do"
         } else {
             "repairing it with a snapshot from the leader; check this broker's disk"
         };
@@ -204,6 +230,7 @@ impl Replicas {
         let damaged = ticking.filter(|replica| replica.is_damaged() || replica.repair.reported);
         let groups: Vec<RaftGroupId> = damaged.map(|replica| replica.raft.id()).collect();
         for group in groups {
+            holes::tick(self, group, cx);
             self.repair(group, cx);
         }
     }
@@ -262,7 +289,7 @@ impl Replicas {
         if !replica.repairs_files() || !at.is_multiple_of(COPY_RETRY_TICKS) {
             return;
         }
-        let applied = replica.machine.applied;
+        let applied = replica.repair.needed_index(replica.machine.applied);
         if replica.transfer.is_behind(applied) {
             // Pause applying, so that the next snapshot covers the applied index.
             replica.repair.apply_paused = true;
@@ -314,7 +341,7 @@ impl Replicas {
 
 impl Repair {
     pub(super) fn check_is_idle(&self) -> bool {
-        !(self.lost.is_some() || self.reported || self.apply_paused)
+        !(self.is_state_lost() || self.reported || self.apply_paused)
     }
 
     pub(super) fn check_ticks(&self) -> u32 {
@@ -325,18 +352,19 @@ impl Repair {
 impl Replica {
     /// Asserts that entries are queued only during a repair. Returns the last index that Raft has delivered.
     pub(super) fn check_repair(&self) -> Index {
-        let (Repair { lost, apply_paused, waiting, transfer_retry_ticks, .. }, applied) =
+        let is_lost = self.is_state_lost();
+        let (Repair { apply_paused, waiting, transfer_retry_ticks, .. }, applied) =
             (&self.repair, self.machine.applied);
         assert!(
             waiting.iter().zip(applied.0 + 1..).all(|(entry, at)| entry.index.0 == at),
             "queued entries are contiguous"
         );
         assert!(
-            waiting.is_empty() || lost.is_some() || *apply_paused || self.transfer.is_repairing(),
+            waiting.is_empty() || is_lost || *apply_paused || self.transfer.is_repairing(),
             "entries are queued only during a repair"
         );
         assert_eq!(self.repair.waits(), !waiting.is_empty(), "queued entries are detected");
-        assert!(lost.is_none() || applied == self.checkpoint_index, "no entry is applied while the state is lost");
+        assert!(!is_lost || applied == self.checkpoint_index, "no entry is applied while the state is lost");
         assert!(
             *transfer_retry_ticks <= HAND_OVER_AGAIN_TICKS,
             "a damaged leader retries the leadership transfer in time"
@@ -348,7 +376,7 @@ impl Replica {
     /// `ticks` is its counter before the tick.
     pub(super) fn check_repair_tick(&self, ticks: u32, sent: &[&SnapshotMessage], config: &Config) {
         let requests_snapshot = sent.iter().any(|message| message.body == SnapshotBody::Want);
-        let damaged = self.repair.lost.is_some() || self.machine.log.damage().is_some();
+        let damaged = self.is_state_lost() || self.machine.log.damage().is_some();
         assert!(!damaged || self.repair.reported, "damage is reported to the operator");
         assert!(
             !requests_snapshot || (self.repair.reported && ticks.is_multiple_of(COPY_RETRY_TICKS)),

@@ -15,6 +15,7 @@ use super::batch_cache::{self, BatchCache};
 use super::compaction::Compactions;
 use super::erasure::Eraser;
 use super::follower_lag::FollowerLag;
+use super::kept_files::KeptFiles;
 use super::moves::LocalMoves;
 use super::quiescence::Quiescence;
 use super::reclaim::Reclaimer;
@@ -129,6 +130,7 @@ pub(crate) struct Replicas {
     pub(crate) dropped_for_space: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
+    pub(crate) kept_files: KeptFiles,
     /// The replicas that need ticks. The others are idle.
     pub(super) ticking: BTreeSet<RaftGroupId>,
     pub(super) tick_round: TickRound,
@@ -152,7 +154,7 @@ pub(crate) struct Replicas {
     pub(super) pulls: Pulls,
     pub(crate) hold: super::backup::Hold,
     pub(super) throttles: Throttles,
-    pub(super) moves: LocalMoves,
+    pub(crate) moves: LocalMoves,
     pub(crate) loads: Loads,
     pub(crate) reclaimer: Reclaimer,
     pub(super) eraser: Eraser,
@@ -300,6 +302,28 @@ impl Replicas {
         cx.out.event(Event::Sometimes(coverage::REPLICA_DROPPED));
         self.retiring.insert(group, Retiring { forgotten, files, outstanding });
         Some(tokens)
+    }
+
+    /// Ends a suspension, after [`Self::remove`] has removed what was left of the replica. Its files stay on the disk.
+    pub(crate) fn remove_suspended(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+        if !self.suspended.remove(group) {
+            return;
+        }
+        match self.retiring.get_mut(&group) {
+            Some(retiring) => retiring.files.clear(),
+            None => _ = cx.journal.forget(group),
+        }
+    }
+
+    /// Starts a checkpoint of every replica that has applied entries since its last one.
+    pub(crate) fn checkpoint_all(&mut self) {
+        let level = self.level();
+        for (group, replica) in &mut self.running {
+            if replica.can_release() && !replica.raft.is_stopped() {
+                replica.begin_checkpoint(level);
+                self.disk_pending.insert(*group);
+            }
+        }
     }
 
     /// Records the start of a Raft group's disk operation.

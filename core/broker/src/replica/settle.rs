@@ -1,7 +1,7 @@
 //! Drives replicas. After a tick, a message or a disk result, *settling* a replica runs Raft and the state machine
 //! until they have no more work, and returns the outcomes for the requests that wait on them.
 
-use super::{Cx, Replicas};
+use super::{Cx, Replicas, holes};
 use crate::batch_entry::stated_crc;
 use crate::config::Config;
 use crate::coverage;
@@ -13,7 +13,7 @@ use crate::journal::Ticket;
 use crate::log;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Outcome;
-use crate::peer::GroupMessage;
+use crate::peer::{GroupMessage, MessageKind};
 use crate::raft::{Output, Refused, Token, is_change};
 use crate::time::Instant;
 
@@ -193,6 +193,11 @@ impl Replicas {
             self.dropped_for_space |= !cx.journal.has_space_for(bytes);
             return;
         }
+        match message.raft.kind {
+            MessageKind::WantEntries => return holes::serve(self, from, &message, cx),
+            MessageKind::Entries => return holes::fill(self, message, cx),
+            _ => {}
+        }
         if message.raft.reject && message.raft.reject_hint == Index(0) {
             self.require_snapshot_if_throttled(group, (from, message.from), cx);
         }
@@ -258,6 +263,7 @@ impl Replicas {
         if !replica.raft.holds_proposals {
             replica.active_segment.confirm(!output.lost.is_empty(), replica.machine.log.segment_bytes());
         }
+        let is_filled = holes::review(replica);
         let mut applied = Vec::new();
         let uncommitted = replica.appended();
         if !output.committed.is_empty() || !uncommitted.is_empty() || replica.repair.waits() {
@@ -297,6 +303,15 @@ impl Replicas {
             self.reconfiguring.insert(group);
         }
         let moved = !applied.is_empty() || serving != was_serving;
+        if is_filled {
+            let text = format!("broker {} has replaced the damaged entries of {}", cx.config.node, self.name_of(group));
+            cx.out.event(Event::Progress(text));
+        }
+        // The broker has had no image so far.
+        if is_filled && group == RaftGroupId::CONTROLLER {
+            self.unreconciled = true;
+            self.set_all_addresses();
+        }
         let tokens = self.deliver(group, output, cx);
         Some(Settled { tokens, applied, elected, moved })
     }

@@ -73,7 +73,7 @@ fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecor
 
 impl Replicas {
     /// Registers a Raft group recovered from the journal, and starts reading its state file. `deferred_last` is the
-    /// index of its last entry if the journal delivers its entries later.
+    /// index of its last entry if the journal delivers its entries later. A suspended group counts as having holes.
     ///
     /// # Errors
     ///
@@ -83,12 +83,14 @@ impl Replicas {
         group: RaftGroupId,
         mut recovered: RecoveredGroup,
         deferred_last: Option<Index>,
+        has_holes: bool,
         config: &Config,
         bootstrap: &BootstrapRecord,
     ) -> Result<(), Halt> {
         let mark = recovered.mark.take();
         let mut recovering = Recovering::new(empty_machine(group, config, bootstrap, self), recovered);
         recovering.deferred_last = deferred_last;
+        recovering.has_holes = has_holes;
         let decoded = mark.as_ref().map(|mark| CheckpointBody::decode(mark.body.clone(), config.newest_level));
         let (owner, body) = (decoded.transpose())
             .map_err(|bad| bad.halt(format_args!("the checkpoint record of Raft group {group}")))?
@@ -173,10 +175,16 @@ impl Replicas {
         );
         test_assert!(
             self.checks,
-            !self.suspended.contains(group),
+            !self.suspended.contains(group) || assignment.stopped_below == Index(u64::MAX),
             "a replica that may have forgotten a vote never takes part in Raft again"
         );
-        let found = self.recovering.remove(&group);
+        let mut found = self.recovering.remove(&group);
+        if self.suspended.contains(group)
+            && let Some(remains) = &mut found
+        {
+            self.suspended.remove(group);
+            remains.reconcile_terms();
+        }
         let known = found.is_some();
         let mut recovering = found.unwrap_or_else(|| {
             let empty = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
@@ -225,7 +233,8 @@ impl Replicas {
     pub(crate) fn keeps_unreferenced_files(&self) -> bool {
         self.recovering.values().any(|recovering| recovering.lost.is_some())
             || self.iter().any(|(_, replica)| replica.is_state_lost())
-            || self.suspended.may_own_files()
+            || !self.suspended.is_empty()
+            || !self.kept_files.markers.is_empty()
     }
 
     /// Takes the files that existed at startup but that no replica references. They were left by a crash before their

@@ -98,7 +98,7 @@ fn first_step(cx: &Cx<'_>, image: &Image, mode: Mode, partition: &PartitionInfo)
     let leader = leader_of(view, partition);
     let preferred = partition.replicas[0].0;
     if mode != Mode::Preferred {
-        if leader.is_some() {
+        if view.has_serving_leader(partition.group) {
             return Err(not_needed("The partition has a leader."));
         }
         require_level(image, ErrorCode::EligibleLeadersNotAvailable)?;

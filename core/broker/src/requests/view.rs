@@ -91,6 +91,11 @@ pub(crate) trait View {
     /// The last known leader of a Raft group.
     fn leader(&self, group: RaftGroupId) -> Option<Leader>;
 
+    /// Whether that leader is known to serve. A damaged replica can lead without ever doing so.
+    fn has_serving_leader(&self, group: RaftGroupId) -> bool {
+        self.leader(group).is_some()
+    }
+
     /// The brokers whose replica of a partition is in sync, in the order of its replicas.
     fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<NodeId>;
 

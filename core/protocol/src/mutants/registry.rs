@@ -24,6 +24,11 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "suspended-keeps-identity",
         "a broker that lost journal data keeps its replica ids",
     ),
+    (
+        Mutant::RenewedWithoutProof,
+        "renewed-without-proof",
+        "a broker drops its suspended replicas without proof that another copy exists",
+    ),
     (Mutant::VoteForgotten, "vote-forgotten", "the Raft hard state is persisted without the vote"),
     (
         Mutant::PersistedIgnoresTerm,

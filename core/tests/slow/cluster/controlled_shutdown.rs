@@ -1,5 +1,7 @@
 //! A broker that is to end hands its leadership over to others first.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::halt::Halt;
@@ -103,8 +105,18 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
     for cluster in [&mut running, &mut forming] {
         // All its timers are due.
         cluster.now.mono = cluster.now.mono + Duration::from_millis(100);
-        let out = step(cluster, follower, Input::Stop);
-        assert!(matches!(out.effects.last(), Some(Effect::Halt(Halt::Stopped))), "{out:?}");
+        let mut inputs = VecDeque::from([Input::Stop]);
+        let mut effects = Vec::new();
+        while !effects.iter().any(|effect| matches!(effect, Effect::Halt(_))) {
+            effects = step(cluster, follower, inputs.pop_front().expect("it waits only for its disk")).effects;
+            for effect in &effects {
+                if let Effect::Disk { op, command } = effect {
+                    let result = cluster.nodes.get_mut(&follower).unwrap().disk.run(command);
+                    inputs.push_back(Input::DiskDone { op: *op, result });
+                }
+            }
+        }
+        assert!(matches!(effects.last(), Some(Effect::Halt(Halt::Stopped))), "{effects:?}");
         cluster.now.wall.0 += 3 * 3_600_000;
         for input in [Input::Wake, Input::Stop] {
             let out = step(cluster, follower, input);

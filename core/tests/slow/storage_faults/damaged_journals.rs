@@ -8,6 +8,7 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::Envelope;
 use tidelog_core::time::Duration;
 
@@ -41,7 +42,17 @@ fn replicas(cluster: &TestCluster, node: NodeId) -> Vec<(RaftGroupId, ReplicaId)
 
 /// Three brokers, topics with three replicas, and some records, in the journals and in files.
 fn laden(topics: &[&str]) -> TestCluster {
+    laden_from(TestCluster::empty(3), topics)
+}
+
+/// Three brokers at a feature level without outlines, at which any damaged block suspends its groups.
+fn without_outlines() -> TestCluster {
     let mut cluster = TestCluster::empty(3);
+    cluster.newest.extend([ONE, TWO, THREE].map(|node| (node, FeatureLevel::DEAD_LETTERS)));
+    cluster
+}
+
+fn laden_from(mut cluster: TestCluster, topics: &[&str]) -> TestCluster {
     cluster.settings.checkpoint_bytes = 256;
     for node in [ONE, TWO, THREE] {
         cluster.start(node, MemoryDisk::default(), 1);
@@ -220,13 +231,13 @@ fn a_journal_that_was_never_opened_is_not_missed() {
 fn a_flipped_bit_costs_the_replicas_whose_groups_stood_there() {
     let mut partly = 0;
     let written = {
-        let cluster = laden(&["t", "u"]);
+        let cluster = laden_from(without_outlines(), &["t", "u"]);
         let disk = &cluster.nodes[&TWO].disk;
         let bytes = &disk.files[&newest(disk)];
         bytes.iter().rposition(|byte| *byte != 0).expect("something was written")
     };
     for at in (600..written).step_by(written / 16) {
-        let mut cluster = laden(&["t", "u"]);
+        let mut cluster = laden_from(without_outlines(), &["t", "u"]);
         let before = replicas(&cluster, TWO);
         damage(&mut cluster, |disk| {
             let newest = newest(disk);
@@ -380,7 +391,7 @@ fn power_fails(cluster: &mut TestCluster, damage: impl FnOnce(&mut MemoryDisk)) 
 /// A new replica of the controller hears its whole history, and meanwhile knows what was, not what is.
 #[test]
 fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
-    let mut cluster = TestCluster::empty(3);
+    let mut cluster = without_outlines();
     cluster.settings.window_bytes = 64 << 20;
     cluster.settings.checkpoint_bytes = 128 << 20;
     cluster.settings.append_bytes = 1;

@@ -10,12 +10,12 @@ use bytes::Bytes;
 
 use crate::collections::SharedSort;
 use crate::disk::FileRange;
-use crate::id::{FileId, Index, RaftGroupId};
+use crate::id::{FileId, Index, RaftGroupId, Term};
 use crate::journal::base::{Run, UsedFile};
 use crate::journal::classify::{FileEnd, Piece, classify};
 use crate::journal::deferred::{Chunk, Deferred, Runs, detached, live_runs};
-use crate::journal::frame::{Salt, Stamp};
-use crate::journal::table::{GroupState, Table};
+use crate::journal::frame::{Frame, Salt, Stamp};
+use crate::journal::table::Table;
 use crate::journal::writer::{Bulk, rewritten_bytes};
 use crate::journal::{Damage, Entry};
 use crate::mutants::Mutants;
@@ -40,8 +40,10 @@ pub(super) struct LiveEntries {
     /// By file sequence number.
     files: BTreeMap<u64, ScannedFile>,
     loaded: Runs,
-    /// The number of runs found for each group, whether loaded or deferred.
-    found: BTreeMap<RaftGroupId, usize>,
+    /// The runs that cannot be read again in a chunk: those in corrupt blocks, and the missing ones.
+    salvaged: Runs,
+    /// The group and first index of each run that was found, whether loaded or deferred.
+    found: BTreeSet<(RaftGroupId, Index)>,
 }
 
 /// Records the locations of the large entries if `file` is a bulk file. Their data are slices of its `content`.
@@ -61,7 +63,7 @@ fn locate_large(group: RaftGroupId, entries: &[Entry], file: FileId, content: &B
 
 impl LiveEntries {
     pub(super) fn new(bytes_max: u64) -> Self {
-        Self { bytes_max, files: BTreeMap::new(), loaded: Runs::new(), found: BTreeMap::new() }
+        Self { bytes_max, files: BTreeMap::new(), loaded: Runs::new(), salvaged: Runs::new(), found: BTreeSet::new() }
     }
 
     /// Finds the live entries in the contents of a file, and returns the damage in it.
@@ -77,22 +79,25 @@ impl LiveEntries {
         let first = Stamp { sequence: used.sequence, boot: used.boot, block: used.first_block };
         let file_end = FileEnd::Closed { end: used.end as usize, last_block: used.last_block };
         let (mut file, mut damages) = (ScannedFile::default(), Vec::new());
-        // A run can be in a file twice: as it was appended, and as it was relocated.
-        let mut seen: BTreeSet<(RaftGroupId, Index)> = BTreeSet::new();
         // A chunk must not span damage.
         let mut follows_damage = false;
         classify(bytes, &[], (used.start as usize, first), salt, file_end, mutants, |piece| {
             let (stamp, range, frames) = match piece {
                 Piece::Block(stamp, range, frames) => (stamp, range, frames),
-                Piece::Damage(damage) => {
+                Piece::Damage(damage, frames) => {
+                    frames.iter().for_each(|frame| self.salvage(frame, table));
                     follows_damage = true;
                     return damages.push(damage);
                 }
+                Piece::Outlined(_) | Piece::Lost(_) => return,
             };
             let bytes_before = file.bytes;
             for frame in &frames {
-                for entries in live_runs(frame, table).filter(|entries| seen.insert((frame.group, entries[0].index))) {
-                    *self.found.entry(frame.group).or_default() += 1;
+                for entries in live_runs(frame, table) {
+                    // A run can be in a file twice: as it was appended, and as it was relocated.
+                    if !self.found.insert((frame.group, entries[0].index)) {
+                        continue;
+                    }
                     locate_large(frame.group, entries, used.file, bytes, bulk);
                     let is_controller = frame.group == RaftGroupId::CONTROLLER;
                     file.bytes += if is_controller { 0 } else { rewritten_bytes(entries) };
@@ -115,6 +120,16 @@ impl LiveEntries {
         damages
     }
 
+    /// Keeps the live entries of a valid frame in a corrupt block.
+    fn salvage(&mut self, frame: &Frame, table: &Table) {
+        for entries in live_runs(frame, table) {
+            let key = (frame.group, entries[0].index);
+            if self.found.insert(key) {
+                self.salvaged.insert(key, detached(entries));
+            }
+        }
+    }
+
     /// Defers files until the loaded entries fit the limit.
     fn defer_largest_files(&mut self, table: &Table) {
         let mut loaded: Vec<(&u64, &mut ScannedFile)> = self.files.iter_mut().filter(|it| !it.1.is_deferred).collect();
@@ -132,9 +147,31 @@ impl LiveEntries {
         }
     }
 
-    /// Whether every live entry of a group was found.
-    pub(super) fn has_found_all(&self, id: RaftGroupId, group: &GroupState) -> bool {
-        self.found.get(&id).copied().unwrap_or(0) == group.runs().count()
+    /// Replaces the live entries that were not found by their outline, and suspends the groups that have none. Returns
+    /// the groups with holes.
+    pub(super) fn outline_missing(&mut self, table: &mut Table) -> BTreeSet<RaftGroupId> {
+        let mut missing = Vec::new();
+        for (id, group) in table.groups() {
+            missing.extend(group.runs().filter(|run| !self.found.contains(&(id, run.first))).map(|run| (id, *run)));
+        }
+        let mut with_holes = BTreeSet::new();
+        for (id, run) in missing {
+            let outline = &table.get(id).expect("the run belongs to a group").outline;
+            // Without its term, a replica cannot compare the entry with those of its peers.
+            let is_unknown = outline.entry(run.first).is_none();
+            let indexes = (run.first.0..=run.last.0).map(Index);
+            let entries: Vec<Entry> =
+                indexes.map(|index| outline.entry(index).unwrap_or_else(|| Entry::hole(index, Term(0)))).collect();
+            if entries.iter().any(Entry::is_hole) {
+                with_holes.insert(id);
+            }
+            self.salvaged.insert((id, run.first), entries);
+            table.set_missing(id, run.first);
+            if is_unknown {
+                table.suspend(id);
+            }
+        }
+        with_holes
     }
 
     /// The runs that are in memory and still live, each with its group and its entries.
@@ -157,6 +194,7 @@ impl LiveEntries {
     /// Returns the entries of the groups that have all of them in memory, and a reader for the other groups.
     pub(super) fn finish(&mut self, table: &Table, salt: Salt) -> (BTreeMap<RaftGroupId, Vec<Entry>>, Deferred) {
         let (mut complete, mut deferred) = (BTreeMap::new(), Deferred::new(salt));
+        self.loaded.append(&mut self.salvaged);
         for (id, group) in table.groups() {
             let (Some(first), Some(last)) = (group.runs().next(), group.runs().next_back()) else { continue };
             let is_complete = group.runs().all(|run| self.loaded.contains_key(&(id, run.first)));

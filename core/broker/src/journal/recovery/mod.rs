@@ -20,12 +20,12 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::base::UsedFile;
+use super::base::{Base, UsedFile};
 use super::block::{self, FILE_HEADER_BYTES, FileHeader, HeaderFound};
 use super::deferred::Deferred;
-use super::frame::{Body, Salt, Stamp};
+use super::frame::{Body, Frame, Salt, Stamp};
 use super::table::Table;
-use super::writer::{Bulk, InUse, Writer, relocation_limit};
+use super::writer::{Bulk, InUse, Kept, Writer, relocation_limit};
 use super::{Cut, Damage, Done, FORMAT_VERSION, Identity, Recovered, Settings};
 use crate::collections::{CollectTree, SharedSort};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
@@ -69,7 +69,7 @@ impl Evidence {
     }
 
     fn add_all(&mut self, found: &[block::Found]) {
-        found.iter().for_each(|item| self.add(item.stamp, item.append));
+        found.iter().for_each(|item| self.add(item.stamp, item.append()));
     }
 
     /// Returns the highest block of incarnation `boot` that is known to have been synced: the one before the highest
@@ -203,6 +203,8 @@ pub(super) struct Recovery {
     damages: Vec<Damage>,
     /// The journal watermark: the sequence number of a file that an earlier incarnation made durable.
     pub(super) expected: u64,
+    pub(super) kept: Kept,
+    pub(super) is_outlined: bool,
     pub(super) bulk: Bulk,
     pub(super) mutants: Mutants,
 }
@@ -229,6 +231,8 @@ impl Recovery {
             cut: None,
             damages: Vec::new(),
             expected: 0,
+            kept: Kept::default(),
+            is_outlined: false,
             bulk: Bulk::default(),
             mutants: Mutants::default(),
         }
@@ -381,6 +385,10 @@ impl Recovery {
             Stage::Headerless => {
                 let found = block::scan(&bytes, 0, self.salt, None);
                 self.evidence.add_all(&found);
+                if let Some(header) = self.restore_header(file, &bytes, &found) {
+                    self.headers.insert(file, header);
+                    return Ok(());
+                }
                 // Two blocks with the same file sequence prove that the first write was synced. The header is then
                 // corrupt, not torn.
                 if let Some(sequence) = found.iter().map(|item| item.stamp.sequence).max() {
@@ -432,21 +440,37 @@ impl Recovery {
         Ok(())
     }
 
+    /// Derives a corrupt header from the file's first two blocks.
+    fn restore_header(&self, file: FileId, bytes: &Bytes, found: &[block::Found]) -> Option<FileHeader> {
+        // Zeros mean that the file was wiped for reuse, and a valid header that it is a copy of another file.
+        let is_wiped = bytes.iter().take(FILE_HEADER_BYTES as usize).all(|byte| *byte == 0);
+        if is_wiped || FileHeader::parse(bytes) != HeaderFound::None {
+            return None;
+        }
+        let first = found.first().filter(|item| item.frame.is_none() && item.stamp.boot < self.identity.boot)?;
+        // The second block proves that the first write was synced, and that it began with a base record.
+        outlined_base(found, first.stamp)?;
+        Some(FileHeader::new(&self.identity, (file, self.files[&file]), first.stamp, u32::try_from(first.at).ok()?))
+    }
+
     /// Checks whether `file`, the newest remaining candidate, is the head.
     fn candidate(&mut self, file: FileId, bytes: Bytes, unreadable: Vec<Range<u64>>) {
         let header = self.headers[&file].clone();
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
         let first = block::read(&bytes, header.sector_bytes as usize, self.salt, stamp);
-        if let (Some(_), Some(Body::Base(base))) = (first.end, first.frames.first().map(|frame| &frame.body)) {
-            let older = base.files.clone();
+        let mut base = first.end.and_then(|_| base_of(&first.frames)).cloned();
+        if base.is_none() {
+            let found = block::scan(&bytes, 0, self.salt, Some(header.sequence));
+            self.evidence.add_all(&found);
+            base = outlined_base(&found, stamp).cloned();
+        }
+        if let Some(base) = base {
             self.table.max_append = base.max_append;
             self.table.all_suspended = base.all_suspended;
-            self.head = Some(Head { header, file, bytes, unreadable, older });
+            self.head = Some(Head { header, file, bytes, unreadable, older: base.files });
             self.todo.clear();
             return;
         }
-        let found = block::scan(&bytes, 0, self.salt, Some(header.sequence));
-        self.evidence.add_all(&found);
         // A torn write does not shorten a file.
         let truncated = self.files[&file] < header.len;
         if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() || truncated {
@@ -454,4 +478,20 @@ impl Recovery {
             self.lost_bases.push(header.sequence);
         }
     }
+}
+
+/// Returns the journal-wide part of the base record, if these frames begin with one.
+fn base_of(frames: &[Frame]) -> Option<&Base> {
+    match &frames.first()?.body {
+        Body::Base(base) => Some(base),
+        _ => None,
+    }
+}
+
+/// Returns the same from the outline of the block `first`.
+fn outlined_base(found: &[block::Found], first: Stamp) -> Option<&Base> {
+    found.iter().find_map(|item| match item.body()? {
+        Body::Outline(frames) if frames.first()?.stamp == first => base_of(frames),
+        _ => None,
+    })
 }

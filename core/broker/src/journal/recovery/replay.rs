@@ -1,15 +1,15 @@
-//! Replays frames into the group table, and suspends the groups that damage affects.
+//! Replays frames into the group table, and decides what damage means for each group.
 //!
-//! Each group is either recovered completely or suspended. A live entry that cannot be found suspends its group,
-//! whatever the cause.
+//! A group is recovered with its exact Raft state, or suspended. An entry that cannot be found becomes a hole if an
+//! outline has its term, and otherwise suspends its group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::{Head, Recovery};
 use crate::collections::CollectTree;
-use crate::id::{FileId, RaftGroupId};
+use crate::id::FileId;
 use crate::journal::base::UsedFile;
 use crate::journal::classify::{Classification, FileEnd, Piece, classify};
 use crate::journal::deferred::Deferred;
@@ -86,23 +86,23 @@ impl Recovery {
         self.head = Some(Head { header, file, bytes: Bytes::new(), unreadable, older });
     }
 
-    /// Replays a valid block of the head, or suspends the groups of corrupt ones. `unknown_suspended` is set once there
-    /// is damage whose groups are unknown.
+    /// Replays a block of the head or its outline, or suspends the groups of lost blocks. `unknown_suspended` is set once
+    /// there is damage whose groups are unknown.
     fn replay_piece(&mut self, piece: Piece, stamp: Stamp, unknown_suspended: &mut bool) {
         match piece {
-            Piece::Block(.., frames) => {
+            Piece::Block(.., frames) | Piece::Outlined(frames) => {
                 frames.into_iter().for_each(|frame| self.replay_frame(frame, *unknown_suspended))
             }
-            Piece::Damage(damage) => {
+            Piece::Damage(damage, _) => {
                 // The block number must not be reused, even if no trace of the block is left.
                 let block = damage.last_block;
                 self.evidence.add(Stamp { block, ..stamp }, 0);
-                *unknown_suspended |= damage.groups.is_none();
-                match &damage.groups {
-                    Some(groups) => groups.iter().for_each(|group| self.table.suspend(*group)),
-                    None => self.table.suspend_all(),
-                }
                 self.damages.push(damage);
+            }
+            Piece::Lost(Some(groups)) => groups.iter().for_each(|group| self.table.suspend(*group)),
+            Piece::Lost(None) => {
+                *unknown_suspended = true;
+                self.table.suspend_all();
             }
         }
     }
@@ -111,12 +111,16 @@ impl Recovery {
         let Frame { stamp, group, append, body } = frame;
         self.evidence.add(stamp, append);
         let sequence = stamp.sequence;
-        let suspended = match self.table.get(group) {
-            Some(known) => known.suspended,
-            None => unknown_suspended,
-        };
+        // A group that first appears after such damage may have voted in the lost blocks.
+        let is_write = matches!(
+            body,
+            Body::Append { .. } | Body::Hard(_) | Body::Mark(_) | Body::Install(_) | Body::Resume(_) | Body::Rewrite(_)
+        );
+        if unknown_suspended && is_write && self.table.get(group).is_none() {
+            self.table.suspend(group);
+        }
         let outcome = match body {
-            Body::Base(_) | Body::Directory(_) => Ok(()),
+            Body::Base(_) | Body::Directory(_) | Body::Outline(_) => Ok(()),
             Body::Group(base) => self.table.restore(group, append, base),
             Body::LiftSuspension(suspended) => {
                 self.table.all_suspended = unknown_suspended;
@@ -127,16 +131,13 @@ impl Recovery {
                 self.table.forget(group, append);
                 Ok(())
             }
-            Body::Append { .. } | Body::Hard(_) | Body::Mark(_) | Body::Install(_) | Body::Rewrite(_) if suspended => {
-                Err("suspended")
-            }
             Body::Append { truncate_from, hard, entries } => {
-                let range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
-                self.table.append(group, append, truncate_from, hard, range, sequence)
+                self.table.append(group, append, truncate_from, hard, &entries, sequence)
             }
             Body::Hard(hard) => self.table.hard(group, append, hard),
             Body::Mark(mark) => self.table.mark(group, append, mark),
             Body::Install(mark) => self.table.install(group, append, mark),
+            Body::Resume(mark) => self.table.resume(group, append, mark),
             Body::Rewrite(entries) => {
                 if let Some((first, last)) = entries.first().zip(entries.last()) {
                     if self.mutants.planted(Mutant::RewriteTruncates) {
@@ -156,22 +157,16 @@ impl Recovery {
     pub(super) fn read_older(&mut self, file: FileId, bytes: &Bytes) {
         let Some(used) = self.older(file).cloned() else { return };
         for damage in self.entries.load(&used, bytes, &self.table, &mut self.bulk, self.salt, self.mutants) {
-            self.damage_older(damage, &used);
+            self.report_older(damage, &used);
         }
     }
 
-    fn damage_older(&mut self, damage: Damage, used: &UsedFile) {
+    /// Reports damage in an older file once. It harms only the live entries in it, because the head's base record
+    /// repeats everything else.
+    fn report_older(&mut self, damage: Damage, used: &UsedFile) {
         let range = (damage.first_block, damage.last_block);
         if used.damaged.iter().any(|(first, last)| *first <= range.0 && range.1 <= *last) {
             return;
-        }
-        match &damage.groups {
-            // Groups that have been forgotten since then are not affected.
-            Some(groups) => {
-                let known: Vec<_> = groups.iter().copied().filter(|group| self.table.get(*group).is_some()).collect();
-                known.into_iter().for_each(|group| self.table.suspend(group));
-            }
-            None => self.table.suspend_all(),
         }
         if let Some(file) = self.in_use.get_mut(&used.sequence) {
             file.used.damaged.push(range);
@@ -180,16 +175,10 @@ impl Recovery {
     }
 
     pub(super) fn finish(&mut self) -> (Writer, Recovered, Deferred) {
-        let intact = self.table.groups().filter(|(_, group)| !group.suspended);
-        let incomplete = intact.filter(|(id, group)| !self.entries.has_found_all(*id, group));
-        let incomplete = incomplete.map(|(id, _)| id).collect_set();
-        // These groups have lost acknowledged entries. Suspend them rather than return a shortened log.
-        incomplete.iter().for_each(|id| self.table.suspend(*id));
-        if !incomplete.is_empty() {
-            let groups = Some(incomplete);
-            self.damages.push(Damage { sequence: 0, at: 0, first_block: 0, last_block: 0, groups });
-        }
-        let suspended = self.table.groups().filter(|(_, group)| group.suspended).map(|(id, _)| id).collect();
+        self.report_missing_files();
+        let mut holes = self.entries.outline_missing(&mut self.table);
+        let suspended = self.table.groups().filter(|(_, group)| group.suspended).map(|(id, _)| id).collect_set();
+        holes.retain(|group| !suspended.contains(group));
         self.table.max_append = self.table.max_append.max(self.evidence.append);
         if self.damages.is_empty()
             && let Some(Head { header, .. }) = &self.head
@@ -200,17 +189,20 @@ impl Recovery {
         }
         let relocatable = self.relocatable();
         let (mut entries, deferred) = self.entries.finish(&self.table, self.salt);
-        let groups = self.table.groups().filter(|(_, group)| !group.suspended).map(|(id, group)| {
+        let all_suspended = self.table.all_suspended;
+        let mut recovered = Recovered { holes, suspended, all_suspended, cut: self.cut, ..Recovered::default() };
+        for (id, group) in self.table.groups() {
             let entries = entries.remove(&id).unwrap_or_default();
-            (id, RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries })
-        });
-        let groups: BTreeMap<RaftGroupId, RecoveredGroup> = groups.collect_map();
-        let recovered = Recovered { groups, suspended, all_suspended: self.table.all_suspended, cut: self.cut };
+            let groups = if group.suspended { &mut recovered.remains } else { &mut recovered.groups };
+            groups.insert(id, RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries });
+        }
+        self.choose_kept_files(&recovered);
+        recovered.keeps_files_before = self.kept.boot;
         let mut bulk = std::mem::take(&mut self.bulk);
         bulk.locations.retain(|_, (_, range)| self.is_used(range.file));
         let released = self.files.iter().filter(|(file, _)| file.is_bulk() && !self.is_used(**file));
         bulk.released = released.map(|(&file, &len)| ReleasedFile { file, len, copies: None }).collect();
-        let slots = self.recycled_files().filter(|(file, _)| !self.is_used(*file));
+        let slots = self.recycled_files().filter(|(file, _)| !self.is_used(*file) && !self.kept.files.contains(file));
         let slots = slots.map(|(file, len)| Slot { file, len, allocated: false, blank: false }).collect_set();
         let slots = if self.mutants.planted(Mutant::FreeFilesUnused) { BTreeSet::new() } else { slots };
         // After damage, keep all files until the suspension is durable: they may hold the proof that it was not a torn
@@ -229,8 +221,36 @@ impl Recovery {
             next_tag: self.next_tag,
             bulk,
             relocatable,
+            kept: std::mem::take(&mut self.kept),
+            is_outlined: self.is_outlined,
         });
         (writer, recovered, deferred)
+    }
+
+    /// Reports each needed file that does not exist, once.
+    fn report_missing_files(&mut self) {
+        for InUse { used, .. } in self.in_use.values_mut().filter(|it| !self.files.contains_key(&it.used.file)) {
+            let blocks = (used.first_block, used.last_block);
+            if !used.damaged.contains(&blocks) {
+                used.damaged.push(blocks);
+                let groups = Some(self.table.groups_in(used.sequence).collect_set());
+                self.damages.push(Damage { sequence: used.sequence, at: 0, first_block: 0, last_block: 0, groups });
+            }
+        }
+    }
+
+    /// Decides which unused files may hold the last copy of an entry.
+    fn choose_kept_files(&mut self, recovered: &Recovered) {
+        let is_harmed = recovered.all_suspended || !recovered.suspended.is_empty() || !recovered.holes.is_empty();
+        let is_new = is_harmed && (!self.damages.is_empty() || self.kept.boot == 0);
+        let is_listed = |file: FileId| self.head.iter().flat_map(|head| &head.older).any(|used| used.file == file);
+        // After the loss of a base record, it is unknown which files were free.
+        let may_be_needed = |file: FileId| recovered.all_suspended || is_listed(file);
+        let unused = self.recycled_files().map(|(file, _)| file).filter(|file| !self.is_used(*file));
+        self.kept.files = unused.filter(|file| self.kept.covers(*file) || (is_new && may_be_needed(*file))).collect();
+        if is_new {
+            self.kept.boot = self.identity.boot;
+        }
     }
 
     fn is_used(&self, file: FileId) -> bool {

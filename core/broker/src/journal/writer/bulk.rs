@@ -17,6 +17,7 @@ use std::ops::Range;
 use super::Writer;
 use super::files::Slot;
 use super::preallocated::Preallocated;
+use super::rotate::base_copies;
 use super::shares::Shares;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use crate::id::{FileId, FileIds, FileKind, Index, RaftGroupId, Term};
@@ -242,7 +243,8 @@ impl Writer {
         let sector = self.settings.sector_bytes;
         let (listed, base) = self.next_base();
         let base_bytes: u64 = base.iter().map(Draft::bytes).sum();
-        if u64::from(sector) + block_bytes_bound(2 * base_bytes + bytes, (base.len() + items) as u64, sector) > len {
+        let base_space = base_bytes * base_copies(self.is_outlined);
+        if u64::from(sector) + block_bytes_bound(base_space + bytes, (base.len() + items) as u64, sector) > len {
             return false;
         }
         test_assert!(

@@ -25,7 +25,10 @@ impl Writer {
     }
 
     pub(in crate::journal) fn check_group(&self, id: RaftGroupId, hard: HardState, last: Index) {
-        let Some(group) = self.table.get(id).filter(|_| self.queue.iter().all(|item| item.group != id)) else { return };
+        let Some(group) = self.table.get(id).filter(|group| !group.suspended) else { return };
+        if self.queue.iter().any(|item| item.group == id) {
+            return;
+        }
         let marked = group.mark.as_ref().map_or(Index(0), |mark| mark.applied);
         assert_eq!(
             HardState { commit: group.hard.commit.max(marked), ..group.hard },
@@ -86,7 +89,7 @@ impl Writer {
         assert!(self.pinned.is_empty() && self.cut.is_none(), "the first base record must clear the recovery state");
         let free = self.free.iter().map(|slot| slot.file).collect_set();
         assert_eq!(free.len(), self.free.len(), "a file is in the free list twice");
-        let old = self.in_use.keys().filter(|old| *old < sequence && self.table.needs(**old)).count();
+        let old = self.table.sequences().filter(|old| old < sequence).count();
         assert_eq!(self.needed(), old + 1, "the count of needed files is wrong");
         let over_target = old > 0 && old >= self.settings.files_target as usize;
         let pinning = !self.groups_pinning_oldest().is_empty();
@@ -110,7 +113,8 @@ impl Writer {
         );
         let is_idle = self.in_flight.is_none() && self.eager == 0;
         if self.quiet && is_idle && current.used.last_block > current.used.first_block {
-            assert_eq!(self.in_use.len(), old + 1, "a quiet journal must release files without live entries");
+            let is_needed = |old: &u64| old == sequence || self.table.needs(*old);
+            assert!(self.in_use.keys().all(is_needed), "a quiet journal must release files without live entries");
         }
     }
 
@@ -155,7 +159,7 @@ pub(in crate::journal) fn check_recovered(writer: &Writer, recovered: &Recovered
 
 /// Asserts that a frame takes back nothing that its group, whose state so far is `known`, has promised.
 pub(super) fn check_item(id: RaftGroupId, known: Option<&GroupState>, body: &Body) {
-    let Some(known) = known else { return };
+    let Some(known) = known.filter(|known| !known.suspended) else { return };
     if let Body::Hard(hard) | Body::Append { hard: Some(hard), .. } = body {
         assert!(hard.term >= known.hard.term, "a replica never returns to a term that it has left");
         assert!(

@@ -88,6 +88,12 @@ impl Erasure {
         self.stale.remove(&file);
     }
 
+    /// Notes that a file of an earlier incarnation is no longer exempt from erasure.
+    pub(super) fn on_file_returned(&mut self, file: FileId, len: u64) {
+        self.ends.extend((len > 0).then_some((file, len)));
+        self.has_dropped_entries = true;
+    }
+
     /// Returns the range that the write in preparation wipes, unless that is a header.
     pub(super) fn wiping(&self) -> Option<Range<u64>> {
         self.wiping.clone()
@@ -179,7 +185,7 @@ pub(super) fn between_blocks(writer: &mut Writer, out: &mut Vec<(u64, DiskComman
     let is_proven = used.last_block > used.first_block;
     let mut old = writer.in_use.keys().filter(|sequence| **sequence != current);
     if is_proven && old.any(|sequence| !writer.table.needs(*sequence) && is_stale(writer, *sequence)) {
-        let needed = writer.table.sequences().collect_set();
+        let needed = writer.in_use.keys().copied().filter(|sequence| writer.table.needs(*sequence)).collect_set();
         writer.release(&needed);
     }
     if should_leave_current(writer) {

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Writer, erasure};
+use super::{Writer, erasure, kept};
 use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, RaftGroupId, ReplicaId};
 use crate::journal::Done;
-use crate::journal::base::{Base, UsedFile};
+use crate::journal::base::{Base, Run, UsedFile};
 use crate::journal::frame::{self, Body, Draft, Stamp};
 use crate::journal::gather::Gather;
 use crate::journal::table::GroupState;
@@ -75,7 +75,7 @@ impl Writer {
             base.files.iter_mut().for_each(|file: &mut UsedFile| file.damaged.clear());
         }
         let group_base = |group: &GroupState| {
-            let mut base = group.base();
+            let mut base = group.base(self.is_outlined);
             if self.mutants.planted(Mutant::VoteRecycled) {
                 base.hard.vote = ReplicaId(0);
             }
@@ -257,6 +257,7 @@ impl Writer {
     /// for quiet to free a file.
     pub(super) fn reclaim_files(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(current) = self.current else { return };
+        kept::remove_discarded(self, out);
         // This does not wait for quiet, or each start after damage would leave a busy journal with more files.
         for _ in 0..std::mem::take(&mut self.replaced_files) {
             let Some(slot) = self.free_non_spares().min_by_key(|slot| slot.len) else { break };
@@ -326,7 +327,16 @@ impl Writer {
             blank: false,
         });
         // Length zero means that the file was missing at startup.
-        self.free.extend(slots.filter(|slot| slot.len > 0));
+        for slot in slots.filter(|slot| slot.len > 0) {
+            if self.kept.covers(slot.file) {
+                self.kept.files.push(slot.file);
+            } else {
+                self.free.insert(slot);
+            }
+        }
+        let discarded: Vec<Slot> = self.pinned.iter().copied().filter(|slot| self.kept.covers(slot.file)).collect();
+        self.kept.discarded.extend(discarded);
+        self.pinned.retain(|slot| !self.kept.covers(slot.file));
         if !self.full {
             self.replaced_files += self.pinned.len().min(1 + SPARES);
         }
@@ -358,7 +368,8 @@ fn check_base(writer: &Writer, drafts: &[Draft]) {
                 assert!(base.mark == group.mark, "a base record restores the checkpoint record");
                 assert!(base.suspended == group.suspended, "a base record restores the suspension of a group");
                 assert!(frame.append == group.append, "the later frames of a group continue its append numbers");
-                assert!(base.runs.last() == group.runs().next_back(), "a base record locates the live entries");
+                let last = group.runs().next_back().map(|run| Run { is_missing: false, ..*run });
+                assert!(base.runs.last() == last.as_ref(), "a base record locates the live entries");
             }
             _ => panic!("a base record has only the frames of the table"),
         }

@@ -6,6 +6,7 @@ mod bulk;
 mod check;
 pub(super) mod erasure;
 mod files;
+pub(super) mod kept;
 mod preallocated;
 mod rotate;
 mod shares;
@@ -21,7 +22,7 @@ use super::table::Table;
 use super::{Cut, DataCrcs, Done, Entry, HardState, Identity, Location, Mark, Settings, Ticket};
 use crate::collections::{CollectTree, SharedSort};
 use crate::disk::{DiskCommand, DiskError, DiskResult};
-use crate::id::{FileIds, Index, RaftGroupId};
+use crate::id::{FileIds, Index, RaftGroupId, ReplicaId};
 use crate::mutants::{Mutant, Mutants};
 
 pub(super) use bulk::Bulk;
@@ -29,6 +30,7 @@ pub(super) use check::check_recovered;
 use erasure::Erasure;
 use files::Preparing;
 pub(super) use files::{InUse, Slot};
+pub(super) use kept::Kept;
 pub(super) use rotate::{Relocatable, relocation_limit, rewritten_bytes, sparse_files};
 pub(super) use shares::Shares;
 use space::Space;
@@ -101,6 +103,13 @@ pub(super) struct Writer {
     bulk: Bulk,
     space: Space,
     erasure: Erasure,
+    kept: Kept,
+    /// Whether the feature level allows outlines.
+    pub(super) is_outlined: bool,
+    /// The outline of the last block, which the next block of the same file carries.
+    outline: Option<Draft>,
+    /// The file that was current when the owner began to stop.
+    closing: Option<u64>,
     /// The number of files that this incarnation has opened, not counting bulk files.
     opened_files: u32,
     /// Bytes written since the write rate was last sampled.
@@ -148,6 +157,8 @@ pub(super) struct Start {
     pub(super) bulk: Bulk,
     /// Live entries of old files, to be relocated with the first base record.
     pub(super) relocatable: Vec<Relocatable>,
+    pub(super) kept: Kept,
+    pub(super) is_outlined: bool,
 }
 
 /// Size of a checkpoint record, excluding its body.
@@ -163,10 +174,11 @@ fn entries_bytes(entries: &[Entry], each: u64) -> u64 {
 
 impl Writer {
     pub(super) fn new(start: Start) -> Self {
-        let Start { settings, identity, table, in_use, cut, free, pinned, relocatable, .. } = start;
+        let Start { settings, identity, table, in_use, cut, free, pinned, relocatable, kept, .. } = start;
         let salt = Salt::of(&identity);
         let unused = free.iter().chain(&pinned).map(|slot| (slot.file, slot.len));
-        let erasure = Erasure::new(in_use.values().map(|file| (file.used.file, file.len)).chain(unused));
+        let files = in_use.values().map(|file| (file.used.file, file.len)).chain(unused);
+        let erasure = Erasure::new(files.filter(|(file, _)| !kept.covers(*file)));
         Self {
             settings,
             identity,
@@ -196,6 +208,10 @@ impl Writer {
             bulk: start.bulk,
             space: Space::default(),
             erasure,
+            kept,
+            is_outlined: start.is_outlined,
+            outline: None,
+            closing: None,
             opened_files: 0,
             bytes_since_sample: 0,
             len_min: 0,
@@ -274,7 +290,8 @@ impl Writer {
         self.enqueue(group, Body::Install(mark), false, payload)
     }
 
-    pub(super) fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
+    pub(super) fn rewrite(&mut self, group: RaftGroupId, mut entries: Vec<Entry>) -> Ticket {
+        entries.retain(|entry| !entry.is_hole());
         // In the worst case each entry needs its own frame.
         let payload = entries_bytes(&entries, FRAME_HEADER_BYTES + FRAME_ALIGN + 4 + ENTRY_HEADER_BYTES);
         self.enqueue(group, Body::Rewrite(entries), false, payload)
@@ -341,7 +358,6 @@ impl Writer {
             return Vec::new();
         }
         let old = self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
-        // Suspended groups have no runs, so they never appear here.
         let groups = old.take(excess_files).flat_map(|sequence| self.table.groups_in(sequence)).collect_set();
         groups.into_iter().collect()
     }
@@ -398,11 +414,16 @@ impl Writer {
     fn write(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         let sector = self.settings.sector_bytes;
         let (items, bytes) = self.choose(self.block_bytes_max());
-        let bound = block_bytes_bound(bytes, items as u64, sector);
-        let fits = self.current.filter(|sequence| {
-            let file = &self.in_use[sequence];
-            file.used.end + bound <= file.len
-        });
+        let fitting = |frames: u64| {
+            let bound = block_bytes_bound(frames, items as u64, sector);
+            self.current.filter(|sequence| self.in_use[sequence].used.end + bound <= self.in_use[sequence].len)
+        };
+        let mut fits = fitting(bytes + self.outline.as_ref().map_or(0, Draft::bytes));
+        // On a full disk, an outline must not take the space that an election needs.
+        if fits.is_none() && self.is_full() {
+            fits = fitting(bytes);
+            self.outline = None;
+        }
         if fits.is_none_or(|current| !self.is_bulk(current)) && self.rotate_to_bulk(items, bytes, out) {
             return;
         }
@@ -418,7 +439,7 @@ impl Writer {
 
     /// Dequeues `items` items, applies them to the table, and encodes them as frames for file `sequence`.
     fn take(&mut self, items: usize, sequence: u64) -> Vec<Draft> {
-        let mut drafts = Vec::with_capacity(items);
+        let mut drafts = Vec::with_capacity(items + 1);
         for _ in 0..items {
             let item @ Item { group, lazy, .. } = self.queue.pop_front().expect("the chosen items are queued");
             if self.lazy_at.get(&group) == Some(&self.queue_start) {
@@ -441,10 +462,16 @@ impl Writer {
     }
 
     fn encode_item(&mut self, item: Item, sequence: u64, drafts: &mut Vec<Draft>) {
-        let Item { group, body, bytes, payload_crc, .. } = item;
+        let Item { group, mut body, bytes, payload_crc, .. } = item;
         let known = self.table.get(group);
         test_check!(self.checks, check::check_item(group, known, &body));
         let suspended = known.is_some_and(|group| group.suspended);
+        // Only a forced recovery takes a checkpoint beyond the log of a suspended group.
+        if let Body::Mark(mark) | Body::Install(mark) = &body
+            && known.is_some_and(|group| group.suspended && mark.applied > group.last())
+        {
+            body = Body::Resume(mark.clone());
+        }
         // The first append number of a new group must exceed those of all frames before it.
         let is_movable = known.is_some() && matches!(body, Body::Append { .. } | Body::Hard(_));
         let append = self.table.next_append(group);
@@ -460,18 +487,20 @@ impl Writer {
                 self.table.forget(group, append);
                 Ok(())
             }
-            Body::Append { .. } | Body::Hard(_) | Body::Mark(_) | Body::Install(_) if suspended => {
+            Body::Append { .. } | Body::Hard(HardState { vote: ReplicaId(1..), .. }) if suspended => {
                 Err("cannot write to a suspended group; forget it first")
             }
             Body::Append { truncate_from, hard, entries } => {
-                let range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
                 self.track_relocatable(group, append, entries);
-                self.table.append(group, append, *truncate_from, *hard, range, sequence)
+                self.table.append(group, append, *truncate_from, *hard, entries, sequence)
             }
             Body::Hard(hard) => self.table.hard(group, append, *hard),
             Body::Mark(mark) => self.table.mark(group, append, mark.clone()),
             Body::Install(mark) => self.table.install(group, append, mark.clone()),
-            Body::Directory(_) | Body::Base(_) | Body::Group(_) => unreachable!("these frames are never queued"),
+            Body::Resume(mark) => self.table.resume(group, append, mark.clone()),
+            Body::Directory(_) | Body::Base(_) | Body::Group(_) | Body::Outline(_) => {
+                unreachable!("these frames are never queued")
+            }
         };
         if let Err(inconsistency) = fits {
             panic!("group {group}: {inconsistency}");
@@ -512,11 +541,17 @@ impl Writer {
 
     /// Issues the write of one block: at the end of the current file or, if `opens` is set, after the header of a new
     /// file.
-    fn put(&mut self, drafts: Vec<Draft>, opens: Option<(Slot, BTreeSet<u64>)>, out: &mut Vec<(u64, DiskCommand)>) {
+    fn put(&mut self, mut drafts: Vec<Draft>, opens: Option<(Slot, BTreeSet<u64>)>, out: &mut Vec<(u64, DiskCommand)>) {
         assert!(self.in_flight.is_none(), "recovery takes any part of a block as proof that the one before was synced");
         let sector = self.settings.sector_bytes;
         self.sealed = drafts.is_empty();
         self.seal_wanted = false;
+        let outline = self.is_outlined.then(|| Draft::outline_of(&drafts));
+        let previous = std::mem::replace(&mut self.outline, outline);
+        // The base record of a new file outlines all earlier blocks.
+        if opens.is_none() {
+            drafts.extend(previous);
+        }
         let draft = BlockDraft::new(drafts, sector);
         let block = self.next_block;
         self.next_block += 1;
@@ -646,4 +681,21 @@ impl Writer {
         );
         assert!(self.durable <= self.last_ticket);
     }
+}
+
+/// Implements `Journal::close`.
+pub(super) fn close(writer: &mut Writer) -> bool {
+    if writer.closing.is_none() {
+        writer.closing = writer.current;
+        writer.dirty = true;
+    }
+    if writer.closing == writer.current && !writer.is_full() {
+        return false;
+    }
+    if writer.is_idle_unsealed() {
+        writer.seal();
+    }
+    // A write that waits for space may never happen.
+    let is_stuck = writer.space.write_failed || (writer.awaits_rotation && writer.is_full());
+    is_stuck || (writer.sealed && writer.in_flight.is_none() && writer.eager == 0)
 }

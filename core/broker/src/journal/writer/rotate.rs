@@ -51,6 +51,12 @@ pub(in crate::journal) fn relocation_limit(file_bytes: u64) -> u64 {
     file_bytes / 8 * 5
 }
 
+/// How many times a base record must fit into a file: once more than it is written, so that it never takes up most of
+/// the file. The outline in the second block repeats it.
+pub(super) fn base_copies(is_outlined: bool) -> u64 {
+    2 + u64::from(is_outlined)
+}
+
 /// Selects the files whose entries are relocated at startup: those with the fewest live bytes, as long as the total
 /// fits in the largest free file.
 pub(in crate::journal) fn sparse_files(bytes_in: BTreeMap<u64, u64>, free_bytes_max: u64) -> BTreeSet<u64> {
@@ -167,10 +173,10 @@ impl Writer {
         // Entries are relocated at startup, and when the journal leaves a spare.
         let relocate = self.current.is_none() || (self.on_spare && self.all_relocatable);
         let relocated = if relocate { self.relocatable_bytes() } else { 0 };
-        // Count the base record twice, so that it never takes up most of a file.
+        let base_space = base_bytes * base_copies(self.is_outlined);
         let groups = (base.len() + self.relocatable.len()) as u64;
         let len = |bytes, items| {
-            u64::from(sector) + block_bytes_bound(2 * base_bytes + relocated + bytes, groups + items, sector)
+            u64::from(sector) + block_bytes_bound(base_space + relocated + bytes, groups + items, sector)
         };
         self.len_min = len(0, 0);
         let len = len(bytes, items as u64);
@@ -200,9 +206,11 @@ impl Writer {
         self.rotate_to_spare(base_bytes, ids, out);
     }
 
-    /// Whether the current file holds on to disk space that leaving it would free, or to entries that must be erased.
+    /// Whether the current file holds on to disk space that leaving it would free, or to entries that must be erased, or
+    /// whether the owner is stopping.
     pub(super) fn should_leave_current(&self) -> bool {
-        self.should_leave_bulk() || self.is_current_too_large() || erasure::should_leave_current(self)
+        let is_closing = self.closing.is_some() && self.closing == self.current && !self.is_full();
+        is_closing || self.should_leave_bulk() || self.is_current_too_large() || erasure::should_leave_current(self)
     }
 
     /// Rotates from a spare or an unwanted file to a regular file as soon as one is ready. The rotation cannot wait for

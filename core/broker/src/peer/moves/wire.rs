@@ -97,6 +97,9 @@ struct WireReplica {
     /// Empty, or a start and an end. Since envelope version 15.
     #[prost(int64, repeated, tag = "12")]
     gap: Vec<i64>,
+    /// Empty, or a term and an index. Since envelope version 19.
+    #[prost(uint64, repeated, tag = "60")]
+    before_hole: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -240,6 +243,7 @@ impl WireReplica {
             term: report.term.0,
             last_term: report.last.0.0,
             last_index: report.last.1.0,
+            before_hole: report.before_hole.into_iter().flat_map(|(term, index)| [term.0, index.0]).collect(),
             end: report.end.0,
             gap: report.gap.into_iter().flat_map(|(start, end)| [start.0, end.0]).collect(),
             voters: report.voters.iter().map(|voter| voter.0).collect(),
@@ -257,6 +261,7 @@ impl WireReplica {
             is_damaged,
             term: Term(self.term),
             last: (Term(self.last_term), Index(self.last_index)),
+            before_hole: self.before_hole.first_chunk().map(|[term, index]| (Term(*term), Index(*index))),
             end: Offset(self.end),
             gap: self.gap.first_chunk().map(|[start, end]| (Offset(*start), Offset(*end))),
             voters: self.voters.into_iter().map(ReplicaId).collect(),

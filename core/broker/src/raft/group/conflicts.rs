@@ -4,6 +4,7 @@
 //! elect a second leader in a term, so an append also carries a digest of the entry that it follows. The digest travels
 //! in `reject_hint`, which appends do not use otherwise. Zero means that it is unknown.
 
+use super::disk::is_hole;
 use super::{RaftGroup, entry_digest};
 use crate::id::{Index, NodeId, Term};
 use crate::peer::{GroupMessage, MessageKind};
@@ -26,9 +27,10 @@ fn shortened(context: &[u8], data: &[u8]) -> Index {
 }
 
 impl RaftGroup {
-    /// Returns the digest of the entry at `index`, or zero if it is not in memory.
+    /// Returns the digest of the entry at `index`, or zero if it is a hole or not in memory.
     pub(super) fn digest_at(&self, index: Index) -> Index {
-        self.raw.store().entry(index).map_or(Index(0), |entry| shortened(&entry.context, &entry.data))
+        let entry = self.raw.store().entry(index).filter(|entry| !is_hole(entry));
+        entry.map_or(Index(0), |entry| shortened(&entry.context, &entry.data))
     }
 
     pub(crate) fn conflict(&self, node: NodeId, message: &GroupMessage) -> Option<Conflict> {

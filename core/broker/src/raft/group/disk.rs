@@ -17,6 +17,9 @@ use crate::rng::mix;
 /// How long a follower responds to heartbeats while none of its writes completes, in maximum election timeouts.
 const STALLED_WRITE_ELECTIONS: u32 = 3;
 
+/// The context that stands for a hole in raft-rs. It is no valid header, so a state machine would refuse to apply it.
+const HOLE_CONTEXT: &[u8] = &[u8::MAX];
+
 /// A pending journal write, and the messages to send once it is durable.
 #[derive(Debug)]
 pub(super) struct Write {
@@ -41,6 +44,16 @@ impl RaftGroup {
     /// Returns the in-memory entries after index `after`, in the journal's representation.
     pub fn entries_after(&self, after: Index) -> Vec<journal::Entry> {
         self.raw.store().entries_after(after).map(entry_to_journal).collect()
+    }
+
+    /// Returns an entry, if it is in memory.
+    pub(crate) fn entry(&self, index: Index) -> Option<journal::Entry> {
+        self.raw.store().entry(index).map(entry_to_journal)
+    }
+
+    /// Replaces holes by their entries.
+    pub(crate) fn fill(&mut self, entries: &[journal::Entry]) {
+        self.raw.mut_store().replace(entries.iter().cloned().map(entry_from_journal));
     }
 
     /// The size of the in-memory entries, as counted against the memory budget.
@@ -176,7 +189,14 @@ pub(in crate::raft) fn entry_digest(context: &[u8], data: &[u8]) -> u64 {
     mix((u64::from(sum) << 32) ^ data.len() as u64)
 }
 
+pub(super) fn is_hole(entry: &Entry) -> bool {
+    entry.data.is_empty() && entry.context == HOLE_CONTEXT
+}
+
 pub(super) fn entry_to_journal(entry: &Entry) -> journal::Entry {
+    if is_hole(entry) {
+        return journal::Entry::hole(Index(entry.index), Term(entry.term));
+    }
     journal::Entry {
         index: Index(entry.index),
         term: Term(entry.term),
@@ -190,7 +210,7 @@ pub(super) fn entry_from_journal(entry: journal::Entry) -> Entry {
     let mut raft = Entry::default();
     raft.index = entry.index.0;
     raft.term = entry.term.0;
-    raft.context = entry.context;
+    raft.context = if entry.is_hole() { HOLE_CONTEXT.into() } else { entry.context };
     raft.data = entry.data;
     raft.set_entry_type(adapter::entry_type(entry.kind));
     raft

@@ -7,6 +7,7 @@ use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::RaftGroup;
+use super::disk::is_hole;
 use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::mutants::Mutant;
 use crate::peer::{GroupMessage, MessageKind, RaftMessage};
@@ -144,6 +145,10 @@ impl RaftGroup {
                 output
                     .snapshots
                     .extend(node_of(to).filter(|_| message.term == self.raw.raft.term).map(|node| (node, to)));
+                continue;
+            }
+            // A follower would take a hole for the entry. Only a replica that cannot campaign has holes.
+            if self.campaign_disabled && message.entries.iter().any(is_hole) {
                 continue;
             }
             let Some((to, mut raft)) = adapter::outbound(message) else {

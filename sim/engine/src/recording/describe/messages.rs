@@ -46,6 +46,8 @@ impl Describer<'_> {
             MessageKind::Heartbeat => format!("a heartbeat with commit index {commit}"),
             MessageKind::HeartbeatResponse => "a heartbeat response".to_owned(),
             MessageKind::TimeoutNow => "a leadership transfer".to_owned(),
+            MessageKind::WantEntries => format!("a request for the damaged entries {index} to {commit}"),
+            MessageKind::Entries => format!("{} requested entries after {index}", raft.entries.len()),
         };
         let is_heartbeat = matches!(raft.kind, MessageKind::Heartbeat | MessageKind::HeartbeatResponse);
         Description::new(format!("{text} ({}, term {})", self.group(*group), raft.term))

@@ -90,6 +90,8 @@ fn kind(envelope: &Envelope) -> Option<(Kind, u64)> {
         MessageKind::TimeoutNow => Some((Kind::LeaderTransfer(message.group), 700)),
         MessageKind::AppendResponse if !message.raft.reject => Some((Kind::Ack(message.group), 30)),
         MessageKind::AppendResponse
+        | MessageKind::WantEntries
+        | MessageKind::Entries
         | MessageKind::Heartbeat
         | MessageKind::HeartbeatResponse
         | MessageKind::PreVote
