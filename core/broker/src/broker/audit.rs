@@ -363,6 +363,12 @@ impl<'a> Inspection<'a> {
         }
     }
 
+    /// Returns the Raft group whose running replica uses a segment, an index or a state blob.
+    #[doc(hidden)]
+    pub fn owner_of(self, file: FileId) -> Option<RaftGroupId> {
+        self.broker.replicas.iter().find(|(_, replica)| replica.has_file(file)).map(|(group, _)| group)
+    }
+
     /// Returns whether any replica has known damage that is not repaired yet, or is installing a snapshot.
     pub fn is_damaged(self) -> bool {
         self.broker.replicas.keeps_unreferenced_files()

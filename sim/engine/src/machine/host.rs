@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
 use tidelog_core::disk::DiskResult;
 use tidelog_core::effect::{Effects, Input};
-use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId};
+use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::membership::{NodeRole, PeerAddress};
 use tidelog_core::mutants::Mutants;
@@ -19,6 +19,7 @@ use tidelog_core::time::{Duration, Instant};
 
 use crate::disturbances::{Disturbance, Disturbances};
 use crate::machine::clock::{Alarm, Clock};
+use crate::machine::damage::{DiskDamage, FileUse, ReplicaDamage};
 use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
 use crate::random::distribution::{self, Latency};
@@ -116,6 +117,12 @@ pub(crate) struct Host {
     pub(crate) stop_requested: Option<u64>,
     /// Whether the simulator has corrupted the disk.
     pub(crate) corrupted: bool,
+    /// What that has cost its replicas, if the faults know.
+    pub(crate) known_damage: Option<DiskDamage>,
+    /// Whether the broker does not start until its disk has been damaged.
+    pub(crate) awaits_damage: bool,
+    /// Only for the runs that damage several disks.
+    pub(crate) last_file_use: FileUse,
     /// Whether to flip a bit in a segment just before the broker next reads it.
     pub(crate) corrupt_next_read: bool,
     /// Whether the broker has repaired the injected corruption. Any damage that it finds afterwards is a bug.
@@ -323,6 +330,9 @@ impl Host {
             prepared: false,
             stop_requested: None,
             corrupted: false,
+            known_damage: None,
+            awaits_damage: false,
+            last_file_use: FileUse::default(),
             corrupt_next_read: false,
             repaired: false,
             lost: false,
@@ -398,6 +408,26 @@ impl Host {
     /// Whether the disk has injected damage that the broker is not known to have repaired.
     pub(crate) fn is_corrupt(&self) -> bool {
         self.corrupted && !self.repaired
+    }
+
+    /// Records damage that may have cost any replica anything.
+    pub(crate) fn mark_corrupt(&mut self) {
+        self.corrupted = true;
+        self.repaired = false;
+        self.known_damage = None;
+    }
+
+    /// Returns what a replica has lost and is not known to have repaired, or `None` if that may be anything.
+    pub(crate) fn damage_of(&self, group: RaftGroupId) -> Option<&ReplicaDamage> {
+        if !self.is_corrupt() {
+            return Some(ReplicaDamage::NONE);
+        }
+        Some(self.known_damage.as_ref()?.get(&group).unwrap_or(ReplicaDamage::NONE))
+    }
+
+    /// Whether the broker may lack any data, of any Raft group.
+    pub(crate) fn has_unknown_damage(&self) -> bool {
+        self.is_rebuilding || (self.is_corrupt() && self.known_damage.is_none())
     }
 
     /// Whether the broker may lack data that it once had.

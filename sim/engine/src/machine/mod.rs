@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod command_host;
+pub(crate) mod damage;
 pub mod disk;
 pub(crate) mod host;
 pub(crate) mod offline;

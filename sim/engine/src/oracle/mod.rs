@@ -131,6 +131,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
          sql-error-unexpected sql-pull-wrong sql-pull-unauthorized sql-failed sql-row-order sql-replacement-accepted",
     ),
     ("recoveries", "unreported-loss recovery-failed outdated-unnoticed wrongly-outdated"),
+    ("last-copy", "last-copy-destroyed halted-for-damage damage-unreported"),
     ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited runaway"),
     (

@@ -66,6 +66,7 @@ impl Oracle for ProducersOracle {
         marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
         marked.extend(scenario.variations.sql.iter().flat_map(|_| SQL_PREFIXES));
         marked.extend(scenario.variations.scaling.map(|_| RECOVERED_TOPIC));
+        marked.extend(scenario.expendable_replicas().map(|_| RECOVERED_TOPIC));
         marked.extend(scenario.variations.registry.map(|_| tidelog_registry::DEFAULT_TOPIC));
         Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new(), transactional: BTreeSet::new(), marked }
     }

@@ -34,7 +34,8 @@ pub(crate) const PEER_LOSS: u64 = 15;
 /// Power losses triggered by rare events: `[TARGETED_CRASH]`.
 pub(crate) const TARGETED_CRASH: u64 = 13;
 /// Whether a run has additional disk corruption: `[DAMAGE, 0]`. Its numbers of restarts after repair and of delayed
-/// messages: `[DAMAGE, 1]`.
+/// messages: `[DAMAGE, 1]`. Whether it damages several disks at once: `[DAMAGE, 2]`. The places of that damage:
+/// `[DAMAGE, 3]`. The clients of its expendable topic: `[DAMAGE, 4]`.
 pub(crate) const DAMAGE: u64 = 45;
 /// Copies of messages that are held back and delivered at a critical time: `[DELAYED_MESSAGES]`.
 pub(crate) const DELAYED_MESSAGES: u64 = 46;

@@ -15,7 +15,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     acquisition_fault perturbation stalled_read delayed_verification query_failure brokers_given_up controllers_lost \
     store_delay store_error store_hold store_damaged_response store_outage own_store lifecycle_deletion \
-    damaged_upload outdated_store foreign_count \
+    damaged_upload outdated_store foreign_count disk_damage \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -42,6 +42,7 @@ const SITUATIONS: &str = "inputs_batched \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
     store_taken_over backup_created backups_pruned backup_restored \
+    place_damaged all_disks_damaged replacement_damaged damaged_partition_recovered \
     unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";
 

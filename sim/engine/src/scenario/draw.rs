@@ -88,6 +88,7 @@ impl Scenario {
         scenario.draw_links();
         scenario.draw_timers();
         scenario.draw_backups(shape);
+        scenario.draw_damage(shape);
         scenario
     }
 

@@ -127,6 +127,9 @@ pub struct Variations {
     /// The backups, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backups: Option<super::BackupSpec>,
+    /// The damage to several disks at once, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) damage: Option<super::DamageSpec>,
     /// The newest feature levels that the older and the newer version of a rolling upgrade support.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) levels: Option<(u32, u32)>,

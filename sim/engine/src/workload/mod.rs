@@ -9,6 +9,7 @@ pub(crate) mod cluster_view;
 mod compacted_topic;
 pub(crate) mod connect;
 mod consumer;
+pub(crate) mod damage_operator;
 mod final_reader;
 mod group_member;
 pub(crate) mod history;
@@ -166,6 +167,7 @@ fn feature_programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Progra
     programs.extend(misbehaving_consumers::stubborn(scenario));
     programs.extend(observer::program(scenario));
     programs.extend(backups::programs(scenario));
+    programs.extend(damage_operator::programs(scenario));
     programs
 }
 

@@ -239,6 +239,7 @@ pub(crate) struct SharedState {
     pub(crate) lasting_fault: SharedLastingFault,
     pub(crate) scaling: super::cluster_view::SharedScaling,
     pub(crate) backups: super::backup_store::SharedBackups,
+    pub(crate) damage: super::damage_operator::SharedDamage,
     /// Whether a broker reports that its object store is ahead.
     pub(crate) is_store_ahead: bool,
     /// The defensive branches that clients and Connect workers have reached.

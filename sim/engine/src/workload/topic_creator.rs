@@ -36,6 +36,12 @@ impl TopicCreator {
         };
         Self { name, operation, config, pending: PendingCalls::default() }
     }
+
+    pub(super) fn set_replication_factor(&mut self, replicas: i16) {
+        if let Operation::CreateTopic { replication_factor, .. } = &mut self.operation {
+            *replication_factor = replicas;
+        }
+    }
 }
 
 impl Program for TopicCreator {

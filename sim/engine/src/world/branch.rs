@@ -47,6 +47,7 @@ impl World {
         self.acquisition_faults.rng = Rng::stream(seeds.next_u64(), &[]);
         self.perturbations.rng = Rng::stream(seeds.next_u64(), &[]);
         self.scaling.iter_mut().for_each(|scaling| scaling.rng = Rng::stream(seeds.next_u64(), &[]));
+        self.damage.iter_mut().for_each(|damage| damage.rng = Rng::stream(seeds.next_u64(), &[]));
         self.store.iter_mut().for_each(|store| store.rng = Rng::stream(seeds.next_u64(), &[]));
     }
 }

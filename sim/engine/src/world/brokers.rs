@@ -16,6 +16,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::{Now, Timestamp};
 
 use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters};
+use super::checks::last_copy::{check_last_copies, report_halt};
 use super::checks::observe_access;
 use super::cluster::Cluster;
 use super::cluster::brokers::{
@@ -174,7 +175,9 @@ impl World {
                     .into_iter()
                     .for_each(|(broker, disk)| scope.broker_event(broker_index + 1, broker, disk, &event));
             });
-            self.cluster.machines.quorums.on_event(&self.cluster.machines.hosts[broker_index as usize], &event);
+            let Machines { hosts, quorums, batches, .. } = &mut self.cluster.machines;
+            quorums.on_event(&hosts[broker_index as usize], &event);
+            batches.on_event(self.cluster.rt.now, &hosts[broker_index as usize], &event);
             self.react_to_event(broker_index, &event);
             let Cluster { rt, machines, network, oracles, .. } = &mut self.cluster;
             if matches!(event, Event::Note(_)) {
@@ -464,6 +467,7 @@ impl World {
         rt.digest.word(op.0);
         trace::disk_command(&mut rt.digest, &command);
         rt.trace_line(Some(broker_index), || format!("  disk {op:?}: {}", trace::show_disk(&command)));
+        check_last_copies(rt, machines, oracles, broker_index, &command);
         let host = &mut machines[broker_index];
         oracles.notify(rt.now, host.config.node, |oracle, cx| oracle.on_disk_command(cx, host, &command));
         let syncs = match &command {
@@ -605,6 +609,10 @@ impl World {
             // the file like any other damage.
             (Halt::DiskFailed(why), None) if host.corrupted && why.contains("while the broker was starting") => {
                 restart_after(rt, machines, network, oracles, broker_index, false, SECOND);
+            }
+            (Halt::Corrupt(why), _) if host.is_corrupt() && host.known_damage.is_some() => {
+                end_process(rt, machines, network, oracles, broker_index, false);
+                report_halt(rt, machines, oracles, broker_index, why);
             }
             (Halt::Corrupt(_), _) if host.is_corrupt() => {
                 let incarnation = end_process(rt, machines, network, oracles, broker_index, false);

@@ -151,6 +151,7 @@ fn tally_work(rt: &mut Runtime, clients: &mut Clients) {
     rt.disturbances.take_counts().for_each(|(name, count)| rt.tally.mark_times(name, count));
     let damages = ["bit_rot", "bad_read", "wipe"].iter().filter_map(|fault| rt.tally.faults.get(*fault)).sum();
     clients.shared.count_work("disk_damaged", damages);
+    clients.shared.count_work("place_damaged", rt.tally.faults.get("disk_damage").copied().unwrap_or(0));
     clients.shared.count_work("record_acknowledged", rt.tally.acked);
     std::mem::take(&mut clients.shared.work).into_iter().for_each(|(name, times)| rt.tally.mark_times(name, times));
 }

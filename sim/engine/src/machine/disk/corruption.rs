@@ -6,7 +6,7 @@ use tidelog_core::id::{FileId, FileKind};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
 
-use super::{Disk, Extent, File, SECTOR};
+use super::{Disk, Extent, File};
 
 /// Returns `at` if a reader of the segment can detect a bit flip there, and otherwise the start of the enclosing batch.
 ///
@@ -77,25 +77,19 @@ impl Disk {
                 )
             }
         };
-        let bit = 1 << rng.below(8);
-        *self.files.get_mut(&file)?.cache.get_mut(at as usize)? ^= bit;
+        self.flip(file, at, 1 << rng.below(8))?;
         Some((file, at))
     }
 
     /// Flips a random bit in a byte range of a file, and returns the byte position. Returns `None` if the range is
     /// outside the file.
     pub fn flip_bit_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
-        let File { cache, dirty, .. } = self.files.get_mut(&file)?;
+        let cache = &self.files.get(&file)?.cache;
         let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
         // Favour the first batch header, because a search for a batch reads only headers.
         let last = if rng.per_mille(300) { last.min(bytes.start + 60) } else { last };
         let at = detectable_position(cache, rng.between(bytes.start, last));
-        let bit = 1 << rng.below(8);
-        cache[at as usize] ^= bit;
-        // Otherwise a synced byte would seem unsynced if its sector also has later writes.
-        if let Some(sector) = dirty.get_mut(&((at as usize / SECTOR) as u32)) {
-            sector.durable[at as usize % SECTOR] ^= bit;
-        }
+        self.flip(file, at, 1 << rng.below(8))?;
         Some(at)
     }
 
@@ -106,11 +100,11 @@ impl Disk {
         let is_read = |block: &&Extent| block.file == range.file && range.at <= block.from && block.to <= end;
         let blocks: Vec<Extent> = sealed.filter(is_read).copied().collect();
         let block = rng.pick(&blocks)?;
-        let bytes = &mut self.files.get_mut(&block.file)?.cache;
+        let bytes = &self.files.get(&block.file)?.cache;
         // Much of a block is zero padding, where a flip is harmless.
         let mut positions = (0..8).map(|_| rng.between(block.from, block.to - 1) as usize);
         let at = positions.find(|at| bytes.get(*at).is_some_and(|byte| *byte != 0))?;
-        bytes[at] ^= 1 << rng.below(8);
+        self.flip(block.file, at as u64, 1 << rng.below(8))?;
         Some(at as u64)
     }
 
@@ -123,6 +117,7 @@ impl Disk {
         }
         let at = rng.between(block.from, block.to - 1);
         self.bad_sector = Some((block.file, at));
+        self.mark_damaged(block.file, at);
         Some(at)
     }
 

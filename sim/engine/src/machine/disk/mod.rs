@@ -14,10 +14,12 @@
 //!
 //! The disk has no notion of time. The caller decides when each operation completes.
 
+mod blocks;
 mod corruption;
 mod crashes;
 mod holes;
 mod space;
+mod survival;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,8 +29,10 @@ use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRan
 use tidelog_core::id::{FileId, FileKind, OpId};
 use tidelog_core::rng::Rng;
 
+pub(crate) use blocks::Frame;
 use holes::accessed;
 pub(crate) use holes::overlaps;
+pub(crate) use survival::destroyed_by;
 
 /// The size in bytes of an atomic write to the medium.
 pub(crate) const SECTOR: usize = 512;
@@ -123,6 +127,7 @@ struct Extent {
     file: FileId,
     from: u64,
     to: u64,
+    is_damaged: bool,
 }
 
 /// The maximum length of [`Disk::journal`].
@@ -366,7 +371,7 @@ impl Disk {
                 } else if length(&bytes) > 0 {
                     existing.write_through(at, &bytes);
                     if file.kind() == FileKind::Journal {
-                        self.journal_written(Extent { file, from: at, to: at + length(&bytes) });
+                        self.journal_written(Extent { file, from: at, to: at + length(&bytes), is_damaged: false });
                     }
                 }
                 Ok(DiskOutput::Done)
@@ -406,7 +411,7 @@ impl Disk {
         }
     }
 
-    fn is_blank(&self, Extent { file, from, to }: Extent) -> bool {
+    fn is_blank(&self, Extent { file, from, to, .. }: Extent) -> bool {
         let bytes = self.files.get(&file).and_then(|file| file.cache.get(from as usize..to as usize));
         bytes.is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
     }

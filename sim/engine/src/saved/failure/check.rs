@@ -248,6 +248,11 @@ fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {
         within("job_time (microseconds)", spec.job_time, 0..=SECOND)?;
         within("interval (microseconds)", spec.interval, spec.sites.min(1) * 100_000..=DURATION_MAX)?;
     }
+    if let Some(spec) = scenario.variations.damage {
+        within("places", spec.places.into(), 1..=100)?;
+        let most = if scenario.may_lose_records() { scenario.brokers.min(3) } else { 0 };
+        within("expendable_replicas", spec.expendable_replicas.into(), 0..=most.into())?;
+    }
     let Some(fault) = scenario.variations.lasting_fault else { return Ok(()) };
     check_reserved_topics(scenario)?;
     check_target(scenario, fault.target)

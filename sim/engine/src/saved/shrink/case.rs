@@ -43,6 +43,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.sql = None,
     |it| it.variations.scaling = None,
     |it| it.variations.backups = None,
+    |it| it.variations.damage = None,
+    |it| it.variations.damage.iter_mut().for_each(|spec| spec.expendable_replicas = 0),
+    |it| it.variations.damage.iter_mut().for_each(|spec| spec.places = spec.places.div_ceil(2)),
     |it| it.variations.tiering = None,
     |it| tiering(it, |spec| (spec.delays, spec.holds) = (0, 0)),
     |it| tiering(it, |spec| (spec.errors, spec.damaged_responses) = (0, 0)),
@@ -91,7 +94,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         let Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
             Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, ..Variations::default() };
-        let Variations { perturbations, tiering, backups, levels, .. } = it.variations;
+        let Variations { perturbations, tiering, backups, levels, damage, .. } = it.variations;
         let Variations { stubborn_clients, observer, stalled_reads, .. } = it.variations;
         let pairs = Variations { stubborn_clients, observer, stalled_reads, ..pairs };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
@@ -100,6 +103,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         it.variations.scaling = scaling;
         (it.variations.tiering, it.variations.backups) = (tiering, backups);
         it.variations.levels = levels;
+        it.variations.damage = damage;
         (it.variations.consumer_protocol, it.variations.share_group) = (consumer_protocol, share_group);
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),

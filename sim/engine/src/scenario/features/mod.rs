@@ -75,6 +75,17 @@ macro_rules! register {
 }
 
 register! {
+    Damage, "damage", "Damage to the disks of several or all brokers at once, and its repair or recovery.", Entry {
+        is_background: true,
+        work: &[("place_damaged", 1)],
+        weight: 4,
+        profile: Profile {
+            records_per_second: 25,
+            faults: Rates { kill: 5, power: 5, partition: 6, storm: 4, targeted_crash: 3, ..Rates::NONE },
+            ..PROFILE
+        },
+        ..ENTRY
+    };
     ShareGroups, "share-groups", "A share group whose members accept, release, reject and renew records.", Entry {
         level: FeatureLevel::SHARE_GROUPS,
         work: &[("share_records_acquired", 10)],

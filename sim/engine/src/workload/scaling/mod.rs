@@ -5,7 +5,7 @@ mod lab_operator;
 mod operator;
 mod orphans;
 mod recovered_clients;
-mod recovered_topic;
+pub(super) mod recovered_topic;
 
 use tidelog_core::client::Config;
 use tidelog_core::rng::Rng;

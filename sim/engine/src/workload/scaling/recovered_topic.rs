@@ -27,7 +27,7 @@ use crate::workload::topic_names::RECOVERED_TOPIC;
 /// The pause between two calls, in microseconds.
 const PAUSE: u64 = SECOND / 20;
 
-pub(super) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>; 2] {
+pub(crate) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>; 2] {
     let mut config = LogReader::configure(config);
     config.idempotent = false;
     config.request_timeout = Duration::from_secs(1);
@@ -36,7 +36,10 @@ pub(super) fn programs(scenario: &Scenario, config: Config) -> [Box<dyn Program>
     let expires = scenario.variations.tiering.is_some();
     let retention = [("retention.bytes", "1000".to_owned()), ("segment.ms", "300".to_owned())];
     let configs = if expires { retention.to_vec() } else { Vec::new() };
-    let creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), configs, config.clone());
+    let mut creator = TopicCreator::new(scenario, (RECOVERED_TOPIC, 1), configs, config.clone());
+    if let Some(replicas) = scenario.expendable_replicas() {
+        creator.set_replication_factor(replicas.into());
+    }
     let writer = Writer {
         config,
         pending: PendingCalls::default(),
@@ -150,6 +153,9 @@ impl Writer {
                 cx.shared.count_work("transaction_lost", 1);
                 continue;
             }
+            if offset < cx.shared.damage.deleted_below {
+                continue;
+            }
             // A replica can set aside only what its disk has.
             if offset < cx.shared.scaling.replaced_local_start {
                 continue;
@@ -201,7 +207,11 @@ impl Program for Writer {
             let record = Record { key: None, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
             let operation = Operation::Produce { topic: RECOVERED_TOPIC.to_owned(), partition: Some(0), record };
             self.pending.begin(Call::Write(cx.now), operation, cx);
-        } else if !has_topic || cx.shared.scaling.unsettled.is_some() || awaits_clients {
+        } else if !has_topic
+            || cx.shared.scaling.unsettled.is_some()
+            || awaits_clients
+            || cx.shared.damage.awaits_operator()
+        {
             cx.wake = Some(cx.now + PAUSE);
         } else if let Some(before) = cx.shared.scaling.unreadable_below.take() {
             // The manual's remedy for remote segments that have lost their objects.

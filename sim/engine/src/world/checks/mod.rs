@@ -4,6 +4,7 @@ pub(super) mod audit;
 pub(super) mod brokers;
 pub(super) mod consumer_groups;
 pub(super) mod full_disk;
+pub(super) mod last_copy;
 pub(super) mod model;
 pub(super) mod steps;
 

@@ -7,6 +7,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::{Details, Fact};
 
 use crate::disturbances::Disturbance;
+use crate::machine::damage::FileUse;
 use crate::machine::host::FormerDisk;
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;
@@ -57,7 +58,8 @@ pub(crate) fn boot(
     incarnation: u64,
 ) {
     let host = &mut machines[broker_index];
-    if host.incarnation != incarnation || host.process.is_some() || host.lost || host.is_given_up {
+    if host.incarnation != incarnation || host.process.is_some() || host.lost || host.is_given_up || host.awaits_damage
+    {
         return;
     }
     host.boot(rt.now);
@@ -127,6 +129,9 @@ pub(crate) fn end_process(
         let before = rt.running.replace(Actor::Broker(broker_index, Cause::Other));
         process.broker.check();
         rt.running = before;
+        if rt.scenario.variations.damage.is_some() {
+            host.last_file_use = FileUse::of(process.broker.inspect(), &host.disk);
+        }
     }
     host.process = None;
     rt.disturbances.add(Disturbance::Down(host.config.node), u64::MAX);
@@ -225,6 +230,7 @@ pub(crate) fn end_all_faults(rt: &mut Runtime, machines: &mut Machines, network:
         host.paused_until = host.paused_until.min(now);
         host.fail_next = None;
         host.is_given_up = false;
+        host.awaits_damage = false;
         // The oracles still need to know that the disk was full until now.
         host.full_until = host.full_until.min(rt.now);
         if let Some(volume) = &mut host.volume {

@@ -110,12 +110,6 @@ impl LostMajorities {
             Some(Step::GiveUp { group, brokers }) => {
                 let mut lost = newest_image(&machines.hosts).map_or(Vec::new(), |it| recoverable(&rt.scenario, it));
                 lost.retain(|it| it.group == group || it.survivor_of(brokers).is_some());
-                for partition in &lost {
-                    // No replica would have an intact copy, from which the survivor could be repaired.
-                    if partition.survivor_of(brokers).is_some_and(|survivor| machines[survivor].is_corrupt()) {
-                        return;
-                    }
-                }
                 give_up(rt, machines, network, oracles, &lost, brokers);
                 clients.shared.scaling.given_up = lost.into_iter().map(|it| it.name).collect();
                 clients.shared.scaling.given_up_at = Some(now);
@@ -213,6 +207,7 @@ fn give_up(
         end_process(rt, machines, network, oracles, broker_index, true);
         machines[broker_index].is_given_up = true;
         for Recoverable { group, .. } in lost {
+            machines.batches.abandon(*group);
             oracles.notify(now, NodeId(broker_index + 1), |oracle, cx| oracle.on_loss_accepted(cx, *group));
         }
     }

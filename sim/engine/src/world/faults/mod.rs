@@ -2,6 +2,7 @@
 
 pub(super) mod acquisitions;
 mod bulk_damage;
+pub(super) mod damage;
 pub(super) mod disks;
 mod diverged_store;
 mod lost_majorities;

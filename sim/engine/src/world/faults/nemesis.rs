@@ -176,7 +176,7 @@ impl Nemesis {
         };
         let missed = corruption.is_none();
         if let Some(text) = corruption {
-            (host.corrupted, host.repaired) = (true, false);
+            host.mark_corrupt();
             // Corruption that the broker has not read yet is undetected, and may be overwritten.
             schedule_repair_restarts(rt, broker_index, if keeps_running { RUNS_CORRUPT_MAX + 2 * SECOND } else { 0 });
             rt.record_fault(fault, Some(broker_index));
@@ -223,7 +223,8 @@ impl Nemesis {
         }
         let host = &mut machines[broker_index];
         let Some(at) = host.disk.flip_bit_within(file, at..at.saturating_add(len), &mut self.read_rng) else { return };
-        (host.corrupt_next_read, host.corrupted, host.repaired) = (false, true, false);
+        host.corrupt_next_read = false;
+        host.mark_corrupt();
         let incarnation = host.incarnation;
         schedule_repair_restarts(rt, broker_index, RUNS_CORRUPT_MAX + 2 * SECOND);
         rt.record_fault(&Fault::BadRead { target: Target::Node(broker_index + 1) }, None);

@@ -1,5 +1,6 @@
 //! The machines: they queue the inputs of their brokers, and know the true leaders and feature level.
 
+pub(super) mod batches;
 mod idle;
 pub(super) mod placement;
 pub(crate) mod quorums;
@@ -30,6 +31,7 @@ const FULL_LINGERS: u64 = 1_000_000;
 pub(crate) struct Machines {
     pub(super) hosts: Vec<Host>,
     pub(super) quorums: quorums::Quorums,
+    pub(super) batches: batches::Batches,
     /// The broker that was last elected in each Raft group.
     pub(super) leaders: BTreeMap<RaftGroupId, NodeId>,
     /// The highest feature level that any broker has reported as active.
@@ -50,6 +52,7 @@ impl Machines {
         Self {
             hosts: (0..scenario.nodes()).map(|broker_index| Host::new(broker_index, scenario, mutants)).collect(),
             quorums: quorums::Quorums::default(),
+            batches: batches::Batches::default(),
             leaders: BTreeMap::new(),
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),

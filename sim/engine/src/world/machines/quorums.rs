@@ -8,6 +8,7 @@ use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term}
 
 use super::Machines;
 use super::placement::newest_image;
+use crate::machine::damage::ReplicaDamage;
 use crate::machine::host::Host;
 
 /// What becomes of a Raft group once all faults have ended, from the best case to the worst.
@@ -29,11 +30,21 @@ struct Replica {
     configuration: Configuration,
     /// Its last durable entry.
     durable: (Term, Index),
+    /// The highest index that it has applied in any incarnation.
+    applied: Index,
+    checkpoint: Index,
 }
 
 impl Replica {
     fn new(id: ReplicaId, disk: DirectoryId) -> Self {
-        Self { id, disk, configuration: Configuration::default(), durable: Default::default() }
+        let configuration = Configuration::default();
+        Self { id, disk, configuration, durable: Default::default(), applied: Index(0), checkpoint: Index(0) }
+    }
+
+    /// Whether it has stored an entry, or the committed one in its place. A `term` of `None` asks for the latter.
+    fn has_stored(&self, index: Index, term: Option<Term>) -> bool {
+        let (last_term, last) = self.durable;
+        index <= last && (index <= self.applied || term == Some(last_term))
     }
 }
 
@@ -71,7 +82,11 @@ impl Quorums {
             Event::Persisted { group, index, term, .. } | Event::Installed { group, index, term, .. } => {
                 self.group(*group).replicas.entry(node).and_modify(|it| it.durable = (*term, *index));
             }
+            Event::Checkpointed { group, applied } => {
+                self.group(*group).replicas.entry(node).and_modify(|it| it.checkpoint = *applied);
+            }
             Event::Applied { group, index, term, .. } => {
+                self.group(*group).replicas.entry(node).and_modify(|it| it.applied = it.applied.max(*index));
                 let committed = &mut self.group(*group).committed;
                 *committed = (*term, *index).max(*committed);
             }
@@ -89,6 +104,11 @@ impl Quorums {
 
     fn group(&mut self, id: RaftGroupId) -> &mut Group {
         self.0.entry(id).or_default()
+    }
+
+    /// Returns an index that the durable checkpoint of a broker's replica covers.
+    pub(crate) fn checkpoint(&self, id: RaftGroupId, node: NodeId) -> Index {
+        self.0.get(&id).and_then(|group| group.replicas.get(&node)).map_or(Index(0), |replica| replica.checkpoint)
     }
 
     /// Whether some voter of a Raft group is linked to a majority of the voters. `is_linked` takes the indexes of two
@@ -116,23 +136,38 @@ impl Quorums {
         let Some(Group { latest: Some((_, latest)), committed, replicas }) = self.0.get(&id) else {
             return Outlook::NeedsRecovery;
         };
-        let intact = replicas.iter().filter(|(node, replica)| {
+        let mut remaining: Vec<(&Replica, &ReplicaDamage)> = Vec::new();
+        for (node, replica) in replicas {
             let host = &hosts[node.0 as usize - 1];
-            host.config.directory == replica.disk && !host.is_corrupt() && !host.lost && !lost.contains(&host.index)
-        });
-        let intact: Vec<&Replica> = intact.map(|(_, replica)| replica).collect();
+            let has_disk = host.config.directory == replica.disk && !host.lost && !lost.contains(&host.index);
+            if let Some(damage) = host.damage_of(id)
+                && has_disk
+                && !damage.has_lost_votes
+            {
+                remaining.push((replica, damage));
+            }
+        }
         let has_majority = |halves: &Configuration| {
-            let survivors = |half: &Vec<ReplicaId>| intact.iter().filter(|it| half.contains(&it.id)).count();
+            let survivors = |half: &Vec<ReplicaId>| remaining.iter().filter(|(it, _)| half.contains(&it.id)).count();
             halves.iter().all(|half| half.is_empty() || 2 * survivors(half) > half.len())
         };
         let votes = |replica: &Replica| latest.iter().any(|half| half.contains(&replica.id));
+        // The end of a move may be about to delete the other replicas of a partition.
+        let sources = || remaining.iter().filter(|(it, _)| votes(it) || id == RaftGroupId::CONTROLLER);
+        let has_copy = |(index, term): &(Index, Option<Term>)| {
+            sources().any(|(it, damage)| it.has_stored(*index, *term) && damage.spares(*index))
+        };
+        let can_repair = |damage: &ReplicaDamage| {
+            let has_files = || sources().any(|(it, damage)| it.durable >= *committed && !damage.has_lost_files);
+            damage.entries.iter().all(has_copy) && (!damage.has_lost_files || has_files())
+        };
         // A voter that has not applied the latest configuration still depends on its own.
-        if has_majority(latest) && intact.iter().all(|it| !votes(it) || has_majority(&it.configuration)) {
+        let elects = remaining.iter().all(|(it, _)| !votes(it) || has_majority(&it.configuration));
+        if has_majority(latest) && elects && remaining.iter().all(|(_, damage)| can_repair(damage)) {
             return Outlook::Elects;
         }
-        // The end of a move may be about to delete the other replicas of a partition.
-        let is_complete = |it: &&Replica| it.durable >= *committed && (votes(it) || id == RaftGroupId::CONTROLLER);
-        if intact.iter().any(is_complete) { Outlook::NeedsRecovery } else { Outlook::LosesRecords }
+        let is_complete = sources().any(|(it, damage)| it.durable >= *committed && *damage == ReplicaDamage::NONE);
+        if is_complete { Outlook::NeedsRecovery } else { Outlook::LosesRecords }
     }
 }
 
@@ -140,7 +175,7 @@ impl Machines {
     /// Returns the worst outlook of any Raft group if a broker loses its data.
     pub(crate) fn outlook_without(&self, broker_index: u32) -> Outlook {
         // A topic that is created later may be placed on both brokers.
-        if self.hosts.iter().any(|host| host.index != broker_index && host.is_damaged()) {
+        if self.hosts.iter().any(|host| host.index != broker_index && host.has_unknown_damage()) {
             return Outlook::LosesRecords;
         }
         if !self[broker_index].member {

@@ -104,7 +104,7 @@ impl DiskFaults {
         let host = &mut machines[broker_index];
         let is_first = !host.is_corrupt();
         let incarnation = host.incarnation;
-        (host.corrupted, host.repaired) = (true, false);
+        host.mark_corrupt();
         if is_first {
             schedule_repair_restarts(rt, broker_index, RUNS_CORRUPT_MAX);
         }
