@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -314,6 +314,32 @@ impl Cluster {
             // Fails only if the process was already reaped.
             let _ = child.wait();
         }
+    }
+
+    /// Sends SIGTERM to all nodes, and waits for them to exit.
+    ///
+    /// Fails with [`io::ErrorKind::TimedOut`] if one still runs after `timeout`.
+    pub(crate) fn stop_all(&mut self, timeout: Duration) -> io::Result<()> {
+        for id in self.ids() {
+            self.signal(id, Signal::TERM, false);
+        }
+        let deadline = Instant::now() + timeout;
+        for (id, node) in &mut self.nodes {
+            while let Some(child) = &mut node.child {
+                if let Some(status) = child.try_wait()? {
+                    node.child = None;
+                    if !status.success() {
+                        self.deaths.push(format!("node {id} failed to shut down: {status}"));
+                    }
+                } else if deadline <= Instant::now() {
+                    let message = format!("node {id} did not shut down within {} s", timeout.as_secs());
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+                } else {
+                    std::thread::sleep(Duration::from_millis(20));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Sends SIGSTOP to a node. Returns whether it was running.

@@ -10,6 +10,7 @@
 //! | [`plan`] | The fault schedule, generated from a seed |
 //! | [`nemesis`], [`leaders`] | Fault injection, and finding the leader to kill |
 //! | `operator` | Changes of the members and of the replicas, and the final check of their placement |
+//! | `damage` | Flipped bits in the files of all nodes |
 //! | [`cluster`] | Broker processes |
 //! | [`proxy`] | Links that can be cut or delayed in each direction |
 //! | `network` | The network namespaces and packet filters that replace the proxies with `--namespaces` |
@@ -44,6 +45,7 @@ mod bulk;
 pub mod cluster;
 mod compat;
 pub mod context;
+mod damage;
 pub mod java;
 pub mod leaders;
 pub mod load;

@@ -57,6 +57,10 @@ pub struct Options {
     /// Start nodes on older and on retired data directories, between the other faults; needs --nodes 3 or more
     #[arg(long, conflicts_with_all = ["membership", "lying_disks"])]
     pub mistakes: bool,
+    /// Flip bits in the journals and segments of all nodes, between the other faults; needs --nodes 3 or more
+    #[arg(long, conflicts_with_all = ["groups", "table", "transactions", "membership", "mistakes", "tiered"])]
+    #[arg(conflicts_with = "lying_disks")]
+    pub damage: bool,
     /// Use tiered topics, add outages of their store, and get the records of the final read from the store
     #[arg(long)]
     pub tiered: bool,

@@ -18,6 +18,7 @@ use tidelog_properties::history::{Op, Process};
 use crate::bulk::{self, Bulk};
 use crate::cluster::Cluster;
 use crate::context::{Context, Notes};
+use crate::damage::Damage;
 use crate::java::Java;
 use crate::leaders::LeaderFinder;
 use crate::load::{ProducerKind, produce};
@@ -45,6 +46,8 @@ use crate::verdict::Report;
 const TICK: Duration = Duration::from_millis(10);
 /// How long the other faults last before each round of `--mistakes`.
 const BETWEEN_MISTAKES: Duration = Duration::from_secs(20);
+/// The same for `--damage`.
+const BETWEEN_DAMAGE: Duration = Duration::from_secs(12);
 /// The process ids of the clients in the history.
 const ADMIN: u64 = 1;
 const PRODUCERS: [(u64, ProducerKind); 3] =
@@ -95,8 +98,14 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
-    if options.mistakes {
-        stuck.extend(faults.inject_with_mistakes((options, seed, &binary), &mut cluster, &check_abort, &log)?);
+    if options.mistakes || options.damage {
+        stuck.extend(faults.inject_in_rounds(
+            (options, seed, &binary),
+            &mut cluster,
+            &mut disks,
+            &check_abort,
+            &log,
+        )?);
     } else {
         faults.inject((seed, options.time), &mut cluster, &mut disks, &check_abort, &log)?;
     }
@@ -137,8 +146,10 @@ fn spares(options: &Options) -> u32 {
 }
 
 fn prepare_cluster(options: &Options, binary: &Path, directory: &Path, seed: u64) -> Result<Cluster, Stopped> {
-    if (options.membership || options.mistakes) && options.nodes < operator::REPLICAS {
-        let flag = if options.mistakes { "--mistakes" } else { "--membership" };
+    let modes = [("--mistakes", options.mistakes), ("--membership", options.membership), ("--damage", options.damage)];
+    if let Some((flag, _)) = modes.into_iter().find(|(_, is_set)| *is_set)
+        && options.nodes < operator::REPLICAS
+    {
         return Err(format!("{flag} needs --nodes {} or more", operator::REPLICAS).into());
     }
     let ids = options.nodes + spares(options);
@@ -164,12 +175,17 @@ struct Workloads {
 
 impl Workloads {
     fn new(options: &Options) -> Self {
+        let mut configs = if options.tiered { tiered::topic_configs() } else { json!({}) };
+        if options.damage {
+            // Damage then hits sealed segments too.
+            configs["segment.bytes"] = json!(bulk::SEGMENT_BYTES);
+        }
         Self {
             members: options.groups.then(Members::default),
             table: options.table.then(Table::default),
             transactions: options.transactions.then(Transactions::default),
             bulk: None,
-            configs: if options.tiered { tiered::topic_configs() } else { json!({}) },
+            configs,
         }
     }
 
@@ -222,6 +238,7 @@ struct Faults {
     leaders: LeaderFinder,
     operator: Option<Operator>,
     store: Option<Store>,
+    damage: Option<Damage>,
 }
 
 fn prepare_store(
@@ -238,6 +255,7 @@ impl Faults {
     fn report(&self, report: &mut Report) {
         self.operator.iter().for_each(|operator| operator.report(report));
         self.store.iter().for_each(|store| store.report(report));
+        self.damage.iter().for_each(|damage| damage.report(report));
     }
 
     fn new(
@@ -257,24 +275,33 @@ impl Faults {
             leaders: LeaderFinder::start(context)?,
             operator: options.membership.then(|| Operator::new(context, binary, cluster)).transpose()?,
             store,
+            damage: options.damage.then(|| Damage::new(context.seed)),
         })
     }
 
-    /// Alternates between faults and a round of mistakes. Returns a message if a round times out.
-    fn inject_with_mistakes(
+    /// Alternates between faults and a round of mistakes or of damage. Returns a message if a round times out.
+    fn inject_in_rounds(
         &mut self,
         (options, seed, binary): (&Options, u64, &Path),
         cluster: &mut Cluster,
+        disks: &mut Disks,
         check_abort: &dyn Fn() -> Result<(), Stopped>,
         log: &dyn Fn(String),
     ) -> Result<Option<String>, Stopped> {
         let (started, mut rng) = (Instant::now(), Rng::new(seed, "mistakes"));
+        let between = if options.damage { BETWEEN_DAMAGE } else { BETWEEN_MISTAKES };
         while started.elapsed() < options.time {
-            self.inject((rng.below(u64::MAX), BETWEEN_MISTAKES), cluster, &mut Disks::none(), check_abort, log)?;
-            let node = rng.below(options.nodes.into()) as u32 + 1;
-            match (Round { cluster, binary, node, patience: options.patience, log }).run() {
+            self.inject((rng.below(u64::MAX), between), cluster, disks, check_abort, log)?;
+            let (result, failure) = if let Some(damage) = &mut self.damage {
+                (damage.run_round(cluster, options.patience, log), "cannot damage a data directory")
+            } else {
+                let node = rng.below(options.nodes.into()) as u32 + 1;
+                let round = Round { cluster, binary, node, patience: options.patience, log };
+                (round.run(), "cannot exchange a data directory")
+            };
+            match result {
                 Err(error) if error.kind() == ErrorKind::TimedOut => return Ok(Some(error.to_string())),
-                result => result.map_err(failed("cannot exchange a data directory"))?,
+                result => result.map_err(failed(failure))?,
             }
         }
         Ok(None)

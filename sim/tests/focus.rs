@@ -32,11 +32,11 @@ fn any_two_hundred_seeds_focus_on_every_feature_at_least_twice() {
 }
 
 #[test]
-fn any_fourteen_hundred_seeds_focus_on_exactly_the_possible_pairs() {
+fn any_sixteen_hundred_seeds_focus_on_exactly_the_possible_pairs() {
     let all = Feature::all().flat_map(|one| Feature::all().map(move |other| vec![one, other]));
     let possible: BTreeSet<_> = all.filter(|pair| pair[0] < pair[1]).collect();
     for first in STARTS {
-        let pairs: BTreeSet<_> = focuses(first, 1_400).into_iter().filter(|focus| focus.len() == 2).collect();
+        let pairs: BTreeSet<_> = focuses(first, 1_600).into_iter().filter(|focus| focus.len() == 2).collect();
         assert_eq!(pairs, possible, "from seed {first}");
     }
 }

@@ -27,6 +27,7 @@ mod bulk_files;
 mod command;
 mod compaction;
 mod connect_cluster;
+mod damage;
 mod determinism;
 mod draws;
 mod file_rotation;

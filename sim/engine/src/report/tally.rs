@@ -42,7 +42,7 @@ const SITUATIONS: &str = "inputs_batched \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
     store_taken_over backup_created backups_pruned backup_restored \
-    place_damaged all_disks_damaged replacement_damaged damaged_partition_recovered \
+    place_damaged all_disks_damaged replacement_damaged damaged_partition_recovered damaged_controller_recovered \
     unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";
 

@@ -22,6 +22,9 @@ pub(crate) struct DamageSpec {
     /// the damage spares one copy of each entry and every outline.
     #[serde(default)]
     pub(crate) expendable_replicas: u8,
+    /// Whether the latest entries of the metadata log may lose every copy too.
+    #[serde(default)]
+    pub(crate) loses_metadata: bool,
 }
 
 impl Scenario {
@@ -35,12 +38,18 @@ impl Scenario {
             interval: self.paced(rng.between(8 * SECOND, 24 * SECOND)) as u32,
             places: rng.between(1, 6) as u8,
             expendable_replicas: 0,
+            loses_metadata: false,
         };
         if rng.per_mille(500) && self.may_lose_records() && !self.variations.focus.contains(Feature::Corruption) {
             spec.expendable_replicas = [1, 2, 3, 3, 3][rng.below(5) as usize].min(self.brokers) as u8;
             // These faults would take the majority of that topic, or wait in vain until it is intact.
             (self.rates.wipe, self.rates.rot) = (0, 0);
             self.variations.disk_faults.iter_mut().for_each(|faults| faults.damaged_reads = 0);
+            // The other workloads rely on more metadata than their topics.
+            spec.loses_metadata = self.focus() == [Feature::Damage] && rng.per_mille(300);
+        }
+        if spec.loses_metadata {
+            self.topics.iter_mut().for_each(|topic| topic.deletions = 0);
         }
         self.variations.damage = Some(spec);
     }

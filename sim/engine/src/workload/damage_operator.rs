@@ -36,7 +36,7 @@ pub(crate) struct SharedDamage {
 }
 
 impl SharedDamage {
-    pub(super) fn awaits_operator(&self) -> bool {
+    pub(crate) fn awaits_operator(&self) -> bool {
         self.may_need_operator && !self.is_resolved
     }
 }

@@ -612,7 +612,9 @@ impl World {
             }
             (Halt::Corrupt(why), _) if host.is_corrupt() && host.known_damage.is_some() => {
                 end_process(rt, machines, network, oracles, broker_index, false);
-                report_halt(rt, machines, oracles, broker_index, why);
+                if !self.damage.as_ref().is_some_and(|damage| damage.controller_may_wait()) {
+                    report_halt(rt, machines, oracles, broker_index, why);
+                }
             }
             (Halt::Corrupt(_), _) if host.is_corrupt() => {
                 let incarnation = end_process(rt, machines, network, oracles, broker_index, false);

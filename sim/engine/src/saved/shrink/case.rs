@@ -44,6 +44,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.scaling = None,
     |it| it.variations.backups = None,
     |it| it.variations.damage = None,
+    |it| it.variations.damage.iter_mut().for_each(|spec| spec.loses_metadata = false),
     |it| it.variations.damage.iter_mut().for_each(|spec| spec.expendable_replicas = 0),
     |it| it.variations.damage.iter_mut().for_each(|spec| spec.places = spec.places.div_ceil(2)),
     |it| it.variations.tiering = None,

@@ -193,7 +193,38 @@ mod tests {
     use tidelog_core::mutants::Mutants;
 
     use super::*;
+    use crate::machine::damage::{DiskDamage, Loss};
     use crate::scenario::Scenario;
+
+    #[test]
+    fn damaged_replicas_elect_while_each_entry_has_a_copy() {
+        let id = RaftGroupId(7);
+        let entry = |index| Loss::Entry(Index(index), Some(Term(1)));
+        let cases = [
+            ([entry(5), entry(5), entry(6)], Outlook::Elects),
+            ([entry(5), entry(5), entry(5)], Outlook::LosesRecords),
+            // The third replica has never stored entry 9.
+            ([entry(9), entry(9), entry(5)], Outlook::LosesRecords),
+            ([Loss::Files, entry(5), entry(6)], Outlook::Elects),
+            ([Loss::Files, entry(5), entry(5)], Outlook::LosesRecords),
+            ([Loss::Votes, entry(5), entry(6)], Outlook::Elects),
+            ([Loss::Votes, Loss::Votes, entry(6)], Outlook::LosesRecords),
+        ];
+        for (losses, expected) in cases {
+            let mut hosts: Vec<_> = (0..3).map(|index| Host::new(index, &Scenario::example(), Mutants::NONE)).collect();
+            let mut quorums = Quorums::default();
+            let group = quorums.group(id);
+            group.committed = (Term(1), Index(9));
+            group.latest = Some((Index(1), [(1..=3).map(ReplicaId).collect(), Vec::new()]));
+            for ((host, last), loss) in hosts.iter_mut().zip([9, 9, 8]).zip(losses) {
+                let replica = Replica::new(ReplicaId(host.config.node.0.into()), host.config.directory);
+                group.replicas.insert(host.config.node, Replica { durable: (Term(1), Index(last)), ..replica });
+                host.mark_corrupt();
+                host.known_damage.insert(DiskDamage::new()).entry(id).or_default().add(loss);
+            }
+            assert_eq!(quorums.outlook(id, &hosts, &[]), expected, "{losses:?}");
+        }
+    }
 
     #[test]
     fn outlook_follows_from_the_voters_and_logs_that_remain() {

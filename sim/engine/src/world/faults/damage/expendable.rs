@@ -1,51 +1,133 @@
-//! The topic that damage may leave without an intact copy of an entry, or without a majority.
+//! The data that damage may leave without an intact copy, and its recovery after the faults.
 //!
-//! Its partition may then wait. After the faults, [its operator](crate::workload::damage_operator) follows what the
-//! brokers report, and its writer checks that no more is lost than the operator has accepted.
+//! - The partition of one topic may lose any entry, and its majority. [Its operator](crate::workload::damage_operator)
+//!   follows what the brokers report, and its writer checks that no more is lost than the operator has accepted.
+//! - In some runs, the controller may lose the entries that follow the last change of its topics and members. The
+//!   operator then runs `cluster recover` on the damaged disks. No record may be lost.
 
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
+use tidelog_core::rng::Rng;
+use tidelog_properties::{Details, Fact};
 
+use crate::machine::damage::Loss;
 use crate::oracle::Oracles;
+use crate::scenario::SECOND;
 use crate::workload::topic_names::RECOVERED_TOPIC;
 use crate::world::Phase;
 use crate::world::clients::Clients;
+use crate::world::cluster::controller_recovery::recover_controller;
 use crate::world::machines::Machines;
 use crate::world::machines::placement::{Placement, newest_image};
+use crate::world::network::Network;
 use crate::world::runtime::Runtime;
 
+/// The time after the faults in which the controller's replicas fill the holes that they can, in microseconds.
+const FILL_TIME: u64 = 3 * SECOND;
+
 #[derive(Debug, Default)]
-pub(super) struct ExpendableTopic {
-    group: Option<RaftGroupId>,
-    /// Whether the damage has ever gone beyond what the brokers must repair alone.
-    pub(super) may_need_operator: bool,
+pub(super) struct Expendable {
+    partition: Option<RaftGroupId>,
+    /// The topics and the members, and an index of the metadata log at which they were complete.
+    metadata: Option<(Vec<TopicId>, Vec<DirectoryId>, Index)>,
+    partition_may_wait: bool,
+    controller_may_wait: bool,
 }
 
-impl ExpendableTopic {
-    pub(super) fn is(&self, group: RaftGroupId) -> bool {
-        self.group == Some(group)
+impl Expendable {
+    /// Whether a loss is allowed even if the brokers cannot repair it.
+    pub(super) fn allows(&self, group: RaftGroupId, loss: Loss) -> bool {
+        match loss {
+            Loss::Entry(index, _) if group == RaftGroupId::CONTROLLER => {
+                self.metadata.as_ref().is_some_and(|(.., complete_at)| index > *complete_at)
+            }
+            Loss::Entry(..) | Loss::Votes => self.partition == Some(group),
+            // No command recovers a partition whose replicas have all lost their files.
+            Loss::Files => false,
+        }
     }
 
-    /// Shows the partition to the operator, and carries out its decision to recover it.
-    pub(super) fn poll(
+    /// Records that a Raft group has lost more than the brokers must repair alone.
+    pub(super) fn expect_wait(&mut self, group: RaftGroupId) {
+        if group == RaftGroupId::CONTROLLER {
+            self.controller_may_wait = true;
+        } else {
+            self.partition_may_wait = true;
+        }
+    }
+
+    pub(super) fn controller_may_wait(&self) -> bool {
+        self.controller_may_wait
+    }
+
+    /// Learns from the newest metadata what may be lost.
+    pub(super) fn observe(&mut self, rt: &Runtime, machines: &Machines) {
+        let Some(image) = newest_image(&machines.hosts) else { return };
+        let Some(topic) = image.topic_named(RECOVERED_TOPIC) else { return };
+        self.partition = Some(topic.partitions[0].group);
+        let has_all_topics = rt.scenario.topics.iter().all(|topic| image.topic_named(&topic.name).is_some());
+        if !has_all_topics || !rt.scenario.variations.damage.is_some_and(|spec| spec.loses_metadata) {
+            return;
+        }
+        let topics: Vec<TopicId> = image.topics().keys().copied().collect();
+        let members: Vec<DirectoryId> = image.controllers().values().map(|member| member.directory).collect();
+        let is_news = |(old_topics, old_members, index): &(Vec<TopicId>, Vec<DirectoryId>, Index)| {
+            image.applied() > *index && (*old_topics != topics || *old_members != members)
+        };
+        if self.metadata.as_ref().is_none_or(is_news) {
+            self.metadata = Some((topics, members, image.applied()));
+        }
+    }
+
+    /// Recovers the controller if it still has no leader some time after the faults.
+    pub(super) fn recover_controller(
         &mut self,
+        rt: &mut Runtime,
+        machines: &mut Machines,
+        network: &mut Network,
+        oracles: &mut Oracles,
+        rng: &mut Rng,
+    ) {
+        if rt.now < rt.scenario.chaos + FILL_TIME || !std::mem::take(&mut self.controller_may_wait) {
+            return;
+        }
+        if Placement::of(&machines.hosts).is_some_and(|it| it.has_leader(RaftGroupId::CONTROLLER)) {
+            return;
+        }
+        // A broker that has halted has named the damage in its exit message.
+        let is_reported = machines
+            .statuses()
+            .iter()
+            .any(|(_, status)| status.as_ref().is_none_or(|status| status.waiting_for.contains("damage")));
+        if !is_reported {
+            let observed = "the controller has no leader, and no broker names damage as the reason";
+            let details = Details::new("the status names the damage", observed).fact(Fact::new(rt.now, observed));
+            let message = format!("After the faults, {observed}.");
+            return oracles.findings.liveness("damage-unreported", NodeId(1), message, details);
+        }
+        rt.tally.mark("damaged_controller_recovered");
+        recover_controller(rt, machines, network, oracles, false, rng);
+    }
+
+    /// Shows the partition to its operator, and carries out the decision to recover it.
+    pub(super) fn recover_partition(
+        &self,
         rt: &mut Runtime,
         machines: &mut Machines,
         clients: &mut Clients,
         oracles: &mut Oracles,
     ) {
-        if self.group.is_none() {
-            let topic = newest_image(&machines.hosts).and_then(|image| image.topic_named(RECOVERED_TOPIC));
-            self.group = topic.map(|topic| topic.partitions[0].group);
-        }
+        let Some(group) = self.partition else { return };
         let shared = &mut clients.shared;
-        shared.damage.may_need_operator = self.may_need_operator;
-        let Some(group) = self.group.filter(|_| self.may_need_operator && rt.phase != Phase::Faults) else { return };
+        shared.damage.may_need_operator = self.partition_may_wait;
+        if !shared.damage.awaits_operator() || rt.phase == Phase::Faults {
+            return;
+        }
         let Some(placement) = Placement::of(&machines.hosts) else { return };
         shared.damage.has_leader = placement.has_leader(group);
+        let accepts_loss = std::mem::take(&mut shared.damage.accepts_loss);
         if shared.damage.has_leader {
             shared.scaling.given_up_at = None;
-        }
-        if std::mem::take(&mut shared.damage.accepts_loss) && !shared.damage.has_leader {
+        } else if accepts_loss {
             rt.add_to_timeline(None, format!("the operator accepts a loss of records in {RECOVERED_TOPIC}-0"));
             machines.batches.abandon(group);
             oracles.notify(rt.now, NodeId(1), |oracle, cx| oracle.on_loss_accepted(cx, group));

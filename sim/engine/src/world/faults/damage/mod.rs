@@ -2,7 +2,7 @@
 //! a few places, and the brokers restart.
 //!
 //! A place is damaged only if every Raft group then still has the outlook to elect a leader with all its entries. The
-//! only exception is the topic of a run that [may lose records](expendable).
+//! only exception is the [`expendable`] data of half of the runs.
 
 mod expendable;
 mod places;
@@ -24,7 +24,7 @@ use crate::world::machines::quorums::Outlook;
 use crate::world::network::Network;
 use crate::world::runtime::Runtime;
 use crate::world::{Phase, SimEvent};
-use expendable::ExpendableTopic;
+use expendable::Expendable;
 use places::{Part, Place, places};
 
 /// The interval of [`DamageRun::poll`], in microseconds.
@@ -57,7 +57,7 @@ pub(crate) struct DamageRun {
     victims: Vec<u32>,
     /// The entry that the current round has damaged last. It prefers the other copies of that entry.
     aim: Option<(RaftGroupId, Index)>,
-    expendable: ExpendableTopic,
+    expendable: Expendable,
 }
 
 impl DamageRun {
@@ -65,8 +65,13 @@ impl DamageRun {
         let spec = scenario.variations.damage?;
         let mut rng = Rng::stream(scenario.seed, &[streams::DAMAGE, 3]);
         let due_at = scenario.late + rng.between(scenario.chaos / 5, scenario.chaos / 2);
-        let expendable = ExpendableTopic::default();
+        let expendable = Expendable::default();
         Some(Box::new(Self { spec, rng, due_at, victims: Vec::new(), aim: None, expendable }))
+    }
+
+    /// Whether the controller may have lost an entry on all its replicas, and has not been recovered since.
+    pub(crate) fn controller_may_wait(&self) -> bool {
+        self.expendable.controller_may_wait()
     }
 
     pub(crate) fn poll(
@@ -78,7 +83,9 @@ impl DamageRun {
         oracles: &mut Oracles,
     ) {
         if self.spec.expendable_replicas > 0 {
-            self.expendable.poll(rt, machines, clients, oracles);
+            self.expendable.observe(rt, machines);
+            self.expendable.recover_controller(rt, machines, network, oracles, &mut self.rng);
+            self.expendable.recover_partition(rt, machines, clients, oracles);
         }
         rt.queue.push(rt.now + POLL_INTERVAL, SimEvent::PollDamage);
         if rt.phase != Phase::Faults {
@@ -142,7 +149,7 @@ impl DamageRun {
 
     fn damage_disks(&mut self, rt: &mut Runtime, machines: &mut Machines, victims: &[u32]) {
         let parts = match self.rng.below(5) {
-            0 if self.spec.expendable_replicas > 0 => &[Part::FrameAndOutline],
+            0 if self.spec.expendable_replicas > 0 && !self.spec.loses_metadata => &[Part::FrameAndOutline],
             0 | 1 => &[Part::Frame],
             2 => &[Part::Batch],
             _ => ANY_PART,
@@ -170,10 +177,8 @@ impl DamageRun {
             if !self.record_losses(machines, broker_index, place) {
                 continue;
             }
-            let entries: Vec<_> = place.entries().collect();
-            let expendable = entries.iter().find(|(group, _)| self.expendable.is(*group));
-            if !self.aim.is_some_and(|aim| entries.contains(&aim)) {
-                self.aim = expendable.or(entries.first()).copied();
+            if !self.is_aimed_at(place) {
+                self.aim = self.expendable_entry(place).or(place.entries().next());
             }
             for range in &place.ranges {
                 self.damage_range(rt, machines, broker_index, *range, part);
@@ -182,13 +187,25 @@ impl DamageRun {
         }
     }
 
+    fn is_aimed_at(&self, place: &Place) -> bool {
+        place.entries().any(|entry| Some(entry) == self.aim)
+    }
+
+    /// Returns an entry of a place that the run is meant to lose.
+    fn expendable_entry(&self, place: &Place) -> Option<(RaftGroupId, Index)> {
+        place.entries().find(|(group, index)| {
+            self.spec.loses_metadata == (*group == RaftGroupId::CONTROLLER)
+                && self.expendable.allows(*group, Loss::Entry(*index, None))
+        })
+    }
+
     fn choose<'a>(&mut self, places: &'a [Place], attempt: usize) -> Option<&'a Place> {
         let mut preferred: Vec<&Place> = Vec::new();
         if attempt == 0 && self.rng.per_mille(800) {
-            preferred.extend(places.iter().filter(|place| place.entries().any(|entry| Some(entry) == self.aim)));
+            preferred.extend(places.iter().filter(|place| self.is_aimed_at(place)));
         }
         if preferred.is_empty() && self.rng.per_mille(700) {
-            preferred.extend(places.iter().filter(|it| it.entries().any(|(group, _)| self.expendable.is(group))));
+            preferred.extend(places.iter().filter(|place| self.expendable_entry(place).is_some()));
         }
         if preferred.is_empty() && self.rng.per_mille(600) {
             preferred.extend(places.iter().filter(|place| place.entries().next().is_some()));
@@ -212,20 +229,16 @@ impl DamageRun {
         for (group, loss) in &place.losses {
             damage.entry(*group).or_default().add(*loss);
         }
-        let mut needs_operator = false;
-        for (group, loss) in &place.losses {
-            if machines.quorums.outlook(*group, &machines.hosts, &[]) == Outlook::Elects {
-                continue;
-            }
-            // No command recovers a partition whose replicas have all lost their files.
-            if !self.expendable.is(*group) || *loss == Loss::Files {
-                let host = &mut machines[broker_index];
-                (host.corrupted, host.repaired, host.known_damage) = before;
-                return false;
-            }
-            needs_operator = true;
+        let mut lasting = place.losses.clone();
+        lasting.retain(|(group, _)| machines.quorums.outlook(*group, &machines.hosts, &[]) != Outlook::Elects);
+        if !lasting.iter().all(|(group, loss)| self.expendable.allows(*group, *loss)) {
+            let host = &mut machines[broker_index];
+            (host.corrupted, host.repaired, host.known_damage) = before;
+            return false;
         }
-        self.expendable.may_need_operator |= needs_operator;
+        for (group, _) in lasting {
+            self.expendable.expect_wait(group);
+        }
         true
     }
 
