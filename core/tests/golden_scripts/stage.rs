@@ -211,9 +211,12 @@ impl Stage {
                     "state" => FileKind::State,
                     other => panic!("`{other}` is no kind of file"),
                 };
-                // In the journal what stands before the last block: that one may be torn.
+                // In the journal, the third word names the record.
                 let (file, at) = match last_block(disk) {
-                    (file, at, _) if kind == FileKind::Journal => (file, at - SECTOR + 60),
+                    (file, ..) if kind == FileKind::Journal => {
+                        let value = words.plain[2].as_bytes();
+                        (file, disk.files[&file].windows(value.len()).position(|it| it == value).expect("it is there"))
+                    }
                     _ => (*disk.files.keys().find(|file| file.kind() == kind).expect("there is one"), 100),
                 };
                 disk.files.get_mut(&file).expect("it is there").flip(at);

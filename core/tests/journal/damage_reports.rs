@@ -65,19 +65,19 @@ fn an_older_file_that_is_gone_suspends_the_groups_that_need_it() {
     let (mut host, recovered) = host.restarted();
     let groups = BTreeSet::from([BULKY]);
     assert_eq!((&recovered.suspended, recovered.groups.len()), (&groups, 1));
-    assert_eq!(host.reported(), [Damage { sequence: 0, at: 0, first_block: 0, last_block: 0, groups: Some(groups) }]);
+    assert_eq!(host.reported(), [Damage { sequence: 1, at: 0, first_block: 0, last_block: 0, groups: Some(groups) }]);
     (2..=4).for_each(|index| _ = host.write(A, index, FIRST));
     assert!(!host.disk.files.contains_key(&file), "nothing takes its name");
 }
 
 #[test]
-fn an_older_file_that_is_empty_suspends_all() {
+fn an_older_file_that_is_empty_suspends_only_the_groups_that_need_it() {
     let mut host = Host::with(roomy());
     let file = host.write(BULKY, 1, 20_000).file;
     let (mut host, _) = host.restarted();
     host.shorten(file, 0);
     let (host, recovered) = host.restarted();
-    assert!(recovered.all_suspended);
+    assert_eq!((recovered.suspended, recovered.all_suspended), (BTreeSet::from([BULKY]), false));
     assert_eq!(host.reported(), [Damage { sequence: 1, at: 512, first_block: 1, last_block: 2, groups: None }]);
     assert!(!host.asked.iter().any(|command| matches!(command, DiskCommand::Read { len: 0, .. })));
 }

@@ -98,7 +98,7 @@ fn a_file_is_removed_only_when_the_base_behind_it_can_not_pass_for_torn() {
 }
 
 #[test]
-fn files_that_proved_damage_are_given_back_like_any_other() {
+fn files_from_before_damage_are_given_back_once_it_is_repaired() {
     let (mut host, _) = three_files(0);
     let damaged = host.write(C, 2, 1000);
     [A, B].into_iter().for_each(|group| _ = host.journal.forget(group));
@@ -106,8 +106,12 @@ fn files_that_proved_damage_are_given_back_like_any_other() {
     host.flip(damaged, 200);
     let (mut host, recovered) = host.restarted();
     assert!(recovered.suspended.contains(&C));
+    host.journal.forget(C);
     host.seal();
     rest(&mut host);
+    let kept = host.journal.stop_keeping_files();
+    assert!(kept.contains(&damaged.file));
+    kept.iter().for_each(|file| _ = host.disk.files.remove(file).expect("a kept file exists"));
     assert_eq!(host.disk.files.len(), 3, "the one that is written to, and two spares");
 }
 

@@ -136,7 +136,8 @@ fn a_topic_that_is_only_compacted_keeps_its_records_however_old_they_are() {
 /// Before it gives room back, it takes some.
 #[test]
 fn compaction_waits_for_room_on_the_disk() {
-    let mut cluster = brokers(1, |_| {});
+    // The writes fill less than half of this file, so no next file is ready, and the start finds the disk full.
+    let mut cluster = brokers(1, |settings| settings.journal_file_bytes_first = 64 * 1024);
     let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("min.compaction.lag.ms", "200")];
     create(&mut cluster, "t", &[1], &configs);
     write(&mut cluster, "t", 7);

@@ -21,7 +21,7 @@ fn filled(nodes: u32) -> TestCluster {
     // As many starts fit a spare as on a node.
     cluster.settings.journal_file_bytes = 512 * 1024;
     // And a few starts leave half of a first file: beyond that another is asked for, which has no room.
-    cluster.settings.journal_file_bytes_first = 64 * 1024;
+    cluster.settings.journal_file_bytes_first = 96 * 1024;
     for node in 1..=nodes {
         cluster.start(NodeId(node), MemoryDisk::default(), 1);
     }
