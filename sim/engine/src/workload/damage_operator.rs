@@ -1,8 +1,11 @@
-//! The operator of a topic that damage may have left without an intact copy of an entry.
+//! The operator of the partitions that may be left without an intact copy of an entry: the expendable one of a run that
+//! damages several disks, and those that were recovered from a damaged survivor.
 //!
 //! After the faults, it gives the brokers time to repair what they can. It then reads their damaged replicas, as
 //! `tidelog cluster status` does, and takes the manual's next step: it recovers a partition that has no leader, and
 //! deletes the records that no replica can read.
+
+use std::collections::BTreeMap;
 
 use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_core::id::Offset;
@@ -22,36 +25,37 @@ const PAUSE: u64 = SECOND;
 /// The operator acts once this many readings in a row show the same problem.
 const READINGS: u32 = 3;
 
-/// The state that the operator shares with the simulator and with the topic's writer.
+type Partition = (String, i32);
+
+/// The state that the operator shares with the simulator and with the writer of [`RECOVERED_TOPIC`].
 #[derive(Debug, Default)]
 pub(crate) struct SharedDamage {
-    /// Whether the damage has gone beyond what the brokers must repair alone.
-    pub(crate) may_need_operator: bool,
-    pub(crate) has_leader: bool,
-    /// Whether the operator has just decided to recover the partition.
+    /// The partitions that may need the operator, each with its leader. The operator removes those that do not.
+    pub(crate) watched: BTreeMap<Partition, Option<i32>>,
+    /// The ids of the running brokers, in ascending order.
+    pub(crate) brokers: Vec<i32>,
+    /// Whether the operator has just decided to recover the expendable partition.
     pub(crate) accepts_loss: bool,
-    /// The offset below which the operator has deleted the records.
+    /// The offset below which the operator has deleted the records of [`RECOVERED_TOPIC`].
     pub(super) deleted_below: i64,
-    is_resolved: bool,
-}
-
-impl SharedDamage {
-    pub(crate) fn awaits_operator(&self) -> bool {
-        self.may_need_operator && !self.is_resolved
-    }
 }
 
 pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
-    let Some(replicas) = scenario.expendable_replicas() else { return Vec::new() };
+    let is_expendable = scenario.expendable_replicas().is_some();
+    if !is_expendable && scenario.variations.scaling.is_none_or(|spec| spec.given_up_brokers == 0) {
+        return Vec::new();
+    }
     let config = client_config(scenario, "repairer", &mut Rng::stream(scenario.seed, &[streams::DAMAGE, 4]));
-    let mut programs = Vec::from(recovered_topic::programs(scenario, config.clone()));
+    let mut programs = Vec::new();
+    if is_expendable {
+        programs.extend(recovered_topic::programs(scenario, config.clone()));
+    }
     programs.push(Box::new(DamageOperator {
         config,
-        brokers: scenario.brokers as i32,
-        replicas: replicas.into(),
+        recovers: is_expendable,
         pending: PendingCalls::default(),
-        broker: 1,
-        damaged: Vec::new(),
+        described: 0,
+        damaged: BTreeMap::new(),
         problem: None,
     }));
     programs
@@ -62,50 +66,56 @@ enum Problem {
     /// The partition has no leader, and no broker reports why.
     Unreported,
     Leaderless,
-    /// Each replica has damaged records below this offset or a later one.
+    /// The leader has damaged records below this offset. It would have handed over to an intact replica.
     UnreadableBelow(Offset),
-    /// Some replica is intact, so the others must repair themselves.
-    Repairing,
+    /// The brokers or another operator must solve it.
+    Other,
 }
 
 #[derive(Debug)]
 struct DamageOperator {
     config: Config,
-    brokers: i32,
-    replicas: usize,
-    pending: PendingCalls<()>,
-    /// The broker that the current reading describes next.
-    broker: i32,
-    /// For each damaged replica in that reading, the offset from which it is intact.
-    damaged: Vec<Option<Offset>>,
+    /// Whether a partition without a leader is left to this operator.
+    recovers: bool,
+    /// The broker that is being described, or `None` for a deletion.
+    pending: PendingCalls<Option<i32>>,
+    /// The last broker of the current reading, which is about the first watched partition.
+    described: i32,
+    /// The brokers in that reading that have a damaged replica, each with the offset from which it is intact.
+    damaged: BTreeMap<i32, Option<Offset>>,
     /// The result of the latest readings, and their number.
     problem: Option<(Problem, u32)>,
 }
 
 impl DamageOperator {
-    fn end_reading(&mut self, cx: &mut WorkloadContext<'_>) {
+    fn end_reading(&mut self, partition: Partition, leader: Option<i32>, cx: &mut WorkloadContext<'_>) {
+        self.described = 0;
         let damaged = std::mem::take(&mut self.damaged);
-        let intact_from = damaged.iter().flatten().min();
-        let problem = match (cx.shared.damage.has_leader, intact_from) {
-            (true, _) if damaged.is_empty() => {
-                cx.shared.damage.is_resolved = true;
+        let earlier = self.problem.take();
+        let problem = match leader {
+            Some(_) if damaged.is_empty() => {
+                cx.shared.damage.watched.remove(&partition);
                 return;
             }
-            (false, _) if damaged.is_empty() => Problem::Unreported,
-            (false, _) => Problem::Leaderless,
-            (true, Some(offset)) if damaged.len() >= self.replicas => Problem::UnreadableBelow(*offset),
-            (true, _) => Problem::Repairing,
+            Some(leader) => damaged.get(&leader).copied().flatten().map_or(Problem::Other, Problem::UnreadableBelow),
+            None if !self.recovers => Problem::Other,
+            None if damaged.is_empty() => Problem::Unreported,
+            None => Problem::Leaderless,
         };
-        let earlier = self.problem.take().filter(|(earlier, _)| *earlier == problem).map_or(0, |(_, count)| count);
-        if earlier + 1 < READINGS {
-            self.problem = Some((problem, earlier + 1));
-            return;
+        let count = 1 + earlier.filter(|(earlier, _)| *earlier == problem).map_or(0, |(_, count)| count);
+        if count < READINGS {
+            self.problem = Some((problem, count));
+        } else {
+            self.act(partition, problem, cx);
         }
+    }
+
+    fn act(&mut self, (topic, partition): Partition, problem: Problem, cx: &mut WorkloadContext<'_>) {
         match problem {
             Problem::Unreported => {
-                let observed = format!("{RECOVERED_TOPIC}-0 has no leader, and no broker reports a damaged replica");
+                let observed = format!("{topic}-{partition} has no leader, and no broker reports a damaged replica");
                 let details = Details::new("the status names the damaged replicas", &observed)
-                    .about([Subject::Partition(RECOVERED_TOPIC.to_owned(), 0)])
+                    .about([Subject::Partition(topic, partition)])
                     .fact(Fact::new(cx.faults_end, "All faults end"))
                     .fact(Fact::new(cx.now, "The operator reads the status of all brokers"));
                 cx.recorder.report(DetailedViolation::new("damage-unreported", observed + ".", details));
@@ -116,18 +126,19 @@ impl DamageOperator {
             }
             Problem::UnreadableBelow(offset) => {
                 cx.shared.count_work("unreadable_records_deleted", 1);
-                cx.shared.damage.deleted_below = cx.shared.damage.deleted_below.max(offset.0);
-                let topic = RECOVERED_TOPIC.to_owned();
-                self.pending.begin((), Operation::DeleteRecords { topic, partition: 0, before: Some(offset) }, cx);
+                if topic == RECOVERED_TOPIC {
+                    cx.shared.damage.deleted_below = cx.shared.damage.deleted_below.max(offset.0);
+                }
+                self.pending.begin(None, Operation::DeleteRecords { topic, partition, before: Some(offset) }, cx);
             }
-            Problem::Repairing => {}
+            Problem::Other => {}
         }
     }
 }
 
 impl Program for DamageOperator {
     fn label(&self) -> String {
-        format!("operator of {RECOVERED_TOPIC}")
+        "operator of damaged partitions".to_owned()
     }
 
     fn config(&self) -> Config {
@@ -142,33 +153,41 @@ impl Program for DamageOperator {
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if cx.now < cx.faults_end + GRACE_PERIOD {
             cx.wake = Some(cx.faults_end + GRACE_PERIOD);
-        } else if cx.shared.damage.awaits_operator() && self.pending.is_idle() {
-            self.pending.begin((), Operation::DescribeDamage { broker: self.broker }, cx);
+            return;
+        }
+        let Some((partition, leader)) = cx.shared.damage.watched.first_key_value() else { return };
+        if !self.pending.is_idle() {
+            return;
+        }
+        if let Some(&broker) = cx.shared.damage.brokers.iter().find(|broker| **broker > self.described) {
+            self.pending.begin(Some(broker), Operation::DescribeDamage { broker }, cx);
+        } else {
+            cx.wake = Some(cx.now + PAUSE);
+            self.end_reading(partition.clone(), *leader, cx);
         }
     }
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
         cx.wake = Some(cx.now + PAUSE);
-        let Ok(Outcome::Damage { replicas }) = result else { return };
-        self.damaged.extend(replicas.iter().filter(|it| it.topic == RECOVERED_TOPIC).map(|it| it.intact_from));
-        if self.broker < self.brokers {
-            self.broker += 1;
-            cx.wake = Some(cx.now + 1);
-        } else {
-            self.broker = 1;
-            self.end_reading(cx);
+        let (Some(broker), Ok(Outcome::Damage { replicas })) = (self.pending.end(call), result) else { return };
+        let watched = cx.shared.damage.watched.keys().next();
+        for replica in replicas {
+            if watched == Some(&(replica.topic, replica.partition)) {
+                self.damaged.insert(broker, replica.intact_from);
+            }
         }
+        self.described = broker;
+        cx.wake = Some(cx.now + 1);
     }
 
     fn drain(&mut self) {}
 
-    /// The topic's writer waits until the damage is resolved.
+    /// The writer of [`RECOVERED_TOPIC`] waits until no partition is watched.
     fn idle(&self) -> bool {
         true
     }
 
     fn waiting_for(&self) -> String {
-        format!("the repair of {RECOVERED_TOPIC}")
+        "the repair of damaged partitions".to_owned()
     }
 }

@@ -210,7 +210,7 @@ impl Program for Writer {
         } else if !has_topic
             || cx.shared.scaling.unsettled.is_some()
             || awaits_clients
-            || cx.shared.damage.awaits_operator()
+            || !cx.shared.damage.watched.is_empty()
         {
             cx.wake = Some(cx.now + PAUSE);
         } else if let Some(before) = cx.shared.scaling.unreadable_below.take() {

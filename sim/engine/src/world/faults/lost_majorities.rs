@@ -10,6 +10,7 @@ use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::rng::Rng;
 use tidelog_properties::model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
+use super::damage::expendable::show_watched_partitions;
 use crate::network::{CLIENTS, only};
 use crate::oracle::Oracles;
 use crate::scenario::{SECOND, Scenario};
@@ -136,6 +137,12 @@ impl LostMajorities {
         }
         if self.has_given_up {
             collect_set_aside(machines, clients);
+            let shared = &mut clients.shared;
+            // The survivor may have damaged records, of which the recovery leaves no other copy.
+            if shared.scaling.given_up_at.is_some() && machines.hosts.iter().any(|host| host.is_corrupt()) {
+                shared.damage.watched.extend(shared.scaling.given_up.iter().map(|partition| (partition.clone(), None)));
+            }
+            show_watched_partitions(machines, &mut shared.damage);
         }
         if self.must_recover_controller(machines, clients) {
             recover_controller(rt, machines, network, oracles, std::mem::take(&mut self.forgets), rng);

@@ -12,8 +12,8 @@ use tidelog_properties::{Details, Fact};
 use crate::machine::damage::Loss;
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;
+use crate::workload::damage_operator::SharedDamage;
 use crate::workload::topic_names::RECOVERED_TOPIC;
-use crate::world::Phase;
 use crate::world::clients::Clients;
 use crate::world::cluster::controller_recovery::recover_controller;
 use crate::world::machines::Machines;
@@ -108,7 +108,7 @@ impl Expendable {
         recover_controller(rt, machines, network, oracles, false, rng);
     }
 
-    /// Shows the partition to its operator, and carries out the decision to recover it.
+    /// Has the operator watch the partition if it may wait, and carries out the decision to recover it.
     pub(super) fn recover_partition(
         &self,
         rt: &mut Runtime,
@@ -116,23 +116,40 @@ impl Expendable {
         clients: &mut Clients,
         oracles: &mut Oracles,
     ) {
-        let Some(group) = self.partition else { return };
+        let Some(group) = self.partition.filter(|_| self.partition_may_wait) else { return };
         let shared = &mut clients.shared;
-        shared.damage.may_need_operator = self.partition_may_wait;
-        if !shared.damage.awaits_operator() || rt.phase == Phase::Faults {
+        let partition = (RECOVERED_TOPIC.to_owned(), 0);
+        if rt.now < rt.scenario.chaos + SECOND {
+            shared.damage.watched.insert(partition, None);
             return;
         }
-        let Some(placement) = Placement::of(&machines.hosts) else { return };
-        shared.damage.has_leader = placement.has_leader(group);
+        show_watched_partitions(machines, &mut shared.damage);
         let accepts_loss = std::mem::take(&mut shared.damage.accepts_loss);
-        if shared.damage.has_leader {
+        if shared.damage.watched.get(&partition) != Some(&None) {
             shared.scaling.given_up_at = None;
         } else if accepts_loss {
             rt.add_to_timeline(None, format!("the operator accepts a loss of records in {RECOVERED_TOPIC}-0"));
             machines.batches.abandon(group);
             oracles.notify(rt.now, NodeId(1), |oracle, cx| oracle.on_loss_accepted(cx, group));
-            shared.scaling.given_up = vec![(RECOVERED_TOPIC.to_owned(), 0)];
+            shared.scaling.given_up = vec![partition];
             shared.scaling.given_up_at = Some(rt.now);
         }
+    }
+}
+
+/// Shows the operator the running brokers, and the leaders of the partitions that it watches.
+pub(crate) fn show_watched_partitions(machines: &Machines, shared: &mut SharedDamage) {
+    if shared.watched.is_empty() {
+        return;
+    }
+    let Some(image) = newest_image(&machines.hosts) else { return };
+    let mut statuses: Vec<_> = machines.statuses().into_iter().filter_map(|(_, status)| status).collect();
+    statuses.retain(|status| image.brokers().contains_key(&status.node));
+    shared.brokers = statuses.iter().map(|status| status.node.0.cast_signed()).collect();
+    for ((topic, index), leader) in &mut shared.watched {
+        let group = image.topic_named(topic).and_then(|topic| topic.partitions.get(*index as usize)).map(|it| it.group);
+        let serving =
+            statuses.iter().find(|status| status.groups.iter().any(|it| Some(it.group) == group && it.serving));
+        *leader = serving.map(|status| status.node.0.cast_signed());
     }
 }

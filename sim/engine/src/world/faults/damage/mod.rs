@@ -4,7 +4,7 @@
 //! A place is damaged only if every Raft group then still has the outlook to elect a leader with all its entries. The
 //! only exception is the [`expendable`] data of half of the runs.
 
-mod expendable;
+pub(super) mod expendable;
 mod places;
 
 use tidelog_core::disk::FileRange;
@@ -127,12 +127,12 @@ impl DamageRun {
     ) {
         let share = [1_000, 1_000, 600][self.rng.below(3) as usize];
         let graceful_share = [0, 500, 1_000][self.rng.below(3) as usize];
-        self.due_at = rt.now + STOP_TIMEOUT;
         for broker_index in 0..rt.scenario.nodes() {
             if !can_be_damaged(&machines[broker_index]) || !self.rng.per_mille(share) {
                 continue;
             }
             self.victims.push(broker_index);
+            self.due_at = rt.now + STOP_TIMEOUT;
             machines[broker_index].awaits_damage = true;
             let action = if self.rng.per_mille(graceful_share) {
                 machines.request_shutdown(rt, broker_index, 0);
