@@ -171,6 +171,33 @@ def chart_at(commit: str) -> list[str]:
     return [f"./{commit}", *CHART[1:]]
 
 
+def check_separate_machines() -> None:
+    def affinity(release: str) -> Any:
+        return get("statefulset", release)["spec"]["template"]["spec"]["affinity"]
+
+    def is_required(release: str) -> bool:
+        return "requiredDuringSchedulingIgnoredDuringExecution" in affinity(release)["podAntiAffinity"]
+
+    run("helm", "install", "apart", *CHART)
+    assert is_required("apart")
+    zone = {"weight": 1, "preference": {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}}
+    own = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [zone]}}
+    run("helm", "upgrade", "apart", *CHART, f"--set-json=affinity={json.dumps(own)}")
+    assert is_required("apart") and affinity("apart")["nodeAffinity"] == own["nodeAffinity"]
+    run("helm", "upgrade", "apart", *CHART, "--set=podAntiAffinity=preferred")
+    assert not is_required("apart")
+
+    run("helm", "install", "older", *chart_at(PREVIOUS_RELEASE))
+    before = affinity("older")
+    for values in ("--reuse-values", "--reset-values"):
+        run("helm", "upgrade", "older", *CHART, values)
+        assert affinity("older") == before, "The pods of an existing release may share a machine"
+    wait_while_running(lambda: "data-older-1" in run("kubectl", "get", "pvc"), "the volume claim")
+    run("helm", "uninstall", "older")
+    run("helm", "install", "older", *CHART)
+    assert affinity("older") == before, "The volumes of a former release may share a machine"
+
+
 def command_of(job: Object) -> list[str]:
     [container] = job["spec"]["template"]["spec"]["containers"]
     command: list[str] = container["command"]
@@ -349,6 +376,7 @@ if __name__ == "__main__":
     with control_plane():
         check_invalid_values()
         check_founders_are_fixed()
+        check_separate_machines()
         check_rollback_without_ready_brokers()
         check_rest_services_skip_unready_pods()
         check_scaling(PREVIOUS_RELEASE)

@@ -30,6 +30,18 @@ app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
 {{- .Values.founders | default (include "tidelog.installedFounders" .) | default $initial }}
 {{- end }}
 
+{{/*
+Whether a machine for each broker is "required" or "preferred". Only a new cluster gets the requirement by default: the
+volumes of an existing one may be bound to the same machine, where its pods could then not start.
+*/}}
+{{- define "tidelog.podAntiAffinity" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $rules := dig "spec" "template" "spec" "affinity" "podAntiAffinity" dict $installed }}
+{{- $isNew := and .Release.IsInstall (not $installed) (not (include "tidelog.installedFounders" .)) }}
+{{- $isRequired := or $isNew (hasKey $rules "requiredDuringSchedulingIgnoredDuringExecution") }}
+{{- .Values.podAntiAffinity | default (ternary "required" "preferred" $isRequired) }}
+{{- end }}
+
 {{/* The value `external` as YAML, with defaults for `helm upgrade --reuse-values` from a chart without it. */}}
 {{- define "tidelog.external" -}}
 {{- merge (deepCopy (.Values.external | default dict)) (dict "type" "LoadBalancer") | toYaml }}

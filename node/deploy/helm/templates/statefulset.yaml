@@ -35,7 +35,18 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
-      {{- if .Values.affinity }}
+      {{- $affinity := .Values.affinity | default dict }}
+      {{- if and (eq (include "tidelog.podAntiAffinity" .) "required") (not (hasKey $affinity "podAntiAffinity")) }}
+      affinity:
+        {{- range $key, $value := $affinity }}
+        {{ $key }}: {{ toJson $value }}
+        {{- end }}
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "tidelog.selector" . | nindent 18 }}
+      {{- else if $affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
       affinity:
