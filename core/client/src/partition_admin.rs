@@ -315,6 +315,7 @@ fn described_moves(response: &DescribeMovesResponse) -> Moves {
         balancer_rate: u64::try_from(response.balancer_rate).ok().filter(|rate| *rate > 0),
         heal_delay_ms: u64::try_from(response.heal_delay_ms).ok(),
         past_disk_limit: response.past_disk_limit.clone(),
+        growing_topics: response.growing_topics.clone(),
         broker_rates: response
             .broker_rates
             .iter()

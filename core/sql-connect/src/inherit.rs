@@ -16,6 +16,8 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub struct Template {
     /// The replication factor.
     pub replicas: i16,
+    /// Whether that factor may rise as the cluster grows.
+    may_grow: bool,
     /// The configs, or why the server cannot read them.
     pub configs: Result<Vec<ConfigEntry>, Failure>,
 }
@@ -23,11 +25,7 @@ pub struct Template {
 impl Template {
     /// Returns the operations whose results [`Self::new`] takes.
     pub fn lookups(topic: &Topic) -> Vec<Operation> {
-        let mut operations = vec![Operation::DescribeTopicConfigs { name: topic.name.clone() }];
-        if topic.partitions.iter().any(|partition| partition.replicas.len() > 1) {
-            operations.push(call::list_moves().into_operation());
-        }
-        operations
+        vec![Operation::DescribeTopicConfigs { name: topic.name.clone() }, call::list_moves().into_operation()]
     }
 
     /// While a partition moves, its metadata lists both the old and the new replicas. The target of the move counts, or
@@ -39,7 +37,16 @@ impl Template {
         let moving = moves.iter().flat_map(|moves| &moves.running).find(|it| it.topic == topic.name);
         let listed = topic.partitions.iter().map(|partition| partition.replicas.len()).min();
         let replicas = moving.map(|it| it.target.len()).or(listed).unwrap_or(1).max(1) as i16;
-        Self { replicas: if moves.is_some() { replicas } else { replicas.min(service.replicas_max()) }, configs }
+        match &moves {
+            Some(moves) => Self { replicas, may_grow: moves.growing_topics.contains(&topic.name), configs },
+            // The default is never less than one replica.
+            None => Self { replicas: replicas.min(service.replicas_max()), may_grow: replicas == 1, configs },
+        }
+    }
+
+    /// Returns the replication factor to create a topic with. Only the default, -1, follows the cluster's growth.
+    pub fn requested_replicas(&self) -> i16 {
+        if self.may_grow { -1 } else { self.replicas }
     }
 
     fn entry(&self, name: &str) -> Option<&ConfigEntry> {

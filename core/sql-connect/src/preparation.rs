@@ -414,7 +414,7 @@ impl Preparation {
                 let partitions = if own == Own::Results { output.partitions.len() as i32 } else { 1 };
                 let configs = item.configs(own, self.retention, &template);
                 let purpose = Purpose::Create(name.clone(), partitions.cast_unsigned());
-                let replication_factor = template.replicas;
+                let replication_factor = template.requested_replicas();
                 calls.push((purpose, Operation::CreateTopic { name, partitions, replication_factor, configs }));
             }
         }

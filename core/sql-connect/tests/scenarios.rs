@@ -412,7 +412,7 @@ fn replication_factors<T: std::fmt::Debug>(round: Result<Round<T>, PrepareError>
 #[test]
 fn own_topics_have_limited_replicas_if_the_server_cannot_list_moves() {
     let mut world = World::new();
-    for (setting, listed, expected) in [(None, 2, 2), (None, 5, 3), (Some(1), 3, 3), (Some(5), 7, 5)] {
+    for (setting, listed, expected) in [(None, 1, -1), (None, 2, 2), (None, 5, 3), (Some(1), 3, 3), (Some(5), 7, 5)] {
         let mut service = world.cluster.service().clone();
         service.set_replicas(setting);
         world.cluster = Cluster::new(service);

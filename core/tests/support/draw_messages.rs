@@ -2269,6 +2269,7 @@ impl Draw for DescribeMovesResponse {
         this.broker_rates = d.draw();
         this.heal_delay_ms = d.draw();
         this.past_disk_limit = d.draw();
+        this.growing_topics = d.draw();
         this
     }
 }
@@ -2806,6 +2807,7 @@ impl Draw for DescribeClusterMember {
         this.store_error = d.draw();
         this.store_error_age_ms = d.draw();
         this.unreachable_from = d.draw();
+        this.founds_alone = d.draw();
         this
     }
 }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Operation, Partition};
+use tidelog_core::client::{Operation, Partition, call};
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
@@ -355,11 +355,30 @@ async fn upgrade(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let level = FeatureLevel::NEWEST;
     let operation = Operation::Upgrade { level };
     driver.run(operation).await.map_err(|failure| operation_error("raise the feature level", &failure))?;
+    // The level is raised even if the user may not describe the topics.
+    let topics = topics_with_few_replicas(driver).await.unwrap_or_default();
     let mut out = output::stdout();
     if json {
-        print_json(&mut out, &json!({"feature_level": level.0}))?;
-    } else {
-        writeln!(out, "feature level {level} is active")?;
+        print_json(&mut out, &json!({"feature_level": level.0, "topics_with_few_replicas": topics}))?;
+        return Ok(out.flush()?);
+    }
+    writeln!(out, "feature level {level} is active")?;
+    if !topics.is_empty() {
+        writeln!(out, "these topics keep fewer than three replicas when the cluster grows: {}", topics.join(", "))?;
+        writeln!(out, "with three brokers, run `tidelog partition move TOPIC --replication-factor 3`")?;
     }
     Ok(out.flush()?)
+}
+
+/// Returns the topics that tolerate no failure, and whose replication factor does not follow the cluster's growth.
+async fn topics_with_few_replicas(driver: &mut Driver) -> Option<Vec<String>> {
+    let growing = driver.request(call::list_moves()).await.ok()?.growing_topics;
+    let mut names = Vec::new();
+    for topic in fetch_state(driver).await.ok()?.topics {
+        let has_few = topic.partitions.iter().any(|partition| partition.replicas.len() < 3);
+        if has_few && !crate::topic_pattern::is_internal(&topic) && growing.binary_search(&topic.name).is_err() {
+            names.push(topic.name);
+        }
+    }
+    Some(names)
 }

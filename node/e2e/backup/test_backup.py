@@ -308,6 +308,43 @@ def test_queries_wait_for_the_resume_and_continue_exactly_once(store: Path) -> N
         node.assert_healthy()
 
 
+@contextlib.contextmanager
+def grown_to_three(founder: Broker) -> Iterator[None]:
+    """Starts the node and two others, and waits until every partition has three replicas in sync."""
+
+    def has_grown() -> bool:
+        topics = map(json.loads, founder.cli("topic", "describe", "--json").splitlines())
+        return all(len(it["in_sync"]) == 3 for topic in topics for it in topic["partitions"])
+
+    with founder.with_peer_port(1), Broker().with_peer_port(2, founder), Broker().with_peer_port(3, founder):
+        wait_until(has_grown, "three replicas of every partition")
+        yield
+
+
+def test_replicas_that_a_restore_to_one_node_left_out_return_with_new_brokers(store: Path) -> None:
+    with Cluster(3) as original:
+        original.cli("topic", "create", "events", "--replication-factor=3")
+        fill(original.brokers[0], 10)
+        create(store, original.bootstrap)
+    node = restore(store, Broker(), "--nodes=1")
+    with grown_to_three(node):
+        assert len(records(node, "events", 10)) == 10
+
+
+def test_topics_of_queries_on_a_single_node_grow_after_a_restore(store: Path) -> None:
+    sql = SqlClient(free_address())
+    with Broker(f"--sql={sql.address}", settings=SMALL) as original:
+        original.create_topic("events")
+        sql.run("""
+            CREATE STREAM events (k STRING KEY, n INT) WITH (KAFKA_TOPIC='events', VALUE_FORMAT='JSON');
+            CREATE TABLE counts AS SELECT k, COUNT(*) AS count FROM events GROUP BY k;
+        """)
+        create(store, original.address)
+    node = restore(store, Broker(settings=SMALL))
+    with grown_to_three(node):
+        assert "-changelog" in node.cli("topic", "describe", "--json")
+
+
 def test_killed_create_is_continued_by_the_next(store: Path) -> None:
     with Broker() as original:
         original.create_topic("events", PARTITIONS)

@@ -20,8 +20,8 @@ use super::image::{
 };
 use super::placement_policy::Placer;
 use super::{
-    BROKER_NAME_BYTES_MAX, BROKERS_MAX, PARTITIONS_TOTAL_MAX, PRODUCER_IDS_PER_BLOCK, configs, names, placement,
-    snapshot,
+    BROKER_NAME_BYTES_MAX, BROKERS_MAX, PARTITIONS_TOTAL_MAX, PRODUCER_IDS_PER_BLOCK, configs, growth, names,
+    placement, snapshot,
 };
 use crate::collections::SharedSort;
 use crate::id::{DirectoryId, Index, NodeId, ReplicaId, TopicId};
@@ -380,6 +380,9 @@ impl Image {
         if self.level < FeatureLevel::STORE_COUNTER && level >= FeatureLevel::STORE_COUNTER {
             self.tiering.counter.has_uploads = !self.tiering.topics.is_empty() || !self.tiering.purges.is_empty();
         }
+        if self.level < FeatureLevel::LAST_COPY && level >= FeatureLevel::LAST_COPY {
+            growth::adopt_service_topics(self);
+        }
         self.level = level;
     }
 
@@ -436,7 +439,10 @@ impl Image {
         let layout = layout.place(self, index, &create.topic, placer);
         let added = (0..).zip(layout).map(|(nth, nodes)| PartitionInfo::new(Self::group_id(index, nth), nodes));
         let added: Vec<PartitionInfo> = added.collect();
-        if !create.assignment.is_empty() {
+        if create.assignment.is_empty() {
+            let wanted = growth::wanted_factor(self, &self.topics[&id].partitions[0]);
+            added.iter().for_each(|partition| growth::want(&mut self.moves, self.level, partition, wanted));
+        } else {
             self.pin(&added);
         }
         self.add_partitions(id, added);
@@ -579,6 +585,9 @@ impl Image {
         let partitions: Vec<PartitionInfo> = partitions.collect();
         if !create.assignment.is_empty() {
             self.pin(&partitions);
+        } else if create.replication_factor == -1 {
+            let wanted = usize::try_from(create.defaults.replication_factor).unwrap_or(1);
+            partitions.iter().for_each(|partition| growth::want(&mut self.moves, self.level, partition, wanted));
         }
         let id = self.topic_id(index);
         let former_deleted = self.last_deletion(&create.name).filter(|_| create.heirs);

@@ -35,6 +35,7 @@ pub(crate) mod dead_letters;
 pub mod describe;
 mod digest;
 pub(crate) mod group_configs;
+pub(crate) mod growth;
 pub mod image;
 pub(crate) mod loggers;
 mod member_queries;

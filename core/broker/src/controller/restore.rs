@@ -8,7 +8,7 @@ use super::configs::dynamic::RESTORE_PAUSED;
 use super::image::{BrokerInfo, Controller, Image, OriginWindow, PartitionInfo};
 use super::members::MembersState;
 use super::moves::MovesState;
-use super::placement;
+use super::{growth, placement};
 use crate::formation::{BootstrapRecord, InitialVoter};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
@@ -114,9 +114,10 @@ fn replace_members(image: &mut Image, nodes: &BTreeMap<NodeId, DirectoryId>) {
 
 /// Puts each partition on the successors of its target replicas, or else spreads it over `hosts`.
 fn assign_replicas(image: &mut Image, hosts: &[NodeId], successors: &BTreeMap<NodeId, NodeId>) {
-    let MovesState { running, pinned, is_upgraded, predates_healing, .. } = std::mem::take(&mut image.moves);
+    let MovesState { running, pinned, is_upgraded, predates_healing, wanted_factors, .. } =
+        std::mem::take(&mut image.moves);
     let pinned = if successors.is_empty() { BTreeSet::new() } else { pinned };
-    image.moves = MovesState { pinned, is_upgraded, predates_healing, ..MovesState::default() };
+    image.moves = MovesState { pinned, is_upgraded, predates_healing, wanted_factors, ..MovesState::default() };
     for topic in image.topics.values_mut() {
         let count = topic.partitions.len() as u32;
         let mut layouts: BTreeMap<usize, Vec<Vec<NodeId>>> = BTreeMap::new();
@@ -131,6 +132,7 @@ fn assign_replicas(image: &mut Image, hosts: &[NodeId], successors: &BTreeMap<No
                 layouts.entry(factor).or_insert_with(place)[nth].clone()
             });
             *partition = PartitionInfo::new(partition.group, nodes);
+            growth::want(&mut image.moves, image.level, partition, target.len());
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::collections::{CollectTree, group_by_key};
 use crate::controller::balance::{Brokers, Policy};
 use crate::controller::command::TopicKind;
 use crate::controller::configs::dynamic::{BALANCER_RATE, BALANCER_RATE_DEFAULT, FOLLOWER_RATE, LEADER_RATE};
+use crate::controller::growth;
 use crate::controller::image::{Image, PartitionInfo, Rejection};
 use crate::controller::moves::{Cause, Move, MoveChange};
 use crate::id::{NodeId, RaftGroupId};
@@ -172,7 +173,8 @@ impl<'a> Changes<'a> {
         let factor =
             usize::try_from(factor).map_err(|_| invalid("The replication factor must be positive.".to_owned()))?;
         self.validate_factor(partition, factor)?;
-        if factor == partition.replicas.len() {
+        // The current factor still needs a command if the partition would otherwise grow beyond it.
+        if factor == partition.replicas.len() && factor == growth::wanted_factor(self.image, partition) {
             return Ok(None);
         }
         let in_sync = self.view.in_sync_replicas(partition.group);
@@ -352,6 +354,7 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeMoves
     response.balancer = Some(balancer.unwrap_or("off").to_owned());
     response.is_balancer_blocked = controller.is_some_and(|status| status.is_balancer_blocked);
     response.pinned_partitions = i32::try_from(image.pinned_partitions()).unwrap_or(i32::MAX);
+    response.growing_topics = growth::growing_topics(image);
     response.balancer_rate = image.dynamic_number(None, BALANCER_RATE).unwrap_or(BALANCER_RATE_DEFAULT).cast_signed();
     // The startup setting of the controller leader decides, and it reports no state while its balancer is off.
     let heal_delay = balancer.and(Policy::of(image, cx.options.balancer).heal_delay);

@@ -148,6 +148,8 @@ pub struct Moves {
     pub heal_delay_ms: Option<u64>,
     /// The brokers whose disks healing has yet to relieve.
     pub past_disk_limit: Vec<i32>,
+    /// The topics that get more replicas once there are enough brokers, in ascending order.
+    pub growing_topics: Vec<String>,
 }
 
 /// A running move. Apache Kafka reports only its brokers.

@@ -46,7 +46,7 @@ pub(super) fn create(
         configs.extend(ahead.map(|millis| (TIME_AHEAD.to_owned(), millis.to_string())));
         if spec.replicas.is_none() {
             let configs = configs.iter().cloned().chain(template.min_in_sync()).collect();
-            match ready!(cx.call(call::create_topic(name, partitions, template.replicas, configs))) {
+            match ready!(cx.call(call::create_topic(name, partitions, template.requested_replicas(), configs))) {
                 Err(Failure::Definite {
                     error: ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation,
                     ..

@@ -6,6 +6,7 @@ mod faults;
 mod forgotten;
 mod formats;
 mod full_disks;
+mod growth;
 mod healing;
 mod outdated;
 mod recovery;

@@ -289,8 +289,8 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "default.replication.factor",
         default: Literal("3"),
-        doc: "The replication factor of a topic that is created without one. It is capped at the number of \
-              brokers.",
+        doc: "The replication factor of a topic that is created without one. With fewer brokers, the topic gets the \
+              missing replicas as the cluster grows.",
         parser: Parser::Integer {
             min: 1,
             max: SHORT_MAX,

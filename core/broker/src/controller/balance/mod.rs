@@ -1,7 +1,7 @@
 //! The balancer: decides which replicas to move, as a pure function of the metadata image and of the brokers' disks.
 //!
-//! Two kinds of moves are made even if balancing is off: those that empty a draining broker, and those that give the
-//! internal topics three replicas once the cluster has three brokers. [Healing](healing) comes next. Balancing then
+//! Two kinds of moves are made even if balancing is off: those that empty a draining broker, and those that add
+//! replicas as the cluster [grows](super::growth). [Healing](healing) comes next. Balancing then
 //! repairs rack violations, evens out the replica counts, and finally reorders replicas to even out the preferred
 //! leaders. The two internal topics are each balanced separately from all other topics.
 //!

@@ -6,13 +6,12 @@ use super::brokers::Brokers;
 use super::{Observed, Obstacle, Pause, Plan, Policy, Usage};
 use crate::collections::{SharedSort, VecMap};
 use crate::controller::command::TopicKind;
+use crate::controller::growth::{self, TOLERANT_REPLICAS};
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::moves::{Cause, MoveChange, PARTITIONS_PER_COMMAND_MAX};
 use crate::controller::placement_policy::{Replacement, candidates};
 use crate::id::{NodeId, RaftGroupId, TopicId};
 
-/// The replication factor that the internal topics get once the cluster is large enough.
-const INTERNAL_TOPIC_REPLICAS: usize = 3;
 /// The number of a broker's partitions among which the one to move is chosen.
 const CANDIDATES_MAX: usize = 256;
 
@@ -54,7 +53,7 @@ impl<'a> Planner<'a> {
         self.cancel_obsolete_moves();
         self.drain();
         let is_draining = self.plan.has_work || self.image.moves().any(|(_, it)| it.cause == Cause::Drain);
-        self.grow_internal_topics();
+        self.grow_topics();
         self.brokers.observes_disk_limit = true;
         let blocked = self.plan.blocked;
         let healing = self.heal(is_settled);
@@ -271,30 +270,33 @@ impl<'a> Planner<'a> {
         Ok(placer.policy.replace(&request, &mut placer.rng(&topic.name, request.partition)))
     }
 
-    fn grow_internal_topics(&mut self) {
-        if self.brokers.all.values().filter(|broker| broker.can_receive()).count() < INTERNAL_TOPIC_REPLICAS {
-            return;
-        }
-        let Policy { grows_offsets, grows_transactions, .. } = *self.policy;
-        let growing = self.image.topics().values().filter(|topic| match topic.kind {
-            TopicKind::Records => false,
-            TopicKind::Offsets => grows_offsets,
-            TopicKind::Transactions => grows_transactions,
-        });
-        for topic in growing {
-            for partition in topic.partitions.iter().filter(|it| it.replicas.len() < INTERNAL_TOPIC_REPLICAS) {
-                if !self.is_movable(partition.group) {
-                    continue;
-                }
-                let target = self.size(partition).and_then(|size| {
-                    let mut target: Vec<NodeId> = partition.nodes().collect();
-                    while target.len() < INTERNAL_TOPIC_REPLICAS {
-                        target.push(self.brokers.destination(topic.kind, &target, size, self.unfit_for(topic))?);
-                    }
-                    Ok(target)
-                });
-                self.start((topic, partition), target, Cause::InternalTopic);
+    /// Adds replicas to the partitions for which the cluster had too few brokers.
+    fn grow_topics(&mut self) {
+        let brokers = self.brokers.all.values().filter(|broker| broker.can_receive()).count();
+        for (topic, partition) in partitions(self.image) {
+            let grows_by_kind = match topic.kind {
+                TopicKind::Records => false,
+                TopicKind::Offsets => self.policy.grows_offsets,
+                TopicKind::Transactions => self.policy.grows_transactions,
+            };
+            let (wanted, cause) = match grows_by_kind {
+                true => (TOLERANT_REPLICAS, Cause::InternalTopic),
+                false => (growth::wanted_factor(self.image, partition), Cause::Growth),
+            };
+            let factor = wanted.min(brokers);
+            // A partition with two replicas needs both brokers, so that is no step on the way to more.
+            let is_due = factor > partition.replicas.len() && factor >= wanted.min(TOLERANT_REPLICAS);
+            if !is_due || !self.is_movable(partition.group) {
+                continue;
             }
+            let target = self.size(partition).and_then(|size| {
+                let mut target: Vec<NodeId> = partition.nodes().collect();
+                while target.len() < factor {
+                    target.push(self.brokers.destination(topic.kind, &target, size, self.unfit_for(topic))?);
+                }
+                Ok(target)
+            });
+            self.start((topic, partition), target, cause);
         }
     }
 

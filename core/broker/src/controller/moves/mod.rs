@@ -36,6 +36,8 @@ pub(crate) struct MovesState {
     pub(super) is_upgraded: bool,
     /// Whether it was upgraded to level 14. Healing is then off by default.
     pub(super) predates_healing: bool,
+    /// The replication factors of the partitions that [grow](super::growth) with the cluster.
+    pub(super) wanted_factors: BTreeMap<RaftGroupId, usize>,
 }
 
 /// A change of a partition's replicas that has not finished.
@@ -76,10 +78,12 @@ pub enum Cause {
     Forgotten = 8,
     /// The balancer replaces the replica of a broker that has been fenced for a long time.
     Rebuild = 9,
+    /// The cluster has grown enough for a partition to get the replication factor that it was meant to have.
+    Growth = 45,
 }
 
 impl Cause {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Operator,
         Self::ReplicationFactor,
         Self::Balance,
@@ -89,11 +93,12 @@ impl Cause {
         Self::Restore,
         Self::Forgotten,
         Self::Rebuild,
+        Self::Growth,
     ];
 
     /// Returns whether the controller starts such moves by itself.
     pub fn is_automatic(self) -> bool {
-        matches!(self, Self::Balance | Self::Drain | Self::InternalTopic | Self::Rebuild)
+        matches!(self, Self::Balance | Self::Drain | Self::InternalTopic | Self::Rebuild | Self::Growth)
     }
 
     /// Returns the name that tools show.
@@ -108,6 +113,7 @@ impl Cause {
             Self::Restore => "restore",
             Self::Forgotten => "controller recovery",
             Self::Rebuild => "rebuild",
+            Self::Growth => "cluster growth",
         }
     }
 }

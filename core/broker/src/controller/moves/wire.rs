@@ -53,6 +53,9 @@ pub(in crate::controller) struct StateRecord {
     /// Since image version 10.
     #[prost(bool, tag = "5")]
     predates_healing: bool,
+    /// Since image version 12.
+    #[prost(btree_map = "uint64, uint32", tag = "45")]
+    wanted_factors: BTreeMap<u64, u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -180,6 +183,7 @@ impl StateRecord {
             pinned: state.pinned.iter().map(|group| group.0).collect(),
             is_upgraded: state.is_upgraded,
             predates_healing: state.predates_healing,
+            wanted_factors: state.wanted_factors.iter().map(|(group, it)| (group.0, *it as u32)).collect_map(),
         })
     }
 
@@ -192,6 +196,11 @@ impl StateRecord {
             pinned: self.pinned.into_iter().map(RaftGroupId).collect_set(),
             is_upgraded: self.is_upgraded,
             predates_healing: self.predates_healing,
+            wanted_factors: self
+                .wanted_factors
+                .iter()
+                .map(|(group, it)| (RaftGroupId(*group), *it as usize))
+                .collect_map(),
         })
     }
 }

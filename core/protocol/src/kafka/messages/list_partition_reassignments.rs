@@ -235,6 +235,8 @@ pub struct DescribeMovesResponse {
     pub heal_delay_ms: i64,
     /// The brokers whose disks healing has yet to relieve. Kafka has no such field.
     pub past_disk_limit: Vec<i32>,
+    /// The topics that get more replicas once there are enough brokers. Kafka has no such field.
+    pub growing_topics: Vec<String>,
 }
 
 impl Default for DescribeMovesResponse {
@@ -251,6 +253,7 @@ impl Default for DescribeMovesResponse {
             broker_rates: Vec::new(),
             heal_delay_ms: -1,
             past_disk_limit: Vec::new(),
+            growing_topics: Vec::new(),
         }
     }
 }
@@ -283,6 +286,9 @@ impl Wire for DescribeMovesResponse {
             if !self.past_disk_limit.is_empty() {
                 tags.put(10006, &self.past_disk_limit);
             }
+            if !self.growing_topics.is_empty() {
+                tags.put(10045, &self.growing_topics);
+            }
         });
     }
 
@@ -299,6 +305,7 @@ impl Wire for DescribeMovesResponse {
             broker_rates: Vec::new(),
             heal_delay_ms: -1,
             past_disk_limit: Vec::new(),
+            growing_topics: Vec::new(),
         };
         r.tags(|tag, r| {
             match tag {
@@ -309,6 +316,7 @@ impl Wire for DescribeMovesResponse {
                 10004 => this.broker_rates = r.get()?,
                 10005 => this.heal_delay_ms = r.get()?,
                 10006 => this.past_disk_limit = r.get()?,
+                10045 => this.growing_topics = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)
