@@ -35,6 +35,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::DiskSpace(_)
         | Input::Identified { .. }
         | Input::Discovered { .. }
+        | Input::Called { .. }
         | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     }

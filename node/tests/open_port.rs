@@ -49,6 +49,7 @@ impl Machine for Reluctant {
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }
+            | Input::Called { .. }
             | Input::StoreDone { .. }
             | Input::Computed { .. } => {}
         }

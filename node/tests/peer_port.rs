@@ -81,6 +81,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::DiskSpace(_)
         | Input::Identified { .. }
         | Input::Discovered { .. }
+        | Input::Called { .. }
         | Input::StoreDone { .. }
         | Input::Computed { .. } => {}
     };

@@ -12,7 +12,7 @@ use tidelog_protocol::security::ScramCredentials;
 use crate::disk::{DiskCommand, DiskOutput, DiskResult, DiskSpace};
 use crate::event::Event;
 use crate::halt::Halt;
-use crate::id::{ConnId, JobId, NodeId, OpId, RequestId};
+use crate::id::{ClusterId, ConnId, JobId, NodeId, OpId, RequestId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::{ApiKey, Request, RequestBody, Response};
 use crate::membership::PeerTable;
@@ -99,6 +99,13 @@ pub enum Input {
     Discovered {
         /// That node's id.
         node: NodeId,
+    },
+    /// The host has rejected a connection from a node that counts this one as a member of its cluster.
+    Called {
+        /// That node's id.
+        node: NodeId,
+        /// Its cluster.
+        cluster: ClusterId,
     },
     /// A request to the object store completed. Delivered exactly once per [`Effect::Store`].
     StoreDone {

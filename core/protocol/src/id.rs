@@ -171,7 +171,11 @@ impl FileId {
     #[doc(hidden)]
     pub const OLDER_COPY: Self = Self((FileKind::Segment as u64) << 56);
 
-    /// Returns whether the id is [`FileId::OLDER_COPY`] or from [`FileId::set_aside`]. Such a file belongs to the operator.
+    /// An empty file whose presence marks a data directory as that of a second cluster.
+    #[doc(hidden)]
+    pub const SECOND_CLUSTER: Self = Self(Self::OLDER_COPY.0 + 1);
+
+    /// Returns whether the id is one of those markers or from [`FileId::set_aside`]. No replica owns such a file.
     #[doc(hidden)]
     pub fn is_set_aside(self) -> bool {
         self.kind() == FileKind::Segment && FileIds::new(0).has_minted(self)

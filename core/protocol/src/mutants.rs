@@ -163,6 +163,8 @@ pub enum Mutant {
     FetchDoesNotWait,
     /// A new broker delays its first bootstrap message.
     FormsLate,
+    /// The only founder creates a cluster without listening for the members of an existing one.
+    FoundsAtOnce,
     /// A metadata checkpoint omits the tombstones of deleted topics.
     TombstonesUnsaved,
     /// Segments are never scrubbed, so only client reads find corruption.

@@ -121,8 +121,8 @@ podSecurityContext:
   seccompProfile: { type: RuntimeDefault }
 nodeSelector: {}
 tolerations: []
-# Whether a different Kubernetes node for each broker is `required` or `preferred`. By default, a new cluster requires it,
-# and an existing one keeps its rule. Brokers that share a node fail together, so use `preferred` only for tests.
+# Whether a different Kubernetes node for each broker is `required` or `preferred`. By default, a new cluster requires
+# it, and an existing one keeps its rule. Brokers that share a node fail together, so use `preferred` only for tests.
 podAntiAffinity: ""
 # The pods' affinity. It replaces a preference for different nodes, but a requirement only with its own podAntiAffinity.
 affinity: {}

@@ -141,6 +141,7 @@ impl Seen {
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }
+            | Input::Called { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
             | Input::Stop => {}

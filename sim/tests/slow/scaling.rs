@@ -53,6 +53,16 @@ fn nodes_join_change_their_addresses_and_are_removed() {
 }
 
 #[test]
+fn only_founder_returns_with_an_empty_disk_to_the_cluster_that_has_grown() {
+    let scaling = json!({"joins_within": 2 * SECOND, "wipes_founder": true, "grows_topic": true});
+    assert_covers(&["wiped_founder_started", "move_finished"], |seed| {
+        let mut scenario = scenario(seed, 10, &scaling);
+        scenario.voters = 1;
+        (scenario, plan([]))
+    });
+}
+
+#[test]
 fn partition_with_two_replicas_is_recovered_without_loss() {
     assert_covers(&["partition_recovered"], |seed| {
         let mut scenario = scenario(seed, 6, &json!({"recoveries": true}));

@@ -4,6 +4,7 @@
 use tidelog_protocol::security::{AclOperation, CLUSTER_RESOURCE, ResourceType};
 
 use super::{Broker, Phase};
+use crate::cluster::calls::founds_alone;
 use crate::cluster::members::{Leader, add_proposed_addresses, peer_table};
 use crate::controller::command::Command;
 use crate::controller::members::{BrokenLinks, MembersCommand, MembersRequest};
@@ -109,11 +110,14 @@ impl Broker {
             addresses,
             problem: self.view().problem(node).unwrap_or_default(),
             is_outdated: outdated.cause.is_some(),
+            founds_alone: founds_alone(&self.config, &self.options),
         };
         let terms_min: Vec<_> = outdated.contradicted.iter().map(|group| (*group, Term(u64::MAX))).collect();
         for to in receivers {
+            // Older envelopes lack this field.
+            let has_field = self.cluster.envelope(&self.config, to).level >= FeatureLevel::LAST_COPY;
             if let Some(members) = self.members_status(to) {
-                members.sender = Some(sender.clone());
+                members.sender = Some(Sender { founds_alone: sender.founds_alone && has_field, ..sender.clone() });
                 members.terms_min.extend(&terms_min);
             }
         }
@@ -228,17 +232,15 @@ impl Broker {
         })
     }
 
-    /// The only founder cannot distinguish a wiped disk from a first start, and would form a second cluster.
+    /// Unless a member can reach it, the only founder cannot distinguish a wiped disk from a first start.
     fn warn_if_sole_founder(&mut self, out: &mut Effects) {
         let has_peers = self.replicas.image().is_some_and(|image| image.controllers().len() > 1);
         let is_due = matches!(self.phase, Phase::Running) && self.now.mono >= self.cluster.members.next_founder_warning;
-        let founds_alone =
-            !self.options.membership.joins && self.config.voters.iter().all(|it| *it == self.config.node);
-        if has_peers && is_due && founds_alone {
+        if has_peers && is_due && founds_alone(&self.config, &self.options) {
             self.cluster.members.next_founder_warning = self.now.mono + FOUNDER_WARNING_EVERY;
             out.event(Event::Note(format!(
-                "node {} would found a second cluster if its data directory were lost: add --join with the peer \
-                 address of another node to its flags",
+                "node {} would found a second cluster if it lost its data directory while no other node can reach it: \
+                 add --join with the peer address of another node to its flags",
                 self.config.node
             )));
         }

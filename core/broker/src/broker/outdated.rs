@@ -127,6 +127,15 @@ impl Broker {
         if raft.leader().is_some() {
             self.cluster.outdated.expire_terms(self.now.mono, self.options.broker_session_timeout);
         }
+        // A directory that was admitted later belongs to the cluster that has called, whatever its image shows so far.
+        if let Some(caller) = self.cluster.calls.second_cluster(image, self.registered())
+            && self.cluster.was_formed_with(self.config.directory)
+        {
+            return self.stop_replicas(Cause::SecondCluster(caller), out);
+        }
+        if self.cluster.outdated.cause.is_none() && self.cluster.calls.take_marker() {
+            return self.disk(Owner::Cleanup, DiskCommand::Remove { file: FileId::SECOND_CLUSTER }, out);
+        }
         let stored = image.start_of(node);
         let own = image.brokers().get(&node).filter(|own| own.directory == self.config.directory);
         if own.is_some_and(|own| own.boot > self.boot.counter)
@@ -161,8 +170,13 @@ impl Broker {
             return;
         }
         // The broker that has the evidence may restart before this one does.
-        if cause == Cause::OlderCopy {
-            self.disk(Owner::Cleanup, DiskCommand::Allocate { file: FileId::OLDER_COPY, len: 0 }, out);
+        let marker = match cause {
+            Cause::OlderCopy => Some(FileId::OLDER_COPY),
+            Cause::SecondCluster(_) => Some(FileId::SECOND_CLUSTER),
+            Cause::Retired => None,
+        };
+        if let Some(file) = marker {
+            self.disk(Owner::Cleanup, DiskCommand::Allocate { file, len: 0 }, out);
         }
         self.cluster.outdated.cause = Some(cause);
         let groups: Vec<RaftGroupId> = self.replicas.iter().map(|(group, _)| group).collect();

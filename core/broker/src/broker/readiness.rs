@@ -27,6 +27,9 @@ impl Broker {
         if let Some(problem) = view.problem(self.config.node) {
             return format!("an operator: {problem}");
         }
+        if self.cluster.calls.is_rechecking() {
+            return "another cluster to call, which counted this node as a member before its restart".into();
+        }
         if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|controller| controller.first_hole().is_some()) {
             return format!("a broker that has the damaged entries of the controller; {RECOVERY_HINT}");
         }

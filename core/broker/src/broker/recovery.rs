@@ -5,6 +5,7 @@
 
 use super::storage::Owner;
 use super::{Broker, Phase, journal_damage};
+use crate::cluster::calls::Calls;
 use crate::cluster::outdated::Cause;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
@@ -38,6 +39,7 @@ impl Broker {
         };
         self.replicas.reclaimer.listed = Some(files.iter().copied().filter(|(file, _)| file.is_bulk()).collect_map());
         self.cluster.outdated.is_marked = files.iter().any(|(file, _)| *file == FileId::OLDER_COPY);
+        let is_second_cluster = files.iter().any(|(file, _)| *file == FileId::SECOND_CLUSTER);
         let mut formation = Vec::new();
         for (file, len) in files.into_iter().filter(|(file, _)| !file.is_set_aside()) {
             match file.kind() {
@@ -54,6 +56,7 @@ impl Broker {
             }
         }
         let others = !self.storage.journals.is_empty() || !self.replicas.listed.is_empty();
+        self.cluster.calls = Calls::new(&self.config, &self.options, self.now.mono, !others, is_second_cluster);
         self.cluster.begin(&self.config, &self.options, &self.boot, formation, others);
     }
 
@@ -76,7 +79,10 @@ impl Broker {
             }
         }
         self.process_applications();
+        self.cluster.calls.advance(self.now.mono);
+        let hold = self.cluster.calls.hold();
         let formation = self.cluster.formation();
+        formation.set_hold(hold);
         formation.raise_level(self.replicas.level());
         if let Some(journal) = &self.storage.journal {
             formation.journal_opened(journal.opened());

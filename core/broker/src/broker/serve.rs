@@ -34,6 +34,11 @@ impl Broker {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
         }
+        // A client that gets no metadata tries its other bootstrap servers, which belong to the real cluster.
+        if self.cluster.refuses_clients() {
+            self.connections.reply(conn, id, Reply::Close("another cluster counts this node as a member".into()), out);
+            return;
+        }
         // While the disk or a follower lags, stop reading from a connection that produces. The request already received
         // is still served.
         if self.throttling && matches!(body, RequestBody::Produce(_)) && self.connections.throttle(conn, out) {

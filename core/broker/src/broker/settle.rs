@@ -548,6 +548,10 @@ impl Broker {
         if self.config.mutants.planted(Mutant::AnyClusterHeard) && envelope.formation.is_none() {
             envelope.cluster = self.cluster.id();
         }
+        // Only members receive the full gossip. A node that merely wants to join sends less.
+        if envelope.status.as_ref().is_some_and(|status| status.lists_all_leaders) && envelope.to == self.config.node {
+            self.cluster.called(from, envelope.cluster);
+        }
         let is_current = self.caught_up || self.registered();
         match self.cluster.accept_envelope(self.config.node, from, &mut envelope, self.replicas.image(), is_current) {
             Ok(true) => {}

@@ -4,6 +4,7 @@
 //! This module is independent of client requests. The caller that submits a command handles its outcome.
 
 mod balancer;
+pub(crate) mod calls;
 pub(crate) mod commands;
 pub(crate) mod fencing;
 pub(crate) mod handover;
@@ -54,6 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) fencing: Fencing,
     pub(crate) members: MemberTracker,
     pub(crate) outdated: outdated::Outdated,
+    pub(crate) calls: calls::Calls,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
     pub(crate) moves: moves::Moves,
@@ -95,13 +97,24 @@ impl Cluster {
             authorizer: options.security.authorizer || options.security.allow_without_authorizer,
             replica: None,
         };
-        let joining = Joining::new(options.membership.joins, application);
+        let joining = Joining::new(options.membership.joins, self.calls.hold(), application);
         self.formation = Some(Formation::open_with(setup, joining, files, others));
     }
 
     /// Returns the formation state machine. Panics until the disk has been listed.
     pub(crate) fn formation(&mut self) -> &mut Formation {
         self.formation.as_mut().expect("formation starts when the disk is listed")
+    }
+
+    /// Records that `from` counts this node as a member of `cluster`.
+    pub(crate) fn called(&mut self, from: NodeId, cluster: ClusterId) {
+        let own = self.id();
+        self.calls.receive(from, cluster, own);
+    }
+
+    /// Returns whether clients must be sent away, because this node is or may be a second cluster.
+    pub(crate) fn refuses_clients(&self) -> bool {
+        self.calls.is_rechecking() || matches!(self.outdated.cause, Some(outdated::Cause::SecondCluster(_)))
     }
 
     /// Returns whether the cluster was formed with this data directory.

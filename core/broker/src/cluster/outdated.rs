@@ -51,6 +51,14 @@ pub(crate) fn clone_problem(node: NodeId) -> String {
     )
 }
 
+fn second_cluster_problem(node: NodeId, caller: NodeId) -> String {
+    format!(
+        "node {node} has founded a second cluster, because node {caller} counts it as a member of another one. It \
+         refuses clients and keeps its files: start it with --join on its former data directory, or on an empty one \
+         and run `tidelog cluster admit {node}`. To keep this cluster instead, stop the other one and restart this node"
+    )
+}
+
 /// Why a data directory must not be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cause {
@@ -58,6 +66,8 @@ pub(crate) enum Cause {
     Retired,
     /// It lacks entries that it has acknowledged.
     OlderCopy,
+    /// It holds a cluster that was founded while this other node counted the node id as a member of its own.
+    SecondCluster(NodeId),
 }
 
 #[derive(Default, Debug)]
@@ -107,6 +117,7 @@ impl Outdated {
             let cause = match cause {
                 Cause::Retired => "was replaced by another one",
                 Cause::OlderCopy => "is an older copy, which lacks entries that the node has acknowledged",
+                Cause::SecondCluster(caller) => return Some(second_cluster_problem(node, caller)),
             };
             return Some(format!(
                 "the data directory of node {node} {cause}, so the node has stopped its replicas: start it on its \

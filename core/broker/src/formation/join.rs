@@ -19,11 +19,34 @@ use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::membership::Application;
 use crate::time::Instant;
 
+/// Why a founder does not create a cluster, as [`Calls`](crate::cluster::calls::Calls) decides.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Hold {
+    /// A member of an existing cluster may yet call.
+    Listening,
+    /// This node has called.
+    Called(NodeId),
+}
+
+impl Hold {
+    /// Returns a phrase that follows "waiting for".
+    fn describe(self) -> String {
+        match self {
+            Self::Listening => "the members of an existing cluster to call, before this node founds one".to_owned(),
+            Self::Called(caller) => format!(
+                "admission: node {caller} counts this node as a member of its cluster, so restart this node with \
+                 --join. To found a new cluster instead, stop the other one first"
+            ),
+        }
+    }
+}
+
 /// The state of joins, on both sides.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
     /// Whether this node never founds a cluster.
     pub(super) joins: bool,
+    pub(super) hold: Option<Hold>,
     application: Application,
     /// The nodes that may be members, besides the configured voters.
     pub(super) contacts: BTreeSet<NodeId>,
@@ -36,8 +59,8 @@ pub(crate) struct Joining {
 }
 
 impl Joining {
-    pub(crate) fn new(joins: bool, application: Application) -> Self {
-        Self { joins, application, ..Self::default() }
+    pub(crate) fn new(joins: bool, hold: Option<Hold>, application: Application) -> Self {
+        Self { joins, hold, application, ..Self::default() }
     }
 
     pub(super) fn knows_members(&self) -> bool {
@@ -78,6 +101,14 @@ impl Formation {
         }
         contacts.insert(node);
         self.next_send = Instant::default();
+    }
+
+    /// Delays or allows the creation of a cluster.
+    pub(crate) fn set_hold(&mut self, hold: Option<Hold>) {
+        let before = std::mem::replace(&mut self.joining.hold, hold);
+        if before.is_some() && hold.is_none() {
+            self.try_bootstrap();
+        }
     }
 
     pub(crate) fn contacts(&self) -> impl Iterator<Item = NodeId> {
@@ -167,8 +198,8 @@ impl Formation {
         self.joining.is_removed |= removed == self.setup.directory;
     }
 
-    /// Describes what a node that joins is waiting for. Returns `None` for a member, and for a founder that no member
-    /// has refused.
+    /// Describes what a node that joins is waiting for. Returns `None` for a member, and for a founder that nothing
+    /// holds back.
     pub(super) fn join_waits_for(&self) -> Option<String> {
         if !self.loaded || self.member_record().is_some() {
             return None;
@@ -177,7 +208,7 @@ impl Formation {
             return Some(format!("admission, which the cluster refuses: {reason}"));
         }
         if !self.joining.joins {
-            return None;
+            return self.joining.hold.filter(|_| self.record.is_none() && self.is_bootstrap_node()).map(Hold::describe);
         }
         let node = self.setup.node;
         Some(match (&self.record, self.recipients().first()) {

@@ -47,8 +47,8 @@ mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use join::Joining;
 use join::NeededForMajority;
+pub(crate) use join::{Hold, Joining};
 pub use message::Message;
 pub(crate) use message::Wire;
 #[doc(hidden)]

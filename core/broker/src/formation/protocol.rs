@@ -150,7 +150,7 @@ impl Formation {
     pub(super) fn try_bootstrap(&mut self) {
         let not_formed = !matches!(self.record, Some(Record::Charter(..)));
         let all = self.other_voters().all(|node| self.has_voted(node));
-        if !(self.idle() && not_formed && self.is_bootstrap_node() && all) {
+        if !(self.idle() && not_formed && self.is_bootstrap_node() && all) || self.joining.hold.is_some() {
             return;
         }
         let setup = &self.setup;

@@ -38,6 +38,8 @@ pub(crate) struct Sender {
     pub(crate) problem: String,
     /// Whether it has stopped all of its replicas because of that.
     pub(crate) is_outdated: bool,
+    /// Whether it would found a cluster on an empty data directory. Since envelope version 19.
+    pub(crate) founds_alone: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -64,6 +66,8 @@ struct WireSender {
     problem: String,
     #[prost(bool, tag = "5")]
     is_outdated: bool,
+    #[prost(bool, tag = "45")]
+    founds_alone: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -93,6 +97,7 @@ impl Sender {
             addresses: addresses.collect(),
             problem: self.problem.clone(),
             is_outdated: self.is_outdated,
+            founds_alone: self.founds_alone,
         }
     }
 
@@ -104,6 +109,7 @@ impl Sender {
             addresses: wire.addresses.into_iter().filter_map(parse).collect(),
             problem: wire.problem.chars().take(PROBLEM_CHARS_MAX).collect(),
             is_outdated: wire.is_outdated,
+            founds_alone: wire.founds_alone,
         })
     }
 }

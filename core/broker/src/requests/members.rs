@@ -284,6 +284,7 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
                 it.store_error_age_ms = age.as_millis() as i64;
             }
             it.problem = cx.view.problem(node).unwrap_or_default();
+            it.founds_alone = cx.view.founds_alone(node);
             it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
         })
     };

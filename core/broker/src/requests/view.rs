@@ -183,6 +183,9 @@ pub(crate) trait View {
     /// Why a node needs an operator, according to its own reports.
     fn problem(&self, node: NodeId) -> Option<String>;
 
+    /// Whether a node would found a cluster on an empty data directory, according to its own reports.
+    fn founds_alone(&self, node: NodeId) -> bool;
+
     /// The links between running members that are broken, each as its sender and its receiver.
     fn broken_links(&self) -> Vec<(NodeId, NodeId)>;
 

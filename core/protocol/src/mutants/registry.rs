@@ -185,6 +185,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::CreateWaitsOut, "create-waits-out", "CreateTopics responds only when its timeout expires"),
     (Mutant::FetchDoesNotWait, "fetch-does-not-wait", "an empty fetch returns at once instead of waiting for records"),
     (Mutant::FormsLate, "forms-late", "a new broker delays its first bootstrap message"),
+    (Mutant::FoundsAtOnce, "founds-at-once", "the only founder does not listen for an existing cluster"),
     (Mutant::TombstonesUnsaved, "tombstones-unsaved", "a metadata checkpoint omits the tombstones of deleted topics"),
     (Mutant::ScrubIdle, "scrub-idle", "segments are never scrubbed, so only client reads find corruption"),
     (

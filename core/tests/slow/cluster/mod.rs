@@ -18,3 +18,4 @@ mod leader_metadata;
 mod preferred_leaders;
 mod quiescence;
 mod voters;
+mod wiped_founders;

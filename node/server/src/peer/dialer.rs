@@ -21,8 +21,12 @@ use crate::host::{TcpStream, random, sockopt};
 use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX};
 use crate::tls::{self, PeerTls, Stream};
 
-/// A host that is down does not respond, and the link must soon try again or elsewhere.
-const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A host that is down does not respond, and the link must soon try again or elsewhere. But TCP repeats a lost SYN only
+/// after a second, and a data lane that fails to connect also closes the control lane.
+const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The number of keepalive probes that an idle connection must lose in a row to count as dead.
+const KEEPALIVE_PROBES: u32 = 3;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl From<HandshakeError> for ConnectError {
     fn from(error: HandshakeError) -> Self {
@@ -92,10 +96,15 @@ impl Dialer {
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         purpose: &Purpose,
     ) -> Result<(), HandshakeError> {
-        match purpose {
-            Purpose::Envelopes(own) => hello::connect(stream, own, self.to).await,
-            Purpose::Key => hello::request_key(stream, self.to).await,
+        let Purpose::Envelopes(own) = purpose else { return hello::request_key(stream, self.to).await };
+        let result = hello::connect(stream, own, self.to).await;
+        if let Err(HandshakeError::RejectedByPeer(code::FOREIGN_CLUSTER | code::JOIN_REFUSED)) = result
+            && let Some(cluster) = self.registry.cluster_of_member(self.to)
+        {
+            // The next attempt repeats it.
+            let _ = hello::send(stream, &cluster.0).await;
         }
+        result
     }
 
     async fn connect_for(&self, target: &Target, purpose: &Purpose) -> Attempt {
@@ -181,13 +190,29 @@ async fn open(address: SocketAddr) -> Result<TcpStream, ConnectError> {
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, PEER_STALLED_MAX)?;
-    sockopt::set_tcp_keepintvl(stream, Duration::from_secs(1))?;
-    sockopt::set_tcp_keepcnt(stream, 3)?;
+    // With a user timeout, Linux ignores the count: one unanswered probe ends a connection that has been silent for
+    // that long. All probes must therefore be sent before then.
+    sockopt::set_tcp_keepidle(stream, PEER_STALLED_MAX - KEEPALIVE_INTERVAL * KEEPALIVE_PROBES)?;
+    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(
         stream,
         PEER_STALLED_MAX.as_millis().try_into().expect("the timeout in milliseconds fits in a u32"),
     )?;
     Ok(())
+}
+
+#[cfg(all(test, target_os = "linux", not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn idle_connection_is_probed_several_times_before_it_times_out() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = open(listener.local_addr().unwrap()).await.unwrap();
+        let timeout = Duration::from_millis(sockopt::tcp_user_timeout(&stream).unwrap().into());
+        let third_probe = sockopt::tcp_keepidle(&stream).unwrap() + 2 * sockopt::tcp_keepintvl(&stream).unwrap();
+        assert!(third_probe < timeout && timeout <= PEER_STALLED_MAX, "{third_probe:?}, {timeout:?}");
+    }
 }

@@ -11,6 +11,9 @@
 //! list (1), its peer port (2), and its host with its length (1). Only then may its node id be unknown. Version 3
 //! has the same fields, and opens the data lane of the link whose control lane is already connected.
 //!
+//! A connecting broker that is rejected as a stranger by a member of its own cluster then sends its cluster id (16).
+//! The accepting broker has lost its data directory in that case. Earlier releases discard these bytes.
+//!
 //! The challenge prevents a captured connection from being replayed. The directory id distinguishes a restarted broker
 //! from another process with the same node id.
 //!
@@ -54,7 +57,7 @@ pub(super) mod code {
     pub(crate) const REMOVED: u8 = 9;
     pub(super) const TOO_MANY_NODES: u8 = 10;
     pub(crate) const ITSELF: u8 = 11;
-    pub(super) const JOIN_REFUSED: u8 = 12;
+    pub(crate) const JOIN_REFUSED: u8 = 12;
 }
 
 /// The settings that let nodes join a cluster that protects its data from clients.
@@ -336,6 +339,15 @@ pub(super) async fn connect(
         0 => Ok(()),
         code => Err(HandshakeError::RejectedByPeer(code)),
     }
+}
+
+/// Reads the cluster that counts this broker as a member, if the peer names one after this rejection.
+pub(super) async fn read_call(
+    stream: &mut (impl AsyncRead + Unpin),
+    rejection: Rejection,
+) -> Option<(NodeId, ClusterId)> {
+    let (Rejection::ForeignCluster(node) | Rejection::JoinRefused(node)) = rejection else { return None };
+    Some((node, ClusterId(read_array(stream).await.ok()?)))
 }
 
 /// Requests the key of the accepting broker, which is the next thing that it sends.

@@ -223,8 +223,16 @@ impl PeerListener {
                 if rejection != Rejection::Itself {
                     self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
                 }
+                let read_rest = async {
+                    if let Some((node, cluster)) = hello::read_call(&mut stream, rejection).await
+                        && self.registry.trusts_calls()
+                    {
+                        self.inbox.input(Input::Called { node, cluster });
+                    }
+                    linger(&mut stream).await
+                };
                 // A process that keeps sending is cut off.
-                let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
+                let _ = timeout(PEER_HANDSHAKE_TIMEOUT, read_rest).await;
             }
             Ok(Ok((mut stream, Err(HandshakeError::KeyRequested), None))) => {
                 // The peer repeats its request if it gets no key.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tidelog_core::id::NodeId;
+use tidelog_core::id::{ClusterId, NodeId};
 use tidelog_core::membership::{MEMBERS_MAX, PeerAddress, PeerTable};
 use tidelog_core::peer::Envelope;
 use tidelog_core::transport::{AddressBook, Introduction};
@@ -173,6 +173,19 @@ impl Registry {
         members.push(self.own.node);
         members.sort_unstable();
         Some(members)
+    }
+
+    /// Returns this node's cluster, if `node` is another member of it.
+    pub(super) fn cluster_of_member(&self, node: NodeId) -> Option<ClusterId> {
+        let state = self.state();
+        state.book.member(node)?;
+        Some(state.book.table.as_ref()?.cluster)
+    }
+
+    /// Whether to believe a stranger that calls this node a member. A port that refuses joins authenticates no peer, so
+    /// such a call may keep a secured node from founding a cluster, but must not stop one that it has.
+    pub(super) fn trusts_calls(&self) -> bool {
+        !self.contacts.refuses_joins || self.state().book.table.as_ref().is_none_or(|it| it.cluster == ClusterId::ZERO)
     }
 
     /// Whether this node knows of no other member, present or past.

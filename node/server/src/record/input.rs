@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes};
 use tidelog_core::compute::Job;
 use tidelog_core::disk::{DiskError, DiskOutput, DiskResult, DiskSpace};
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, FileId, JobId, NodeId, OpId, RequestId};
+use tidelog_core::id::{ClusterId, ConnId, FileId, JobId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::decode_request;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::Envelope;
@@ -79,6 +79,11 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
         Input::Discovered { node } => {
             out.put_u8(12);
             out.put_u32_le(node.0);
+        }
+        Input::Called { node, cluster } => {
+            out.put_u8(14);
+            out.put_u32_le(node.0);
+            out.put_slice(&cluster.0);
         }
         Input::StoreDone { op, result } => {
             out.put_u8(13);
@@ -185,6 +190,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
         }
         12 => Input::Discovered { node: NodeId(r.u32()?) },
         13 => Input::StoreDone { op: OpId(r.u64()?), result: take_store_result(r)? },
+        14 => Input::Called { node: NodeId(r.u32()?), cluster: ClusterId(r.array()?) },
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -249,6 +255,7 @@ mod tests {
             Input::DiskSpace(DiskSpace::new(9, 2)),
             Input::Lost { node: NodeId(3) },
             Input::Discovered { node: NodeId(4) },
+            Input::Called { node: NodeId(5), cluster: ClusterId([6; 16]) },
         ] {
             let now = Now { mono: Instant(8), wall: Timestamp(-9) };
             let mut bytes = Vec::new();

@@ -94,6 +94,50 @@ fn founder_leaves_and_cannot_return() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
+fn grown_cluster_adds_replicas_and_its_wiped_founder_awaits_admission() {
+    let nodes = Nodes::new("127.0.0.145");
+    let tls = format!("{STORES}tidelog.peer.tls=required\ntidelog.peer.principals=User:CN=broker");
+    let mut founder = nodes.found(1, &tls);
+    nodes.run(1, "topic create orders").unwrap();
+    let _others = [2, 3].map(|id| nodes.join(id, 1, &tls)).map(|node| node.ready().unwrap());
+    nodes.expect_status(2, "  voter", 3);
+    nodes.expect_status(2, "topics with one replica", 0);
+    let health = nodes.run(2, "cluster health --wait").unwrap();
+    assert!(health.contains("warning: node 1 would found a second cluster"), "{health}");
+
+    founder.stop();
+    let [client, peer, _] = nodes.addresses[1];
+    let founder = nodes.fixture.spawn("empty", &format!("--node-id 1 --listen {client} --peer-listen {peer}"), &tls);
+    nodes.expect_status(2, "waiting for admission", 1);
+    nodes.run(2, "cluster admit 1").unwrap();
+    let _founder = founder.ready().unwrap();
+    nodes.run(1, "topic describe orders").unwrap();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
+fn second_cluster_refuses_clients_once_a_member_of_the_first_calls() {
+    let nodes = Nodes::new("127.0.0.146");
+    let mut founder = nodes.found(1, "");
+    let mut member = nodes.join(2, 1, "").ready().unwrap();
+    member.stop();
+    founder.stop();
+    let [client, peer, _] = nodes.addresses[1];
+    let flags = format!("--node-id 1 --listen {client} --peer-listen {peer}");
+    let second = nodes.fixture.spawn("empty", &flags, "").ready().unwrap();
+
+    // A node that only wants to join proves nothing.
+    nodes.found(3, "").stop();
+    assert!(nodes.join(3, 1, "").exit().unwrap_err().contains("belongs to another cluster"));
+    nodes.run(1, "topic create orders").unwrap();
+
+    let _member = nodes.join(2, 1, "");
+    second.expect_log("has founded a second cluster");
+    nodes.run(1, "topic list --timeout 1").unwrap_err();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
 fn foreign_node_and_reused_id_are_refused() {
     let nodes = Nodes::new("127.0.0.62");
     let _founder = nodes.found(1, "");

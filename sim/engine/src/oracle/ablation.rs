@@ -172,6 +172,7 @@ impl Without {
         ];
         let is_disabled = |names: &[&str]| names.iter().any(|name| self.0.contains(name));
         faults.into_iter().filter(|(names, _)| is_disabled(names)).for_each(|(_, interval)| *interval = 0);
+        spec.wipes_founder &= !is_disabled(&["disk_replaced", "broker_lost"]);
     }
 
     fn remove_store_faults(&self, variations: &mut Variations) {

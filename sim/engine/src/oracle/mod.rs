@@ -95,7 +95,7 @@ const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the
 /// run for them, by the history checkers after the run, or as a by-product of the `consensus` oracle.
 const OTHER_RULE_SETS: &[(&str, &str)] = &[
-    ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored"),
+    ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored second-cluster"),
     ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small segments-large offsets-thin"),
     (
         "housekeeping",

@@ -493,7 +493,11 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         None,
         "An operator would have to step in, and partitions could be unavailable until then.",
     ),
-    ("founded-on-nothing list-ignored", None, "The brokers could form separate clusters, or one without a quorum."),
+    (
+        "founded-on-nothing list-ignored second-cluster",
+        None,
+        "The brokers could form separate clusters, or one without a quorum.",
+    ),
     ("segments-differ segments-large", None, "Retention could delete records at the wrong time."),
     ("segments-small space-kept dead-range-kept", None, "The broker could run out of disk space or files."),
     ("bulk-file-overwritten wrong-extent-map live-range-freed", None, "The replica could lose acknowledged records."),

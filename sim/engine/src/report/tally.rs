@@ -35,6 +35,7 @@ const SITUATIONS: &str = "inputs_batched \
     record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr \
     held_past_leader_change held_past_truncation held_past_removal held_past_checkpoint lasting_fault \
     move_finished moved_replica_deleted copy_throttled partition_recovered members_changed node_removed \
+    wiped_founder_started \
     controller_recovered former_disk_started records_set_aside metadata_forgotten reported_loss_checked \
     consumer_protocol_records share_records_acquired share_record_released share_record_rejected share_lock_renewed \
     share_record_redelivered share_last_delivery share_offsets_reset dead_letter_rejected dead_letter_limit \

@@ -58,6 +58,13 @@ pub struct ScalingSpec {
     pub(crate) given_up_coordinators: bool,
     /// The interval at which most separate controllers lose their disks, while another node lacks the latest metadata.
     pub(crate) lost_controllers: u64,
+    /// Whether the only founder loses its disk after the cluster has grown, and returns without `--join`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) wipes_founder: bool,
+    /// Whether the operator creates a topic without a replication factor before the brokers have joined. It must end
+    /// with three replicas.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) grows_topic: bool,
 }
 
 impl Scenario {
@@ -146,6 +153,8 @@ impl Scenario {
         if self.voters == 1 {
             // Most topics cannot be created until there are three brokers.
             spec.joins_within = spec.joins_within.min(2 * SECOND);
+            spec.wipes_founder = rng.per_mille(600);
+            spec.grows_topic = self.starts_with(FeatureLevel::LAST_COPY);
         }
     }
 

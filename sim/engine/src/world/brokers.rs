@@ -15,7 +15,7 @@ use tidelog_core::kafka::Response;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::{Now, Timestamp};
 
-use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters};
+use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters, check_second_cluster};
 use super::checks::last_copy::{check_last_copies, report_halt};
 use super::checks::observe_access;
 use super::cluster::Cluster;
@@ -149,6 +149,7 @@ impl World {
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }
+            | Input::Called { .. }
             | Input::Computed { .. }
             | Input::StoreDone { .. }
             | Input::Stop => {}
@@ -310,6 +311,7 @@ impl World {
         if machines.bootstrapped.insert(cluster) {
             let disks: Vec<_> = members.iter().map(|(node, directory, _)| (*node, *directory)).collect();
             check_initial_voters(rt, machines, oracles, broker_index, &disks);
+            check_second_cluster(rt, machines, oracles, broker_index);
         }
         self.voter_lists.check_voter_lists(rt, machines, oracles, broker_index);
         network.delayed.redeliver(rt, Kind::Formation, Some(broker_index));

@@ -46,6 +46,7 @@ impl From<&Input> for Cause {
             | Input::DiskSpace(_)
             | Input::Identified { .. }
             | Input::Discovered { .. }
+            | Input::Called { .. }
             | Input::Stop => Self::Other,
         }
     }

@@ -143,6 +143,10 @@ impl View for FakeView {
         1
     }
 
+    fn founds_alone(&self, _: NodeId) -> bool {
+        false
+    }
+
     fn broken_links(&self) -> Vec<(NodeId, NodeId)> {
         Vec::new()
     }

@@ -278,6 +278,7 @@ fn check_levels(scenario: &Scenario) -> Result<(), String> {
         ("share_group", it.share_group.is_some(), Feature::ShareGroups.level()),
         ("consumer_protocol", it.consumer_protocol.is_some(), Feature::ConsumerProtocol.level()),
         ("controllers or joins_within", has_later_nodes, FeatureLevel::SCALING),
+        ("grows_topic", it.scaling.is_some_and(|spec| spec.grows_topic), FeatureLevel::LAST_COPY),
         ("security", it.security, Feature::Security.level()),
         ("sql", it.sql.is_some(), Feature::Sql.level()),
         ("connect_cluster", it.connect_cluster.is_some(), Feature::ConnectCluster.level()),

@@ -20,6 +20,8 @@ const BALANCER_DELAY_MS: u64 = 500;
 const PAUSE: u64 = SECOND / 10;
 /// The most calls in flight. A call to a broker that is down takes seconds to fail.
 const CALLS_MAX: usize = 3;
+/// The topic of [`ScalingSpec::grows_topic`], whose replicas the operator leaves to the cluster.
+const GROWING_TOPIC: &str = "growing";
 
 /// The steps after the faults, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +58,10 @@ fn partitions(operation: PartitionOperation) -> Operation {
 
 fn reassign(partition: &PartitionView, change: Reassignment) -> Operation {
     partitions(PartitionOperation::Reassign(vec![(partition.topic.clone(), partition.index, change)]))
+}
+
+fn has_not_grown(view: &ClusterView) -> bool {
+    view.hosts().len() >= 3 && view.partitions.iter().any(|it| it.topic == GROWING_TOPIC && it.target.len() < 3)
 }
 
 pub(crate) fn set_throttle(rate: Option<u64>) -> Operation {
@@ -108,7 +114,12 @@ impl ScalingOperator {
             return Some(repair);
         }
         let stage = self.stage;
+        let lacks_topic = self.spec.grows_topic && view.partitions.iter().all(|it| it.topic != GROWING_TOPIC);
         match stage {
+            Stage::Working if lacks_topic && self.in_flight == 0 => {
+                let name = GROWING_TOPIC.to_owned();
+                Some(Operation::CreateTopic { name, partitions: 2, replication_factor: -1, configs: Vec::new() })
+            }
             Stage::Working if self.spec.balancer && self.is_due(SECOND) => {
                 Some(configure_balancer(Some(BALANCER_DELAY_MS)))
             }
@@ -204,6 +215,9 @@ impl ScalingOperator {
             None if self.rng.per_mille(300) => self.rng.pick(&self.plain_topics)?.clone(),
             None => self.rng.pick(&view.partitions)?.topic.clone(),
         };
+        if topic == GROWING_TOPIC {
+            return None;
+        }
         let of_topic: Vec<&PartitionView> =
             view.partitions.iter().filter(|it| it.topic == topic && !self.is_recovered(it)).collect();
         let same = latest.as_ref().and_then(|latest| of_topic.iter().find(|it| it.index == latest.index));
@@ -281,6 +295,9 @@ impl Program for ScalingOperator {
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         self.unsettled.clone_from(&cx.shared.scaling.unsettled);
+        if self.unsettled.is_none() && cx.shared.scaling.view.as_ref().is_some_and(has_not_grown) {
+            self.unsettled = Some(format!("the topic {GROWING_TOPIC} to get three replicas"));
+        }
         let calls_max = if self.stage == Stage::Working { CALLS_MAX } else { 1 };
         if self.in_flight < calls_max
             && let Some(operation) = self.next_operation(&cx.shared.scaling)

@@ -168,3 +168,18 @@ pub(crate) fn check_initial_voters(
         oracles.findings.invariant("founded-on-nothing", node, message, details);
     }
 }
+
+/// Checks that the only founder, which has just created a cluster, is not a member of one that others have joined.
+pub(crate) fn check_second_cluster(rt: &Runtime, machines: &Machines, oracles: &mut Oracles, broker_index: u32) {
+    let node = NodeId(broker_index + 1);
+    if machines[broker_index].wiped == 0 || rt.scenario.founders() != [node] {
+        return;
+    }
+    let Some(member) = machines.hosts.iter().find(|host| host.member && host.index != broker_index) else { return };
+    let other = member.config.node;
+    let message = format!("Broker {node} founded a cluster, although it is a member of that of broker {other}.");
+    let details = Details::new("the broker awaits admission", "it founds a second cluster")
+        .fact(machines.start_fact(broker_index))
+        .fact(Fact::broker(rt.now, node, "bootstraps a cluster"));
+    oracles.findings.invariant("second-cluster", node, message, details);
+}

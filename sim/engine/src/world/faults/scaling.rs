@@ -36,6 +36,9 @@ const POLL_INTERVAL: u64 = SECOND / 5;
 enum Absence {
     /// It has lost the disk with this id, and stays down until the operator has decommissioned it.
     Dead(DirectoryId),
+    /// It is the only founder, and has lost the disk with this id. It starts without `--join` once the faults have
+    /// ended, because it cannot notice members that do not reach it.
+    WipedFounder(DirectoryId),
     /// It starts once more at this time with its removed disk, and must halt.
     Restarts(u64),
     /// It joins at this time with an empty disk.
@@ -155,8 +158,21 @@ impl ScalingRun {
         let mut starts = Vec::new();
         for (broker_index, absence) in self.absent.clone() {
             match absence {
-                Absence::Dead(directory) if self.removed.contains(&directory) => {
+                Absence::Dead(directory) | Absence::WipedFounder(directory) if self.removed.contains(&directory) => {
                     self.plan_return(rt, machines, broker_index, false);
+                }
+                Absence::WipedFounder(_) if rt.phase != Phase::Faults && has_running_member(machines) => {
+                    // No member calls a node whose decommission has ended.
+                    let node = NodeId(broker_index + 1);
+                    let is_leaving = newest_image(&machines.hosts).is_some_and(|image| image.is_draining(node));
+                    let host = &mut machines[broker_index];
+                    host.lost = false;
+                    host.options.membership.joins = is_leaving;
+                    if !is_leaving {
+                        rt.tally.mark("wiped_founder_started");
+                    }
+                    self.absent.remove(&broker_index);
+                    starts.push(broker_index);
                 }
                 Absence::Restarts(at) | Absence::Rejoins(at) if at <= rt.now => {
                     if absence == Absence::Rejoins(at) {
@@ -170,7 +186,11 @@ impl ScalingRun {
                     self.absent.remove(&broker_index);
                     starts.push(broker_index);
                 }
-                Absence::Dead(_) | Absence::Restarts(_) | Absence::Rejoins(_) | Absence::Retired => {}
+                Absence::Dead(_)
+                | Absence::WipedFounder(_)
+                | Absence::Restarts(_)
+                | Absence::Rejoins(_)
+                | Absence::Retired => {}
             }
         }
         starts
@@ -207,9 +227,15 @@ impl ScalingRun {
             .or_else(|| wrong_address(machines, network));
     }
 
+    /// Whether the host is a sole founder that this run wipes, and that still has its first flags.
+    fn is_wipeable_founder(&self, scenario: &Scenario, host: &Host) -> bool {
+        self.spec.wipes_founder && scenario.founders() == [host.config.node] && !host.options.membership.joins
+    }
+
     fn inject_faults(&mut self, cluster: &mut Cluster) {
         let Cluster { rt, machines, network, clients, oracles } = cluster;
-        let broker_index = self.rng.below(rt.scenario.nodes().into()) as u32;
+        let is_founders_turn = self.is_wipeable_founder(&rt.scenario, &machines[0]) && self.is_due(2 * SECOND);
+        let broker_index = if is_founders_turn { 0 } else { self.rng.below(rt.scenario.nodes().into()) as u32 };
         let down = self.rng.between(SECOND / 10, 2 * SECOND);
         if machines[broker_index].process.is_none() {
             return;
@@ -236,7 +262,7 @@ impl ScalingRun {
             let address = &mut machines[broker_index].options.membership.peer_address;
             address.iter_mut().for_each(|address| address.port += 1);
             rt.queue.push(rt.now + down, SimEvent::Boot { broker_index, incarnation });
-        } else if self.is_due(self.spec.losses) {
+        } else if is_founders_turn || self.is_due(self.spec.losses) {
             let outlook = machines.outlook_without(broker_index);
             let is_recovering = rt.now < clients.shared.scaling.recovering_until;
             let is_settled = self.absent.is_empty() && machines[broker_index].member && !is_recovering;
@@ -272,7 +298,12 @@ impl ScalingRun {
         rt.story.mark_last_permanent();
         let incarnation = end_process(rt, machines, network, oracles, broker_index, true);
         empty_disk(rt, machines, network, oracles, broker_index);
-        // A sole founder would otherwise create a second cluster.
+        if !is_permanent && self.is_wipeable_founder(&rt.scenario, &machines[broker_index]) {
+            machines[broker_index].lost = true;
+            self.absent.insert(broker_index, Absence::WipedFounder(directory));
+            return;
+        }
+        // A sole founder that a fault cuts off would otherwise create a second cluster.
         machines[broker_index].options.membership.joins |= rt.scenario.voters == 1;
         if is_permanent {
             machines[broker_index].lost = true;
@@ -281,6 +312,11 @@ impl ScalingRun {
             rt.queue.push(rt.now + down, SimEvent::Boot { broker_index, incarnation });
         }
     }
+}
+
+/// Whether a member has recovered its metadata, and so calls the other members.
+fn has_running_member(machines: &Machines) -> bool {
+    machines.hosts.iter().filter_map(|host| host.process.as_ref()).any(|process| process.broker.accepts_clients())
 }
 
 /// Returns the broker indexes of the running nodes that cannot join with their flags: every member that such a node

@@ -322,9 +322,16 @@ impl Liveness {
     }
 }
 
+/// The gossip rounds for which the only founder waits for calls, and one in which it notices their end.
+const FOUNDER_LISTENING_ROUNDS: u64 = 7;
+
 /// Returns the time by which a cluster must have bootstrapped if no fault was injected.
 pub(crate) fn bootstrap_deadline(rt: &Runtime) -> u64 {
-    rt.scenario.spread + rt.scenario.late + rt.election_timeouts(BOOTSTRAP_ELECTIONS)
+    let scenario = &rt.scenario;
+    // The only founder first listens on its peer port, which nodes have only in runs that scale.
+    let listens = scenario.variations.scaling.is_some() && scenario.founders().len() == 1;
+    let listening = if listens { FOUNDER_LISTENING_ROUNDS * scenario.settings().gossip_every.0 } else { 0 };
+    scenario.spread + scenario.late + listening + rt.election_timeouts(BOOTSTRAP_ELECTIONS)
 }
 
 /// Checks that every initial voter has joined the cluster, unless a fault was injected.
