@@ -8,6 +8,7 @@
 pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod reachability;
+mod repair;
 mod share;
 mod snapshot;
 mod status;
@@ -24,6 +25,8 @@ use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
 use snapshot::{decode_snapshot_message, encode_snapshot_message, piece};
 
+pub use crate::segment_range::SegmentRange;
+pub use repair::RepairMessage;
 pub(crate) use share::{CallId, ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 pub use snapshot::{Offer, SnapshotBody, SnapshotMessage};
 pub use status::BrokerStatus;
@@ -239,7 +242,7 @@ mod wire {
         pub(super) to: u64,
         #[prost(uint64, tag = "4")]
         pub(super) index: u64,
-        /// 1 offer, 2 pull, 3 piece, 4 busy, 5 failed, 6 want, 7 had, 8 how compacted, 9 compacted.
+        /// 1 offer, 2 pull, 3 piece, 4 busy, 5 failed, 6 want, 7 had, 8 how compacted, 9 compacted, 55 repair.
         #[prost(uint32, tag = "5")]
         pub(super) kind: u32,
         #[prost(uint64, tag = "6")]
@@ -257,6 +260,9 @@ mod wire {
         /// The requested length of a pull, or the payload length of a piece.
         #[prost(uint32, tag = "12")]
         pub(super) length: u32,
+        /// Since version 19.
+        #[prost(message, optional, tag = "55")]
+        pub(super) repair: Option<super::repair::Wire>,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -639,6 +645,7 @@ mod tests {
                 SnapshotBody::Had,
                 SnapshotBody::HowCompacted,
                 SnapshotBody::Compacted(Offset(8)),
+                SnapshotBody::Repair(RepairMessage::Data { id: 3, bytes: Bytes::from_static(b"batch") }),
             ]
             .map(|body| SnapshotMessage {
                 group: RaftGroupId(1),

@@ -345,6 +345,8 @@ pub struct DamagedReplica {
     pub partition: i32,
     /// The offset from which no record is known to be damaged. `None` if the whole replica is unusable.
     pub intact_from: Option<Offset>,
+    /// Whether the replica is rebuilding its segments, and has not found that no replica has some of their batches.
+    pub is_rebuilding: bool,
 }
 
 /// A member of a consumer group.

@@ -147,6 +147,7 @@ pub(super) fn interpret(request: &TopicRequest, body: &ResponseBody) -> AdminRep
                     topic: topic.name.clone(),
                     partition: it.partition_index,
                     intact_from: (it.offset_lag >= 0).then_some(Offset(it.offset_lag)),
+                    is_rebuilding: it.is_future_key,
                 })
             });
             classify_error(response.error_code, None, &format!("broker {broker}"), false)

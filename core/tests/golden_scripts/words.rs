@@ -12,7 +12,7 @@ use tidelog_core::kafka::messages::{
     DescribeQuorumReplica, DescribeQuorumResponse, MetadataResponse, PartitionData, PartitionProduceResponse,
 };
 use tidelog_core::kafka::{ApiKey, ErrorCode, Records, ResponseBody};
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
+use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RepairMessage, SnapshotBody, SnapshotMessage};
 
 use crate::support::test_cluster::{Seen, TestCluster};
 
@@ -148,6 +148,15 @@ fn copied(cluster: &TestCluster, copy: &SnapshotMessage) -> String {
         SnapshotBody::Had => "done",
         SnapshotBody::HowCompacted => "how far is the log compacted?",
         SnapshotBody::Compacted(_) => "so far",
+        SnapshotBody::Repair(message) => {
+            let what = match message {
+                RepairMessage::Damaged => "segments are damaged".to_owned(),
+                RepairMessage::Read { range, .. } => format!("send {} bytes at offset {}", range.len, range.offset),
+                RepairMessage::Data { bytes, .. } => format!("{} bytes", bytes.len()),
+                other => format!("{other:?}"),
+            };
+            return format!("{}: {what}", name(cluster, copy.group));
+        }
     };
     format!("{} up to {}: {what}", name(cluster, copy.group), copy.index)
 }

@@ -72,9 +72,13 @@ pub fn damaged_partitions(
 ) -> Vec<DamagedPartition> {
     let mut by_partition: BTreeMap<(String, i32), BTreeMap<i32, Option<Offset>>> = BTreeMap::new();
     let mut reporting = BTreeSet::new();
+    let mut rebuilding = BTreeSet::new();
     for (broker, replicas) in reports {
         reporting.insert(broker);
-        for DamagedReplica { topic, partition, intact_from, .. } in replicas {
+        for DamagedReplica { topic, partition, intact_from, is_rebuilding, .. } in replicas {
+            if is_rebuilding {
+                rebuilding.insert((topic.clone(), partition));
+            }
             by_partition.entry((topic, partition)).or_default().insert(broker, intact_from);
         }
     }
@@ -91,6 +95,8 @@ pub fn damaged_partitions(
         let can_elect = has_leader || is_unknown || 2 * intact > replicas || damaged.values().all(Option::is_some);
         let remedy = match damaged.values().flatten().min() {
             _ if intact > 0 && can_elect => Remedy::Repair,
+            // Each replica may have the batches that the others lack, so no records should be given up yet.
+            _ if can_elect && rebuilding.contains(&(topic.clone(), partition)) => Remedy::Repair,
             Some(before) if can_elect => Remedy::DeleteRecords { before: *before },
             Some(_) | None => Remedy::Recover,
         };

@@ -65,7 +65,9 @@ impl Broker {
         }
         let peers = std::mem::take(&mut self.cluster.peers);
         let own_store = (self.config.node, self.tiering.health());
-        let health = Health { own_store, peers: &peers, session_timeout: self.options.broker_session_timeout };
+        let session_timeout = self.options.broker_session_timeout;
+        let damage_ttl = self.config.settings.damage_report_ttl();
+        let health = Health { own_store, peers: &peers, session_timeout, damage_ttl };
         self.with_replicas(out, |replicas, cx| replicas.moves_tick(&health, cx));
         self.cluster.peers = peers;
         if !self.cluster.moves.is_finishing {
@@ -116,8 +118,9 @@ impl Broker {
         let changes =
             moves.balancer.round(now, &self.replicas, &moves.reports, (&self.cluster.peers, without_store), settings);
         let own_store = (self.config.node, self.tiering.health());
-        let health =
-            Health { own_store, peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };
+        let session_timeout = self.options.broker_session_timeout;
+        let damage_ttl = self.config.settings.damage_report_ttl();
+        let health = Health { own_store, peers: &self.cluster.peers, session_timeout, damage_ttl };
         let mut common = self.requests.moves_status();
         common.progress = moves.progress((node, now), &self.replicas, &health);
         common.copies = self.replicas.copy_reports();

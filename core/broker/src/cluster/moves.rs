@@ -41,6 +41,8 @@ struct CopyWatch {
 pub(crate) struct Health<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) session_timeout: Duration,
+    /// For how long a report of damage holds.
+    pub(crate) damage_ttl: Duration,
     /// This broker, and the state of its own store.
     pub(crate) own_store: (NodeId, StoreHealth),
 }
@@ -78,6 +80,21 @@ impl CopyWatch {
             MoveState::Copying
         }
     }
+}
+
+/// Returns the broker whose damaged replica holds up a move. `own` is the leader's.
+fn blocking_damage(leader: &Replica, own: NodeId, step: MoveStep, (now, ttl): (Instant, Duration)) -> Option<NodeId> {
+    let conf = leader.raft.conf();
+    let damaged = leader.damaged_members(now, ttl);
+    let mut members = conf.nodes.iter().filter(|(_, member)| damaged.contains(member));
+    let member = match step {
+        MoveStep::Changing | MoveStep::Done => return None,
+        _ if leader.is_damaged() => return Some(own),
+        MoveStep::Copying => members.find(|(_, member)| conf.learners.contains(member)),
+        MoveStep::TooFewVoters => members.next(),
+        MoveStep::Verifying => None,
+    };
+    member.map(|(node, _)| *node)
 }
 
 impl Moves {
@@ -119,8 +136,14 @@ impl Moves {
                 && let Some(state) = new.clone().find_map(store_obstacle)
             {
                 state
+            } else if let Some(node) = blocking_damage(replica, node, step, (now, health.damage_ttl))
+                && replicas.level() >= FeatureLevel::LAST_COPY
+            {
+                MoveState::Damaged(node)
             } else if step == MoveStep::TooFewVoters {
                 MoveState::TooFewVoters
+            } else if step == MoveStep::Verifying {
+                MoveState::Verifying
             } else if new.clone().next().is_none() {
                 MoveState::Finishing
             } else if new.clone().all(is_queued) {

@@ -7,8 +7,8 @@
 //! The scrub can take hours, so damage that cannot be repaired gets a **marker**: an empty state file with the number
 //! of the damaged file. After a restart, the scrub reads the marked files first and at full speed.
 //!
-//! A file known to be damaged is never reused when receiving a snapshot. Repair happens in [`Log::install`], which
-//! replaces the files with copies from another replica.
+//! A file known to be damaged is never reused when receiving a snapshot. A [rebuild](super::rebuild) replaces it,
+//! or else [`Log::install`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,6 +31,8 @@ struct ScrubTarget {
     crc: u32,
     /// The end offset of the file's segment.
     end: Offset,
+    /// The CRC-32C and the length of the batches that are not written yet. `crc` covers them too.
+    unwritten: (u32, usize),
 }
 
 /// The files left to scrub, and the progress in the first of them.
@@ -43,6 +45,27 @@ pub(super) struct Scrub {
     budget: u64,
     /// Whether a read is in flight.
     out: bool,
+    /// Whether that read belongs to an earlier scrub.
+    is_outdated: bool,
+    /// Whether this is an [`UrgentScrub`].
+    is_urgent: bool,
+}
+
+/// A scrub whose result is awaited. It needs no budget, and includes the segments that are only partly written.
+pub(crate) struct UrgentScrub;
+
+impl UrgentScrub {
+    /// Starts at the beginning of the log, in place of any running scrub.
+    pub(crate) fn begin(log: &mut Log) {
+        // The result of a read in flight must not count towards the new scrub.
+        let out = log.scrub.as_ref().is_some_and(|scrub| scrub.out);
+        let remaining = log.scrub_targets(true);
+        log.scrub = Some(Scrub { remaining, out, is_outdated: out, is_urgent: true, ..Scrub::default() });
+    }
+
+    pub(crate) fn is_running(log: &Log) -> bool {
+        log.scrub.as_ref().is_some_and(|scrub| scrub.is_urgent)
+    }
 }
 
 /// The files that have a marker.
@@ -85,7 +108,7 @@ impl Log {
     }
 
     /// Seals the active segment if it is damaged, so that later records do not share its fate.
-    fn roll_if_damaged(&mut self) {
+    pub(super) fn roll_if_damaged(&mut self) {
         if self.active().and_then(|active| active.file).is_some_and(|file| self.is_damaged(file)) {
             self.roll();
         }
@@ -148,6 +171,8 @@ impl Log {
         // Damage to a file that is no longer part of the log does not matter.
         if self.condition != Condition::Failed && self.files().any(|own| own == file) {
             self.damaged.insert(file, what);
+            // A checkpoint writes a new state blob.
+            self.replaced |= file.kind() == FileKind::State;
         }
     }
 
@@ -155,23 +180,30 @@ impl Log {
     /// up to its current length. [`Log::continue_scrub`] drives the scrub.
     pub fn begin_scrub(&mut self) {
         if self.scrub.is_none() {
-            self.scrub = Some(Scrub { remaining: self.scrub_targets(), ..Scrub::default() });
+            self.scrub = Some(Scrub { remaining: self.scrub_targets(false), ..Scrub::default() });
         }
     }
 
     /// Restarts a running scrub after the log's files were replaced.
     pub(super) fn restart_scrub(&mut self) {
-        if self.scrub.take().is_some() {
-            self.begin_scrub();
+        match self.scrub.take() {
+            Some(scrub) if scrub.is_urgent => UrgentScrub::begin(self),
+            Some(_) => self.begin_scrub(),
+            None => {}
         }
     }
 
-    fn scrub_targets(&self) -> VecDeque<ScrubTarget> {
-        let written = self.segments.iter().filter(|segment| segment.written == segment.len);
+    fn scrub_targets(&self, is_urgent: bool) -> VecDeque<ScrubTarget> {
+        let written = self.segments.iter().filter(|it| it.written == it.len || (is_urgent && it.written > 0));
         let files = written.flat_map(|segment| {
             let end = segment.next;
-            let records = segment.file.map(|file| ScrubTarget { file, len: segment.len, crc: segment.crc, end });
-            let target = move |it: &Companion| ScrubTarget { file: it.file, len: it.len, crc: it.crc, end };
+            let batches = self.tail.from(self.written).take_while(|batch| batch.base_offset < end);
+            let unwritten_crc = batches.fold(0, |crc, batch| batch.append_to_crc(crc));
+            let unwritten = (unwritten_crc, (segment.len - segment.written) as usize);
+            let Segment { written: len, crc, .. } = *segment;
+            let records = segment.file.map(|file| ScrubTarget { file, len, crc, end, unwritten });
+            let target =
+                move |it: &Companion| ScrubTarget { file: it.file, len: it.len, crc: it.crc, end, unwritten: (0, 0) };
             records.into_iter().chain(segment.companions().map(target))
         });
         let (mut marked, others): (VecDeque<_>, VecDeque<_>) =
@@ -202,7 +234,7 @@ impl Log {
 
     /// Makes the scrub skip the segments before an earlier [`Log::scrub_position`], apart from marked files.
     pub(crate) fn resume_scrub(&mut self, position: Offset) {
-        let Some(scrub) = &mut self.scrub else { return };
+        let Some(scrub) = self.scrub.as_mut().filter(|scrub| !scrub.is_urgent) else { return };
         let started = scrub.remaining.front().copied().filter(|_| scrub.out || scrub.at > 0);
         scrub
             .remaining
@@ -216,9 +248,11 @@ impl Log {
     }
 
     pub(super) fn poll_scrub(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        let is_marked =
-            |scrub: &Scrub| scrub.remaining.front().is_some_and(|it| self.markers.marked.contains(&it.file));
-        let Some(mut scrub) = self.scrub.take_if(|scrub| (scrub.budget > 0 || is_marked(scrub)) && !scrub.out) else {
+        let is_unlimited = |scrub: &Scrub| {
+            scrub.is_urgent || scrub.remaining.front().is_some_and(|it| self.markers.marked.contains(&it.file))
+        };
+        let Some(mut scrub) = self.scrub.take_if(|scrub| (scrub.budget > 0 || is_unlimited(scrub)) && !scrub.out)
+        else {
             return;
         };
         // Skip files that have left the log or are known to be damaged.
@@ -233,7 +267,7 @@ impl Log {
             self.mapped_reads.cached.clear();
             return;
         };
-        let budget = if self.markers.marked.contains(&file) { SCRUB_BYTES } else { scrub.budget.min(SCRUB_BYTES) };
+        let budget = if is_unlimited(&scrub) { SCRUB_BYTES } else { scrub.budget.min(SCRUB_BYTES) };
         if budget == 0 {
             self.scrub = Some(scrub);
             return;
@@ -251,6 +285,9 @@ impl Log {
         self.reads.release(file);
         let Some(scrub) = &mut self.scrub else { return };
         scrub.out = false;
+        if std::mem::take(&mut scrub.is_outdated) {
+            return;
+        }
         // The scrub may have restarted with different files.
         let Some(target) = scrub.remaining.front().copied().filter(|target| target.file == file) else { return };
         let error = match result.map(bytes_of) {
@@ -260,7 +297,8 @@ impl Log {
                 if bytes.len() as u64 == len && scrub.at < target.len {
                     return;
                 }
-                let same = bytes.len() as u64 == len && scrub.running_crc == target.crc;
+                let crc = crc32c::crc32c_combine(scrub.running_crc, target.unwritten.0, target.unwritten.1);
+                let same = bytes.len() as u64 == len && crc == target.crc;
                 let what = "checksum or length mismatch".to_owned();
                 (!same).then_some(ReadError::Damaged { file, what })
             }

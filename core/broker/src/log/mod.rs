@@ -58,8 +58,10 @@ mod op;
 mod pins;
 mod plan;
 mod portable;
+mod ranges;
 mod read;
 mod read_committed;
+mod rebuild;
 mod receive;
 mod references;
 mod remote;
@@ -83,6 +85,7 @@ use crate::time::Timestamp;
 pub use aborted::AbortedTxn;
 pub(crate) use check::{check_fetched, check_remote};
 pub use compaction::CompactionNotStarted;
+pub(crate) use damage::UrgentScrub;
 pub use manifest::{Compacted, Manifest, ManifestError};
 pub use op::SnapshotReadId;
 pub(crate) use op::{BACKUP_READS, UPLOAD_READS};
@@ -90,9 +93,11 @@ pub use pins::PinnedSnapshot;
 pub(crate) use plan::Fetch;
 pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub(crate) use portable::{LocalFile, PortableLog};
+pub(crate) use ranges::{Peer, RangeReads};
 pub use read::Read;
 pub(crate) use read::Span;
 pub(crate) use read_committed::end_offset;
+pub(crate) use rebuild::{Obstacle, RebuildReport, Rebuilder};
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 pub(crate) use remote::{RemoteLog, RemoteSegment, TierChange, TierOperation, WireOperation};
 pub(crate) use segment::{IndexFile, floor};
@@ -238,11 +243,13 @@ pub struct Log {
     damaged: BTreeMap<FileId, String>,
     markers: damage::Markers,
     scrub: Option<damage::Scrub>,
+    pub(crate) rebuilder: Rebuilder,
+    pub(crate) ranges: RangeReads,
     compacted: Compacted,
     compaction: Option<Compaction>,
-    /// Whether compaction has made progress that the next checkpoint must record.
+    /// Whether compaction or a repair has made progress that the next checkpoint must record.
     replaced: bool,
-    /// The number of segment replacements by compaction. Searches and reads use it to detect changes.
+    /// The number of segment replacements by compaction or rebuilds. Searches and reads use it to detect changes.
     replacements: u64,
     /// Whether consumers are expected to read newly written data.
     has_readers: bool,
@@ -317,6 +324,8 @@ impl Log {
             damaged: BTreeMap::new(),
             markers: damage::Markers::default(),
             scrub: None,
+            rebuilder: Rebuilder::default(),
+            ranges: RangeReads::default(),
             compacted: Compacted::default(),
             compaction: None,
             replaced: false,
@@ -647,6 +656,7 @@ impl Log {
             .chain(self.index_job.iter().map(|job| job.file))
             .chain(self.checkpoint.file())
             .chain(self.compaction.iter().flat_map(Compaction::files))
+            .chain(self.rebuilder.output_file())
             .chain(self.recorded.iter().map(|recorded| recorded.manifest.state))
             .chain(self.obsolete.iter().copied())
             .chain(self.removable.iter().copied())

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use super::Log;
 use super::extent_map::StoredExtents;
 use super::plan::ReadId;
+use super::ranges::RangeRead;
+use super::rebuild::RebuildOp;
 use crate::disk::DiskOutput;
 use crate::id::{FileId, Offset};
 
@@ -38,6 +40,24 @@ pub(super) enum Op {
     CompactionRead { file: FileId },
     CompactionAllocate { len: u64 },
     CompactionWrite,
+    Rebuild(RebuildOp),
+    Range(RangeRead),
+}
+
+impl Op {
+    /// Returns the file of the log that the command reads, which must not be removed meanwhile.
+    pub(super) fn held_file(&self) -> Option<FileId> {
+        match self {
+            Self::Read { file, .. }
+            | Self::Copy { file, .. }
+            | Self::Scrub { file, .. }
+            | Self::ReadMap { file, .. }
+            | Self::CompactionRead { file }
+            | Self::Rebuild(RebuildOp::Read(file)) => Some(*file),
+            Self::Range(read) => read.held_file(),
+            _ => None,
+        }
+    }
 }
 
 impl Log {
@@ -55,6 +75,8 @@ impl Log {
             Op::ReadMap { .. } => "freeing bulk files",
             Op::Scrub { .. } => "a scrub",
             Op::CompactionRead { .. } | Op::CompactionAllocate { .. } | Op::CompactionWrite => "compaction",
+            Op::Rebuild(_) => "the repair of a segment",
+            Op::Range(_) => "the repair of another replica",
         })
     }
 }

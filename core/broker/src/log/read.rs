@@ -473,14 +473,9 @@ impl Log {
     pub(super) fn check_reads(&self) {
         let mut outstanding = BTreeMap::new();
         for op in self.ops.values() {
-            if let Op::Read { file, .. }
-            | Op::Copy { file, .. }
-            | Op::Scrub { file, .. }
-            | Op::ReadMap { file, .. }
-            | Op::CompactionRead { file } = op
-            {
-                *outstanding.entry(*file).or_default() += 1;
-                assert!(self.files().any(|own| own == *file), "a file being read is retained");
+            if let Some(file) = op.held_file() {
+                *outstanding.entry(file).or_default() += 1;
+                assert!(self.files().any(|own| own == file), "a file being read is retained");
             }
         }
         assert_eq!(self.reads.outstanding, outstanding, "read counts match the in-flight reads");

@@ -30,7 +30,7 @@ use crate::mutants::{Mutant, Mutants};
 
 /// A file is synced after each multiple of this size. The journal's syncs wait for whatever the disk is writing, so a
 /// transfer that ran ahead of the disk would delay producers.
-const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
+pub(super) const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// A request for a chunk of a snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -204,6 +204,8 @@ const INDEX_VERSION: u32 = 1;
 /// The version of an index file with aborted transactions.
 const INDEX_VERSION_ABORTS: u32 = 2;
 const INDEX_HEAD_BYTES: usize = 8;
+/// The position of the first aborted transaction in an index file.
+pub(super) const ABORTED_FROM: usize = INDEX_HEAD_BYTES + 8;
 const ENTRY_BYTES: usize = 24;
 const UNKNOWN_FORMAT: &str = "the index has an unknown format";
 
@@ -269,6 +271,11 @@ impl IndexFile {
         }
         Ok(Self { entries, aborted })
     }
+}
+
+/// Returns the aborted transactions in the start of an index file, without verifying anything.
+pub(super) fn peek_aborted(bytes: Bytes) -> Option<Vec<AbortedTxn>> {
+    take_aborted(&mut bytes.slice(INDEX_HEAD_BYTES.min(bytes.len())..))
 }
 
 fn take_aborted(bytes: &mut Bytes) -> Option<Vec<AbortedTxn>> {

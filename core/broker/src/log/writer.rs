@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::extent_map::{Extents, MapContent, StoredExtents};
 use super::op::{Op, bytes_of};
 use super::segment::{Companion, Index, encode_index};
-use super::{Condition, Done, Log};
+use super::{Condition, Done, Log, RangeReads, Rebuilder};
 use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use crate::id::{FileId, FileIds, FileKind, Offset};
@@ -61,12 +61,14 @@ impl Log {
                 self.skip_needless_writes();
                 // Compaction comes first, so that a new output segment is truncated and indexed in the same call.
                 self.poll_compaction(ids, out);
+                Rebuilder::poll(self, ids, out);
                 self.poll_trim(out);
                 self.poll_write(ids, out);
                 self.poll_index(ids, out);
                 self.poll_checkpoint(ids, out);
                 self.poll_reads(out);
                 self.poll_snapshot_reads(out);
+                RangeReads::poll(self, out);
                 self.poll_scrub(out);
                 self.poll_map_read(out);
                 out.append(&mut self.mapped_reads.queued);
@@ -125,6 +127,11 @@ impl Log {
                     Ok(()) => Vec::new(),
                     Err(error) => vec![self.failed(error)],
                 }
+            }
+            Op::Rebuild(op) => Rebuilder::done(self, op, result),
+            Op::Range(read) => {
+                RangeReads::done(self, read, result);
+                Vec::new()
             }
             Op::ReadState => vec![match result {
                 Ok(output) => self.restored(bytes_of(output)),
@@ -365,6 +372,8 @@ impl Log {
             | Op::CompactionRead { .. }
             | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
+            | Op::Rebuild(_)
+            | Op::Range(_)
             | Op::Read { .. } => 0,
         }
     }
@@ -397,6 +406,8 @@ impl Log {
             | Op::CompactionRead { .. }
             | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
+            | Op::Rebuild(_)
+            | Op::Range(_)
             | Op::Read { .. } => unreachable!("not an allocation"),
         }
     }
@@ -451,6 +462,8 @@ impl Log {
             | Op::CompactionRead { .. }
             | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
+            | Op::Rebuild(_)
+            | Op::Range(_)
             | Op::Read { .. } => unreachable!("not a write"),
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{BadEnvelope, Payloads, length, wire};
+use super::{BadEnvelope, Payloads, RepairMessage, length, wire};
 use crate::id::{Index, Offset, RaftGroupId, ReplicaId, Term};
 
 /// A message between two replicas of a Raft group about a snapshot, which is the set of files of a checkpoint.
@@ -55,6 +55,8 @@ pub enum SnapshotBody {
     HowCompacted,
     /// The response to `HowCompacted`: below this offset the log has at most one record per key.
     Compacted(Offset),
+    /// A message about damaged segments, between any two replicas. Requires feature level 17.
+    Repair(RepairMessage),
 }
 
 /// A leader's offer of a snapshot.
@@ -73,6 +75,7 @@ pub struct Offer {
 pub(super) fn piece(copy: &SnapshotMessage) -> Option<&Bytes> {
     match &copy.body {
         SnapshotBody::Piece { bytes, .. } => Some(bytes),
+        SnapshotBody::Repair(repair) => repair.payload(),
         SnapshotBody::Offer(_)
         | SnapshotBody::Pull { .. }
         | SnapshotBody::Busy
@@ -105,6 +108,7 @@ pub(super) fn encode_snapshot_message(copy: &SnapshotMessage) -> wire::Copy {
         SnapshotBody::Had => plain(7),
         SnapshotBody::HowCompacted => plain(8),
         SnapshotBody::Compacted(to) => wire::Copy { at: to.0.unsigned_abs(), ..plain(9) },
+        SnapshotBody::Repair(repair) => wire::Copy { repair: Some(repair.to_wire()), ..plain(55) },
     }
 }
 
@@ -129,6 +133,7 @@ pub(super) fn decode_snapshot_message(
         9 => SnapshotBody::Compacted(Offset(
             i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("the compacted offset is out of range".into()))?,
         )),
+        55 => SnapshotBody::Repair(RepairMessage::from_wire(copy.repair.unwrap_or_default(), payloads)?),
         kind => return Err(BadEnvelope::Header(format!("unknown snapshot message kind {kind}"))),
     };
     Ok(SnapshotMessage {

@@ -368,7 +368,8 @@ impl Replicas {
                 self.check_idle(prior, replica, config);
             }
         }
-        assert!(self.listed.is_empty() || self.keeps_unreferenced_files(), "unreferenced files are removed");
+        let are_needed = self.keeps_unreferenced_files() || super::rebuild::reads_unclaimed(self);
+        assert!(self.listed.is_empty() || are_needed, "unreferenced files are removed");
         let lost =
             self.running.values().any(|it| it.is_state_lost()) || self.recovering.values().any(|it| it.lost.is_some());
         assert_eq!(

@@ -22,6 +22,7 @@ pub(crate) mod kept_files;
 mod members;
 mod moves;
 mod quiescence;
+mod rebuild;
 mod reclaim;
 mod recovering;
 mod repair;
@@ -35,6 +36,7 @@ pub(crate) mod suspended;
 mod tick_round;
 mod transfer;
 mod unerased;
+mod verification;
 mod work_set;
 
 use compaction::Horizon;
@@ -43,6 +45,7 @@ use holes::Holes;
 use recovering::Recovering;
 use repair::Repair;
 use transfer::Transfer;
+use verification::Verification;
 
 use crate::config::{Config, Options};
 use crate::controller::configs::TopicConfig;
@@ -138,6 +141,7 @@ pub(crate) struct Replica {
     backup_pins: Vec<backup::BackupPin>,
     /// The state of any repair of damaged files.
     pub(crate) repair: Repair,
+    verification: Verification,
     /// An entry that this version cannot decode. Applying stops there and the broker halts.
     pub(super) unknown: Option<Unknown>,
     /// The number of consecutive ticks in which the Raft group was eligible for quiescence.
@@ -223,6 +227,7 @@ impl Replica {
             transfer: Transfer::default(),
             backup_pins: Vec::new(),
             repair: Repair::of(lost, holes, window_bytes),
+            verification: Verification::default(),
             unknown,
             idle_ticks: 0,
             unflushed_ticks: 0,

@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use super::verification::{self, Rereads};
 use super::{Cx, Replica, Replicas};
 use crate::collections::{CollectTree, VecMap};
 use crate::controller::image::Image;
 use crate::controller::move_queries::Owner;
 use crate::controller::moves::Recovery;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
+use crate::level::FeatureLevel;
 use crate::peer::moves::CopyReport;
 use crate::raft::{Member, MoveGoal, MoveStep};
 use crate::store::StoreHealth;
@@ -24,6 +26,7 @@ pub(crate) struct LocalMoves {
     pub(super) led: BTreeMap<RaftGroupId, (Index, MoveStep)>,
     /// The forced recoveries whose survivor is on this broker, until it has become the new voter.
     pub(crate) recoveries: BTreeMap<RaftGroupId, Recovery>,
+    pub(super) rereads: Rereads,
 }
 
 /// This broker's view of the health of the other brokers.
@@ -77,6 +80,7 @@ impl Replicas {
     pub(crate) fn moves_tick(&mut self, health: &impl BrokerHealth, cx: &mut Cx<'_>) {
         self.throttle_tick(cx);
         self.recovery_tick(cx);
+        verification::tick(self, cx);
         let led = std::mem::take(&mut self.moves.led);
         let mut learners: VecMap<NodeId, usize> = VecMap::new();
         for conf in led.keys().filter_map(|group| self.get(*group)).map(|replica| replica.raft.conf()) {
@@ -106,6 +110,7 @@ impl Replicas {
         let image_index = image.applied();
         let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
         let is_tiered = self.is_tiered(group);
+        let has_reports = self.level() >= FeatureLevel::LAST_COPY;
         // An outage of the store delays no move. A broker that fails where this one succeeds may have the wrong store.
         let is_outage = health.store(cx.config.node) == StoreHealth::Unreachable;
         let lacks_store = |node: NodeId| match health.store(node) {
@@ -126,7 +131,15 @@ impl Replicas {
         let joining = target.iter().find(|member| !replica.raft.conf().contains(member.1) && may_join(member.0));
         let joining = joining.map(|member| member.0);
         let goal = MoveGoal { target: &target, index, image_index, damaged: &damaged };
-        let step = replica.raft.advance_move(&goal, may_join, |node| !health.has_full_disk(node));
+        let mut remaining = Vec::new();
+        let any_intact = |ready: &[ReplicaId]| {
+            remaining = ready.to_vec();
+            !has_reports || replica.verification.has_report(ready, index, cx)
+        };
+        let step = replica.raft.advance_move(&goal, may_join, |node| !health.has_full_disk(node), any_intact);
+        if step == MoveStep::Verifying {
+            verification::ask(self, group, &remaining, cx);
+        }
         if let Some(node) = joining {
             *learners.get_or_default(node) += 1;
         }

@@ -1,4 +1,4 @@
-//! Repair: a replica with damaged files downloads them again from its leader, and keeps its replica id.
+//! Repair: a replica with damaged files gets their content from other replicas, and keeps its replica id.
 //!
 //! Its votes, Raft log and configuration are in the journal, which is intact, so it continues to vote and to
 //! acknowledge entries. Only applied data is affected:
@@ -9,20 +9,22 @@
 //! - If a **segment** is damaged, only the records in that segment are unreadable. A leader first transfers its
 //!   leadership.
 //!
-//! The follower then requests a snapshot that covers at least its applied index ([`SnapshotBody::Want`]), and downloads
-//! it like a lagging follower would ([`super::transfer`]). If it has applied further in the meantime, it pauses
-//! applying and downloads the difference. One checkpoint record then switches to the new files.
+//! Any replica [rebuilds](super::rebuild) its damaged segments from the batches of all replicas. If that fails, or the
+//! state file is damaged, a follower requests a snapshot that covers at least its applied index
+//! ([`SnapshotBody::Want`]), and downloads it like a lagging follower would ([`super::transfer`]). If it has applied
+//! further in the meantime, it pauses applying and downloads the difference. One checkpoint record then switches to the
+//! new files.
 //!
 //! [`crate::log`] detects damage: at startup, when it reads the state file and compares file lengths, and on every
 //! later read. Reads come from fetches and from the [scrub](super::scrub), which also checks a replica out of turn when
 //! a follower could not use its snapshot.
 //!
-//! A sole replica cannot be repaired. Clients of that partition get a storage error, and other partitions are
+//! If no replica has a batch, its readers get a storage error, and the damaged files stay. Other partitions are
 //! unaffected. The operator can delete the records up to the end of the [`Damage`], or the topic.
 
 use super::holes::{self, Holes};
-use super::transfer::message;
-use super::{Cx, Replica, Replicas};
+use super::transfer::{bytes, message};
+use super::{Cx, Replica, Replicas, rebuild};
 use crate::collections::VecMap;
 use crate::config::Config;
 use crate::coverage;
@@ -30,9 +32,11 @@ use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::journal::Entry;
 use crate::kafka::ErrorCode;
-use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
-use crate::peer::{MessageKind, RaftMessage, SnapshotBody, SnapshotMessage};
-use crate::raft::{Committed, Offered, Token};
+use crate::level::FeatureLevel;
+use crate::limits::{COPIES_IN_MAX, COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
+use crate::log::Rebuilder;
+use crate::peer::{MessageKind, RaftMessage, RepairMessage, SnapshotBody, SnapshotMessage};
+use crate::raft::{Committed, Offered, RaftGroup, Token};
 use crate::requests::view::Damage;
 use crate::time::{Duration, Instant};
 
@@ -55,6 +59,10 @@ pub(crate) struct Repair {
     reported: bool,
     /// Leader only: ticks until the next attempt to transfer leadership.
     transfer_retry_ticks: u32,
+    /// Leader only: the number of such transfers so far.
+    transfers: u32,
+    /// Set once a segment is rebuilt: the bytes that other replicas have supplied.
+    pub(super) copied: Option<u64>,
     /// Ticks since the replica started requesting a snapshot.
     ticks: u32,
     /// Leader only: the members that recently reported damaged files, with the time of the report.
@@ -92,6 +100,46 @@ impl Repair {
                 self.waiting[position] = super::committed(entry);
             }
         }
+    }
+
+    /// Runs on each tick of a damaged leader. Returns whether it has tried to transfer its leadership to a voter that
+    /// is not `excluded`.
+    fn transfer_leadership(&mut self, raft: &mut RaftGroup, excluded: &[ReplicaId], config: &Config) -> bool {
+        if self.transfer_retry_ticks > 0 {
+            self.transfer_retry_ticks -= 1;
+            return false;
+        }
+        if !(raft.serving() || self.is_state_lost()) || raft.is_transferring_leadership() {
+            return false;
+        }
+        raft.transfer_leadership(excluded);
+        // A transfer blocks writes until it times out. Its target may only lag, or be damaged without having reported
+        // it, so the pause starts short and doubles. There is none if this leader cannot serve at all.
+        if raft.is_transferring_leadership() && !self.is_state_lost() {
+            self.transfers = self.transfers.saturating_add(1);
+            let pause = config.settings.election_ticks_max.saturating_mul(1 << self.transfers.min(16));
+            self.transfer_retry_ticks = pause.min(HAND_OVER_AGAIN_TICKS);
+        }
+        true
+    }
+
+    /// Records that a member has damaged segments. Returns whether this replica has stepped down as leader.
+    pub(super) fn note_damaged_segments(&mut self, member: ReplicaId, raft: &mut RaftGroup, cx: &Cx<'_>) -> bool {
+        if !raft.conf().contains(member) {
+            return false;
+        }
+        self.damaged_members.insert(member, cx.now.mono);
+        // A leader without its state serves nothing, and that member would refuse a transfer. Once it has all entries
+        // it can win an election, and serve all but the damaged records.
+        let steps_down = self.is_state_lost()
+            && raft.leading()
+            && raft.conf().voters.contains(&member)
+            && raft.has_matched(member, raft.last_entry().1)
+            && !raft.is_transferring_leadership();
+        if steps_down {
+            raft.step_down();
+        }
+        steps_down
     }
 
     /// Returns whether no repair is pending or in progress.
@@ -192,7 +240,7 @@ impl Replica {
     }
 
     /// Returns the warning about the damage, the first time only.
-    fn damage_report(&mut self) -> Option<String> {
+    fn damage_report(&mut self, can_rebuild: bool) -> Option<String> {
         if std::mem::replace(&mut self.repair.reported, true) {
             return None;
         }
@@ -203,10 +251,14 @@ impl Replica {
             (None, None) => return None,
         };
         let alone = self.raft.conf().is_alone(self.raft.replica());
-        let remedy = if alone {
+        let remedy = if can_rebuild && alone && Rebuilder::may_succeed(&self.machine.log, alone) {
+            "rebuilding it from its segment; check this broker's disk"
+        } else if alone {
             "there is no other replica, so the damaged data is unavailable; `tidelog cluster status` shows what to do"
         } else if self.repair.holes.is_some() {
             "requesting them from the other replicas; if that fails, `tidelog cluster status` shows what to do"
+        } else if can_rebuild && !self.is_state_lost() {
+            "repairing it from the other replicas; check this broker's disk"
         } else {
             "repairing it with a snapshot from the leader; check this broker's disk"
         };
@@ -219,7 +271,12 @@ impl Replicas {
     pub(crate) fn damage(&self, group: RaftGroupId) -> Option<Damage> {
         match self.get(group) {
             Some(replica) if replica.is_state_lost() => Some(Damage::Whole),
-            Some(replica) => replica.machine.log.damaged_below().map(Damage::RecordsBelow),
+            Some(Replica { machine, raft, .. }) => {
+                let end = machine.log.damaged_below()?;
+                let is_rebuilding = self.level() >= FeatureLevel::LAST_COPY
+                    && Rebuilder::may_succeed(&machine.log, raft.conf().is_alone(raft.replica()));
+                Some(if is_rebuilding { Damage::Rebuilding(end) } else { Damage::RecordsBelow(end) })
+            }
             None => self.suspended.contains(group).then_some(Damage::Whole),
         }
     }
@@ -229,48 +286,47 @@ impl Replicas {
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
         let damaged = ticking.filter(|replica| replica.is_damaged() || replica.repair.reported);
         let groups: Vec<RaftGroupId> = damaged.map(|replica| replica.raft.id()).collect();
+        let is_rebuilding = |replicas: &Self, group| replicas.running[&group].machine.log.rebuilder.is_running();
+        let mut rebuilding = groups.iter().filter(|group| is_rebuilding(self, **group)).count();
         for group in groups {
             holes::tick(self, group, cx);
+            rebuild::report(self, group, cx);
             self.repair(group, cx);
+            if self.level() >= FeatureLevel::LAST_COPY {
+                rebuilding -= usize::from(is_rebuilding(self, group));
+                rebuild::tick(self, group, rebuilding < COPIES_IN_MAX, cx);
+                rebuilding += usize::from(is_rebuilding(self, group));
+            }
         }
     }
 
     fn repair(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
-        let (local_node, now, damage_ttl) = (cx.config.node, cx.now.mono, cx.config.settings.damage_report_ttl());
+        let local_node = cx.config.node;
+        let can_rebuild = self.level() >= FeatureLevel::LAST_COPY;
         let Some(replica) = self.running.get_mut(&group) else { return };
         if !replica.is_damaged() {
-            // The damage is gone: a regular snapshot replaced the file, or the file is no longer part of the log.
-            replica.repair.reported = false;
-            self.dirty.insert(group);
-            return;
+            return end_repair(self, group, cx);
         }
-        if let Some(damage_report) = replica.damage_report() {
+        if let Some(damage_report) = replica.damage_report(can_rebuild) {
             let text = format!("broker {local_node}, {}: {damage_report}", self.name_of(group));
             cx.out.event(Event::Note(text));
             cx.out.event(Event::Sometimes(coverage::DAMAGE_FOUND));
         }
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.raft.leading() {
-            if replica.damaged_members(now, damage_ttl).len() + 1 >= replica.raft.voters() {
-                // No replica can repair this one.
+            let excluded = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
+            if excluded.len() + 1 >= replica.raft.voters() {
+                // No replica can take over from this one.
                 replica.machine.log.isolate_damage();
                 self.disk_pending.insert(group);
             }
-            if replica.repair.transfer_retry_ticks > 0 {
-                replica.repair.transfer_retry_ticks -= 1;
-            } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.is_transferring_leadership()
-            {
-                let excluded = replica.damaged_members(now, damage_ttl);
-                replica.raft.transfer_leadership(&excluded);
-                // Back off after starting a transfer, because the target may be damaged without having reported it.
-                // Retry on the next tick if there was no target, or if this leader cannot serve at all.
-                let transferring = replica.raft.is_transferring_leadership() && !replica.is_state_lost();
-                replica.repair.transfer_retry_ticks = if transferring { HAND_OVER_AGAIN_TICKS } else { 0 };
+            if replica.repair.transfer_leadership(&mut replica.raft, &excluded, cx.config) {
                 self.dirty.insert(group);
             }
             return;
         }
+        replica.repair.transfers = 0;
         replica.repair.transfer_retry_ticks = 0;
         let leader = replica.raft.leader().filter(|(node, _)| *node != local_node);
         if replica.repair.apply_paused {
@@ -290,6 +346,17 @@ impl Replicas {
             return;
         }
         let applied = replica.repair.needed_index(replica.machine.applied);
+        if can_rebuild && !replica.is_state_lost() {
+            // A snapshot copies whole files and needs an intact leader, but also replaces a segment that the others
+            // have compacted.
+            let needs_snapshot = Rebuilder::has_failed(&replica.machine.log);
+            let message = message(replica, leader, applied, SnapshotBody::Repair(RepairMessage::Damaged));
+            self.send_snapshot_message(node, message);
+            if !needs_snapshot {
+                return;
+            }
+        }
+        let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.transfer.is_behind(applied) {
             // Pause applying, so that the next snapshot covers the applied index.
             replica.repair.apply_paused = true;
@@ -339,6 +406,25 @@ impl Replicas {
     }
 }
 
+/// Ends the repair of a replica whose damage is gone: its segments are rebuilt, a regular snapshot has replaced the
+/// files, or they are no longer part of the log.
+fn end_repair(replicas: &mut Replicas, group: RaftGroupId, cx: &mut Cx<'_>) {
+    let name = replicas.name_of(group);
+    replicas.dirty.insert(group);
+    let Some(replica) = replicas.running.get_mut(&group) else { return };
+    replica.repair.reported = false;
+    replica.repair.transfers = 0;
+    replica.repair.transfer_retry_ticks = 0;
+    replica.transfer.backoff = Default::default();
+    let Some(copied) = replica.repair.copied.take() else { return };
+    cx.out.event(Event::Sometimes(coverage::HEALED));
+    cx.out.event(Event::Progress(format!("broker {} repaired {name}: {} copied", cx.config.node, bytes(copied))));
+    if let Some((node, leader)) = replica.raft.leader().filter(|(node, _)| *node != cx.config.node) {
+        let message = message(replica, leader, replica.machine.applied, SnapshotBody::Had);
+        replicas.send_snapshot_message(node, message);
+    }
+}
+
 impl Repair {
     pub(super) fn check_is_idle(&self) -> bool {
         !(self.is_state_lost() || self.reported || self.apply_paused)
@@ -376,6 +462,7 @@ impl Replica {
     /// `ticks` is its counter before the tick.
     pub(super) fn check_repair_tick(&self, ticks: u32, sent: &[&SnapshotMessage], config: &Config) {
         let requests_snapshot = sent.iter().any(|message| message.body == SnapshotBody::Want);
+        let reports = sent.iter().any(|message| message.body == SnapshotBody::Repair(RepairMessage::Damaged));
         let damaged = self.is_state_lost() || self.machine.log.damage().is_some();
         assert!(!damaged || self.repair.reported, "damage is reported to the operator");
         assert!(
@@ -391,8 +478,8 @@ impl Replica {
                 "a damaged follower counts ticks"
             );
             assert!(
-                requests_snapshot || !ticks.is_multiple_of(COPY_RETRY_TICKS) || !self.transfer.is_idle(),
-                "a damaged follower requests a snapshot"
+                requests_snapshot || reports || !ticks.is_multiple_of(COPY_RETRY_TICKS) || !self.transfer.is_idle(),
+                "a damaged follower requests a snapshot or reports its damage"
             );
         }
         assert!(!requests_snapshot || self.repair.ticks != ticks, "a repair request advances the retry timer");

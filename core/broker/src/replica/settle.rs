@@ -1,7 +1,7 @@
 //! Drives replicas. After a tick, a message or a disk result, *settling* a replica runs Raft and the state machine
 //! until they have no more work, and returns the outcomes for the requests that wait on them.
 
-use super::{Cx, Replicas, holes};
+use super::{Cx, Replicas, holes, rebuild};
 use crate::batch_entry::stated_crc;
 use crate::config::Config;
 use crate::coverage;
@@ -367,6 +367,9 @@ impl Replicas {
     ) -> (Vec<log::Done>, u64) {
         let Some(log) = self.log_mut(group) else { return (Vec::new(), 0) };
         let done = (log.done_verified(tag, result, verified_bytes), log.refused());
+        if !log.rebuilder.requests.is_empty() || !log.ranges.responses.is_empty() {
+            rebuild::send(self, group);
+        }
         self.disk_pending.insert(group);
         done
     }

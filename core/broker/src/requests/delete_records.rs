@@ -161,7 +161,10 @@ fn validate(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Re
     let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let image = view.image().ok_or(ErrorCode::UnknownTopicOrPartition)?;
     // Deleting damaged records is the only way to get past them, so it is allowed in every kind of topic.
-    let is_damaged = matches!(view.damage(group), Some(Damage::RecordsBelow(end)) if (0..=end.0).contains(&offset));
+    let is_damaged = match view.damage(group) {
+        Some(Damage::RecordsBelow(end) | Damage::Rebuilding(end)) => (0..=end.0).contains(&offset),
+        Some(Damage::Whole) | None => false,
+    };
     if !is_damaged && image.topic_named(topic).is_some_and(|topic| topic.kind != TopicKind::Records) {
         return Err(ErrorCode::InvalidTopicException);
     }

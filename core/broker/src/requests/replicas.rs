@@ -25,6 +25,7 @@ type ByTopic<'a> = Vec<(&'a str, DescribeLogDirsPartition)>;
 ///
 /// Damaged replicas are listed in a second directory with a storage error, which is how Kafka's tools expect a failed
 /// disk. There, `offset_lag` is the offset at which the damage ends, or -1 if the whole replica is unusable.
+/// `is_future_key` is set while new files are being built to replace the damaged ones.
 pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeLogDirsRequest) {
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
@@ -46,14 +47,14 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         let (compacted_to, compacted_bytes) = cx.view.compacted(group).unwrap_or_default();
         let (topics, offset_lag) = match damage {
             None => (&mut intact, 0),
-            Some(Damage::RecordsBelow(end)) => (&mut damaged, end.0),
+            Some(Damage::RecordsBelow(end) | Damage::Rebuilding(end)) => (&mut damaged, end.0),
             Some(Damage::Whole) => (&mut damaged, -1),
         };
         let described = DescribeLogDirsPartition {
             partition_index: partition,
             partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
             offset_lag,
-            is_future_key: false,
+            is_future_key: matches!(damage, Some(Damage::Rebuilding(_))),
             compacted_to: compacted_to.0,
             compacted_bytes: i64::try_from(compacted_bytes).unwrap_or(i64::MAX),
         };

@@ -24,6 +24,8 @@ pub(super) const READ_COMMITTED: i8 = 1;
 pub(crate) enum Damage {
     /// Some of the records below this offset.
     RecordsBelow(Offset),
+    /// The same, while the replica may still get them from the others.
+    Rebuilding(Offset),
     /// Its state file or its journal entries, without which it can serve nothing.
     Whole,
 }

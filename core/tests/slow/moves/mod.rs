@@ -1,6 +1,7 @@
 //! Moves of replicas, elections, the balancer and forced recovery, on whole brokers.
 
 mod balancer;
+mod damage;
 mod damaged_journals;
 mod faults;
 mod forgotten;

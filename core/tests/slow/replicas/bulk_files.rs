@@ -465,6 +465,25 @@ fn lost_bulk_file_is_repaired_from_another_replica() {
 }
 
 #[test]
+fn replicas_that_have_each_lost_a_bulk_file_repair_each_other() {
+    let mut cluster = start(3);
+    produce(&mut cluster, &["t"], 60);
+    bulk_bytes_when_idle(&mut cluster);
+    // The files hold consecutive parts of the log, so a segment lacks different batches on each broker.
+    let lost = [(ONE, 1), (TWO, 2), (THREE, 3)].map(|(node, nth)| (node, bulk_files(&cluster, node)[nth]));
+    for (node, file, mut stopped) in lost.map(|(node, file)| (node, file, cluster.stop(node))) {
+        stopped.disk.files.remove(&file);
+        cluster.start_again(node, stopped);
+    }
+    for node in [ONE, TWO, THREE] {
+        cluster.assert_files_accounted_for(node);
+        assert!(met(&cluster, node, coverage::HEALED) > 0);
+    }
+    cluster.until_leads(ONE);
+    assert_reads(&mut cluster, "t", 60);
+}
+
+#[test]
 fn snapshot_reuses_a_prefix_in_bulk_files() {
     let mut cluster = start(3);
     produce(&mut cluster, &["t"], 25);

@@ -4,15 +4,17 @@ use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::id::{FileKind, Index, NodeId};
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};
 use tidelog_core::peer::{Envelope, MessageKind, SnapshotBody};
 
 use super::support::*;
 use crate::support::test_cluster::{Seen, TestCluster};
 
-/// Three brokers, with three segments of `t` in a checkpoint.
+/// Three brokers, with three segments of `t` in a checkpoint. At their feature level, a snapshot is the only repair.
 fn laden() -> TestCluster {
-    let mut cluster = with_topic(3, &[], |settings| settings.tail_bytes = 0);
+    let mut cluster = brokers_at_level(3, FeatureLevel(16), |settings| settings.tail_bytes = 0);
+    create(&mut cluster, "t", &[1, 2, 3], &[]);
     write(&mut cluster, "t", 9);
     ticks(&mut cluster, 4);
     cluster
@@ -169,15 +171,20 @@ fn a_damaged_leader_that_nobody_relieves_serves_on_lends_nothing_and_asks_again_
     });
     damage_leader(&mut cluster, 0);
     until(&mut cluster, |cluster| !cluster.log.is_empty());
-    let wait = 2 * cluster.settings.election_ticks_max;
+    let wait = cluster.settings.election_ticks_max;
     ticks(&mut cluster, wait);
     write(&mut cluster, "t", 1);
     let checkpoint = status(&cluster, ONE, "t").checkpoint;
     say(&mut cluster, (TWO, ONE), "t", checkpoint, SnapshotBody::Want);
     assert_eq!(said(&cluster, ONE, |_| true), []);
-    cluster.log.clear();
-    let waited = wait + until(&mut cluster, |cluster| !cluster.log.is_empty());
-    assert!((HAND_OVER_AGAIN_TICKS..HAND_OVER_AGAIN_TICKS + 5).contains(&waited), "{waited}");
+    let mut pauses = Vec::new();
+    for _ in 0..7 {
+        cluster.log.clear();
+        pauses.push(wait + until(&mut cluster, |cluster| !cluster.log.is_empty()));
+        ticks(&mut cluster, wait);
+    }
+    let expected = [16, 32, 64, 128, 256, HAND_OVER_AGAIN_TICKS, HAND_OVER_AGAIN_TICKS];
+    assert!(pauses.iter().zip(expected).all(|(pause, least)| (least..least + 5).contains(pause)), "{pauses:?}");
 }
 
 #[test]

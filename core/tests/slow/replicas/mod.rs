@@ -10,6 +10,7 @@ mod free_the_journal;
 mod heal;
 mod invalid_snapshot_messages;
 mod lend_files;
+mod rebuild;
 mod rest;
 mod scrub;
 mod snapshot_transfer;

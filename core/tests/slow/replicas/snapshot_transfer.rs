@@ -7,7 +7,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
-use tidelog_core::peer::{Envelope, SnapshotBody};
+use tidelog_core::peer::{Envelope, RepairMessage, SnapshotBody};
 use tidelog_core::time::Duration;
 
 use crate::support::peers::{others, said, serves, strict, topic};
@@ -331,6 +331,14 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
     let segment =
         node.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
     segment.expect("it has records").1.flip(100);
+    // No replica supplies the batch, so the repair needs a snapshot.
+    cluster.spoils = |envelope| {
+        for message in &mut envelope.copies {
+            if let SnapshotBody::Repair(RepairMessage::Data { bytes, .. }) = &mut message.body {
+                bytes.clear();
+            }
+        }
+    };
     cluster.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
     cluster.start_again(away, node);
     cluster.pass(Duration::from_secs(2));

@@ -8,6 +8,7 @@ use tidelog_core::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::LEASE_ELECTIONS;
 use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_core::time::{Duration, Timestamp};
@@ -22,7 +23,12 @@ pub(super) const THREE: NodeId = NodeId(3);
 
 /// So many brokers, without a topic.
 pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> TestCluster {
+    brokers_at_level(nodes, FeatureLevel::NEWEST, tune)
+}
+
+pub(super) fn brokers_at_level(nodes: u32, level: FeatureLevel, tune: fn(&mut Settings)) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
+    cluster.newest.insert(ONE, level);
     cluster.strict = true;
     cluster.settings = Settings {
         election_ticks_min: 4,

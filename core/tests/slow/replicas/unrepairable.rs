@@ -51,7 +51,7 @@ fn damaged_records_are_reported_until_they_are_deleted() {
             true
         },
     ];
-    let targets = [(FileKind::Segment, 1, 6), (FileKind::SegmentIndex, 1, 6), (FileKind::Segment, 3, 11)];
+    let targets = [(FileKind::Segment, 1, 6), (FileKind::Segment, 3, 11)];
     for (keeps, (kind, nth, end)) in harms.into_iter().flat_map(|harm| targets.map(|target| (harm, target))) {
         let mut cluster = with_records(&[]);
         let file = files(&cluster, ONE, kind)[nth];
@@ -71,6 +71,16 @@ fn damaged_records_are_reported_until_they_are_deleted() {
             cluster.pass(Duration::from_secs(1));
         }
     }
+}
+
+#[test]
+fn sole_replica_rebuilds_a_damaged_index() {
+    let mut cluster = with_records(&[]);
+    let file = files(&cluster, ONE, FileKind::SegmentIndex)[1];
+    restart(&mut cluster, |disk| drop(disk.files.remove(&file)));
+    cluster.assert_files_accounted_for(ONE);
+    assert_eq!(damage(&mut cluster), None);
+    assert_eq!(noted(&cluster, ONE, "is missing): rebuilding it from its segment").len(), 1);
 }
 
 #[test]

@@ -276,6 +276,25 @@ fn damaged_index_of_aborted_transactions_is_repaired() {
 }
 
 #[test]
+fn aborted_transactions_survive_damage_to_their_index_on_all_replicas() {
+    let mut fixture = start(3, &[]);
+    let open = fixture.write_three_transactions();
+    fixture.force_checkpoint();
+    for (node, mut stopped) in [1, 2, 3].map(|node| (NodeId(node), fixture.cluster.stop(NodeId(node)))) {
+        let mut files = stopped.disk.files.iter_mut();
+        let (_, index) = files.find(|(id, file)| id.kind() == FileKind::SegmentIndex && file[7] == 2).unwrap();
+        // Only the third replica keeps the aborted transactions, which come before the index entries.
+        let at = if node == NodeId(3) { index.len() - 1 } else { 23 };
+        index.flip(at);
+        fixture.cluster.start_again(node, stopped);
+    }
+    for node in [1, 2, 3].map(NodeId) {
+        fixture.cluster.assert_files_accounted_for(node);
+    }
+    fixture.assert_only_the_commit_is_visible(open);
+}
+
+#[test]
 fn transaction_is_aborted_and_skipped_on_a_full_disk() {
     let mut fixture = start(1, &[]);
     let open = fixture.write_three_transactions();

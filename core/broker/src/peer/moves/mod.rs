@@ -78,12 +78,15 @@ pub(crate) enum MoveState {
     NoProgress,
     NoStore(NodeId),
     MarkerMissing(NodeId),
+    /// The replica to copy from, or one that is to remain, is damaged.
+    Damaged(NodeId),
+    Verifying,
 }
 
 impl MoveState {
     /// Returns whether the move will not finish unless something changes.
     pub(crate) fn is_stalled(self) -> bool {
-        !matches!(self, Self::Starting | Self::Queued | Self::Copying | Self::Finishing)
+        !matches!(self, Self::Starting | Self::Queued | Self::Copying | Self::Verifying | Self::Finishing)
     }
 
     /// Returns a phrase for operators.
@@ -99,6 +102,10 @@ impl MoveState {
             Self::DiskFull(node) => format!("the disk of broker {node} is full"),
             Self::NoStore(node) => format!("the topic is tiered, and broker {node} has no object store"),
             Self::MarkerMissing(node) => format!("broker {node} cannot read the cluster's marker in its object store"),
+            Self::Damaged(node) => {
+                format!("the replica on broker {node} is damaged: `tidelog cluster status` shows what to do")
+            }
+            Self::Verifying => "verifying the replicas that remain".to_owned(),
             Self::TooFewVoters => "too few of the target replicas are running, in sync and undamaged".to_owned(),
             Self::Outpaced => "the partition grows as fast as it is copied: raise the throttle".to_owned(),
             Self::NoProgress => "nothing was copied for a minute: check the throttle and the brokers' logs".to_owned(),

@@ -115,7 +115,7 @@ struct WireUsage {
 }
 
 /// Returns all states in the order of their codes.
-fn states(node: NodeId) -> [MoveState; 13] {
+fn states(node: NodeId) -> [MoveState; 15] {
     use MoveState::*;
     [
         Starting,
@@ -133,6 +133,9 @@ fn states(node: NodeId) -> [MoveState; 13] {
         MarkerMissing(node),
         // Since envelope version 16.
         BrokenLink(node),
+        // Since envelope version 19.
+        Damaged(node),
+        Verifying,
     ]
 }
 
@@ -207,6 +210,7 @@ impl WireProgress {
         let node = match progress.state {
             MoveState::BrokerDown(node)
             | MoveState::BrokenLink(node)
+            | MoveState::Damaged(node)
             | MoveState::DiskFull(node)
             | MoveState::NoStore(node)
             | MoveState::MarkerMissing(node) => node,

@@ -66,7 +66,8 @@ impl Replica {
             if let Some(to) = *to {
                 let prepare_shutdown =
                     !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
-                assert!(prepare_shutdown || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
+                let may_end = prepare_shutdown || self.transfer.backoff.has_failed(to);
+                assert!(may_end || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
                 let offers = sent.iter().any(|it| it.to == to && matches!(it.body, SnapshotBody::Offer(_)));
                 let Some(lease) = self.transfer.leases.get(&to).filter(|it| it.node != config.node) else { continue };
                 // Skip a lease that was created in this step.
@@ -119,7 +120,8 @@ impl Replica {
                 let owed = can_offer
                     && message.index.0 > 0
                     && self.raft.conf().contains(message.from)
-                    && !self.is_installing();
+                    && !self.is_installing()
+                    && !self.transfer.backoff.has_failed(message.from);
                 assert!(helps || !owed, "a repair request leads to an offer or a checkpoint");
             }
             SnapshotBody::HowCompacted => {
@@ -130,7 +132,10 @@ impl Replica {
                     "a follower reports its durable compacted offset"
                 );
             }
-            SnapshotBody::Offer(_) | SnapshotBody::Piece { .. } | SnapshotBody::Compacted(_) => {}
+            SnapshotBody::Offer(_)
+            | SnapshotBody::Piece { .. }
+            | SnapshotBody::Compacted(_)
+            | SnapshotBody::Repair(_) => {}
         }
     }
 }

@@ -10,6 +10,7 @@
 //! [`crate::log::SnapshotReceiver`] handles the contents of the files, and [`crate::raft`] decides when a member needs
 //! a snapshot.
 
+mod backoff;
 mod check;
 mod receive;
 mod send;
@@ -19,7 +20,7 @@ pub(crate) use throttle::Bucket;
 
 use std::collections::BTreeSet;
 
-use super::{Cx, Replica, Replicas};
+use super::{Cx, Replica, Replicas, rebuild};
 use crate::collections::{CollectTree, SharedSort, VecMap};
 use crate::config::Config;
 use crate::disk::DiskCommand;
@@ -30,8 +31,9 @@ use crate::limits::PINNED_WINDOW_BUDGETS;
 use crate::log::{Progress, SnapshotReceiver};
 use crate::peer::{SnapshotBody, SnapshotMessage};
 use crate::raft::RaftGroup;
-pub(crate) use receive::Installed;
+use backoff::Backoff;
 use receive::{Download, Installing};
+pub(crate) use receive::{Installed, bytes, replan_download};
 pub(crate) use send::Pulls;
 use send::{Lease, Pull};
 pub(crate) use throttle::Throttles;
@@ -43,6 +45,7 @@ pub(crate) struct Transfer {
     /// The index of the latest snapshot from memory. No older checkpoint is offered, because a follower ignores an
     /// offer that is older than its download.
     memory_index: Index,
+    pub(super) backoff: Backoff,
     download: Option<Box<Download>>,
     installing: Option<Box<Installing>>,
 }
@@ -150,7 +153,11 @@ impl Replicas {
         let SnapshotMessage { group, from, to, index, body } = message;
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.raft.validate_sender(node, group, from, to).is_err() {
-            return self.reject_message(group, node, cx);
+            // Followers learn of a new member at different times.
+            if !matches!(body, SnapshotBody::Repair(_)) {
+                self.reject_message(group, node, cx);
+            }
+            return;
         }
         let valid = match body {
             SnapshotBody::Offer(offer) => self.handle_offer(group, (node, from, to), index, &offer, cx),
@@ -167,6 +174,7 @@ impl Replicas {
             }
             SnapshotBody::Failed => {
                 if replica.transfer.leases.get(&from).is_some_and(|lease| lease.index == index) {
+                    backoff::note_failure(self, group, from, cx);
                     self.finish_transfer(group, from, false);
                     // The transfer may have failed because this replica's own files are damaged.
                     self.scrub_first(group);
@@ -184,9 +192,14 @@ impl Replicas {
             }
             SnapshotBody::Had => {
                 replica.member_repaired(from);
+                replica.transfer.backoff.forget(from);
                 if replica.transfer.lease_of(from).is_some_and(|(repairs_files, _)| repairs_files) {
                     self.end_lease(group, from);
                 }
+                true
+            }
+            SnapshotBody::Repair(message) => {
+                rebuild::receive(self, group, ((node, from), index), message, cx);
                 true
             }
         };

@@ -303,6 +303,8 @@ impl Replicas {
                     cx.out.event(Event::Sometimes(coverage::SNAPSHOT_DAMAGED));
                 }
                 replica.machine.log.discard_snapshot(&received);
+                let failed = message(replica, from, index, SnapshotBody::Failed);
+                self.send_snapshot_message(node, failed);
                 let name = self.name_of(group);
                 cx.out.event(Event::Note(format!("cannot read the snapshot of {name} from broker {node}: {detail}")));
                 self.unneeded.extend(received.own_files());
@@ -392,6 +394,17 @@ impl Replicas {
     }
 }
 
+/// Makes a download choose again which local files to reuse, after one was rebuilt. It could otherwise bring the
+/// damaged file back in place of the intact one. It keeps what it has received.
+pub(crate) fn replan_download(replicas: &mut Replicas, group: RaftGroupId, cx: &mut Cx<'_>) {
+    let Some(replica) = replicas.running.get_mut(&group) else { return };
+    let Some(download) = &mut replica.transfer.download else { return };
+    if !matches!(download.files.progress(), Progress::Failed(_)) {
+        download.files.renew(download.manifest.clone(), &mut replica.machine.log);
+        replicas.advance_download(group, cx);
+    }
+}
+
 /// The result of installing a snapshot.
 #[derive(Debug)]
 pub(crate) struct Installed {
@@ -404,7 +417,7 @@ pub(crate) struct Installed {
 }
 
 /// Formats a byte count for a log message.
-fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     match count {
         0..1_024 => format!("{count} bytes"),
         1_024..1_048_576 => format!("{} KiB", count >> 10),

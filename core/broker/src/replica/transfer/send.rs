@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::super::{Cx, Replica, Replicas};
-use super::message;
 use super::throttle::CopyClass;
+use super::{Transfer, backoff, message};
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{FileId, FileIds, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
@@ -32,6 +32,8 @@ pub(crate) struct Lease {
     pub(crate) repairs_files: bool,
     /// Ticks since the member's last message.
     pub(crate) silent_ticks: u32,
+    /// Whether a requested piece could not be read.
+    is_unreadable: bool,
     /// Where the log's segments began when the lease started, and since when retention is known to have passed that.
     pub(super) first_base: Offset,
     pub(super) outdated_since: Option<Instant>,
@@ -103,7 +105,8 @@ impl Replicas {
             return;
         };
         let mut members = replica.raft.members_without_checkpoint();
-        members.retain(|(_, to)| !replica.transfer.leases.contains_key(to));
+        let Transfer { leases, backoff, .. } = &replica.transfer;
+        members.retain(|(_, to)| !leases.contains_key(to) && !backoff.delays(*to, cx.now.mono));
         if !members.is_empty() {
             replica.transfer.memory_index = replica.machine.applied;
         }
@@ -124,7 +127,9 @@ impl Replicas {
         self.end_lease(group, to);
         let level = self.level();
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let Some((pinned, index, index_term, conf)) = replica.pin_snapshot(level, cx.files) else {
+        let is_delayed = replica.transfer.backoff.delays(to, cx.now.mono);
+        let snapshot = if is_delayed { None } else { replica.pin_snapshot(level, cx.files) };
+        let Some((pinned, index, index_term, conf)) = snapshot else {
             if !repairs_files {
                 replica.raft.report_snapshot(to, false);
             }
@@ -136,10 +141,18 @@ impl Replicas {
             replica.raft.agrees(index, index_term),
             "the appends after a snapshot must match its term"
         );
-        let first_base = replica.machine.log.first_base();
-        let outdated_since = None;
-        let lease =
-            Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0, first_base, outdated_since };
+        let lease = Lease {
+            node,
+            index,
+            index_term,
+            conf,
+            pinned,
+            repairs_files,
+            silent_ticks: 0,
+            is_unreadable: false,
+            first_base: replica.machine.log.first_base(),
+            outdated_since: None,
+        };
         replica.transfer.leases.insert(to, lease);
         // Even a quiescent leader needs ticks to repeat the offer and to expire the lease.
         self.ticking.insert(group);
@@ -183,26 +196,35 @@ impl Replicas {
         }
     }
 
-    /// Advances a replica's leases by one tick. Ends those whose member has caught up or timed out, and repeats offers
-    /// that got no response.
+    /// Advances a replica's leases by one tick. Ends those whose member has caught up or timed out, or whose files are
+    /// unreadable, and repeats offers that got no response.
     pub(crate) fn tick_leases(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let Some(replica) = self.running.get_mut(&group) else { return };
         let leading = replica.raft.leading();
         let never_ends = cx.config.mutants.planted(Mutant::LeaseNeverEnds);
+        let is_damaged = replica.is_damaged();
         let (mut ended, mut to_reoffer) = (Vec::new(), Vec::new());
+        let mut unreadable = Vec::new();
         for (to, lease) in replica.transfer.leases.iter_mut() {
             lease.silent_ticks += 1;
             if never_ends {
                 continue;
             }
             if !leading || (!lease.repairs_files && replica.raft.has_matched(*to, lease.index)) {
+                replica.transfer.backoff.forget(*to);
                 ended.push((*to, lease.node, true));
+            } else if lease.is_unreadable && is_damaged {
+                unreadable.push(*to);
             } else if lease.silent_ticks >= limit {
                 ended.push((*to, lease.node, false));
             } else if lease.silent_ticks % COPY_RETRY_TICKS == 0 {
                 to_reoffer.push(*to);
             }
+        }
+        for to in unreadable {
+            backoff::note_failure(self, group, to, cx);
+            self.finish_transfer(group, to, false);
         }
         for (to, node, succeeded) in ended {
             if !succeeded {
@@ -268,19 +290,20 @@ impl Replicas {
         }
     }
 
-    /// Sends a piece that was read. After a failed read nothing is sent, so the member retries or its lease expires.
+    /// Sends a piece that was read. After a failed read nothing is sent, and the next tick ends the lease.
     pub(crate) fn piece_read(&mut self, copy: SnapshotReadId, bytes: Option<Bytes>) {
-        if let Some((pull, bytes)) = self.pulls.reading.remove(&copy).zip(bytes) {
-            self.send_piece(pull, bytes);
+        if let Some(pull) = self.pulls.reading.remove(&copy) {
+            self.send_piece(pull, bytes.unwrap_or_default());
         }
     }
 
     /// Sends a piece, given the part of it that was `read` from disk.
     fn send_piece(&mut self, pull: Pull, read: Bytes) {
-        let Some(replica) = self.running.get(&pull.group) else { return };
-        let Some(lease) = replica.transfer.leases.get(&pull.to) else { return };
+        let Some(replica) = self.running.get_mut(&pull.group) else { return };
+        let Some(lease) = replica.transfer.leases.get_mut(&pull.to) else { return };
         let bytes = lease.pinned.complete_read(pull.file, pull.at, pull.len.into(), read);
         if bytes.len() != pull.len as usize {
+            lease.is_unreadable |= lease.pinned.has(pull.file);
             return;
         }
         let body = SnapshotBody::Piece { file: pull.file.raw(), at: pull.at, bytes };

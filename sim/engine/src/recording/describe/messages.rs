@@ -64,6 +64,7 @@ impl Describer<'_> {
             SnapshotBody::Failed => "a rejection of a snapshot".to_owned(),
             SnapshotBody::Want => "a request for a snapshot to repair files".to_owned(),
             SnapshotBody::Had => "the end of a repair".to_owned(),
+            SnapshotBody::Repair(_) => "a message about damaged segments".to_owned(),
             SnapshotBody::HowCompacted => "a request for the compacted offset".to_owned(),
             SnapshotBody::Compacted(offset) => format!("compacted offset {offset}"),
         };

@@ -102,6 +102,7 @@ fn envelope_kind(envelope: &Envelope) -> u64 {
         Some(SnapshotBody::Want) => 8,
         Some(SnapshotBody::Had) => 9,
         Some(SnapshotBody::HowCompacted | SnapshotBody::Compacted(_)) => 10,
+        Some(SnapshotBody::Repair(_)) => 11,
     }
 }
 

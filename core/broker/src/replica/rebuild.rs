@@ -1,0 +1,118 @@
+//! Connects a log's [`Rebuilder`] and [`RangeReads`] to the other replicas of its partition, and to the operator.
+
+use super::transfer::{message, replan_download};
+use super::{Cx, Replica, Replicas, verification};
+use crate::event::Event;
+use crate::id::{FileId, FileKind, Index, RaftGroupId};
+use crate::limits::COPY_PIECE_BYTES_MAX;
+use crate::log::{Obstacle, Peer, RangeReads, RebuildReport, Rebuilder};
+use crate::peer::{RepairMessage, SnapshotBody};
+
+/// Advances the rebuilds of a damaged replica by one tick. `may_start` is false while too many are running.
+pub(super) fn tick(replicas: &mut Replicas, group: RaftGroupId, may_start: bool, cx: &mut Cx<'_>) {
+    // A lost state allows no checkpoint, which a rebuild needs to take effect.
+    let Some(replica) = replicas.running.get_mut(&group).filter(|replica| !replica.is_state_lost()) else { return };
+    let log = &mut replica.machine.log;
+    // A leader's segments decide those of its followers, so it seals one early only if it cannot hand over.
+    if !replica.raft.is_transferring_leadership() {
+        Rebuilder::seal_damaged(log);
+    }
+    Rebuilder::tick(log);
+    if may_start && !replica.raft.is_stopped() {
+        let members = replica.raft.conf().nodes.iter().copied();
+        let peers: Vec<Peer> = members.filter(|(node, _)| *node != cx.config.node).collect();
+        Rebuilder::start(log, &peers, cx.config.settings.copy_piece_bytes.min(COPY_PIECE_BYTES_MAX));
+    }
+    replicas.disk_pending.insert(group);
+    send(replicas, group);
+}
+
+/// Logs the failed rebuilds of a replica, and counts the others for the message at the end of its repair.
+pub(super) fn report(replicas: &mut Replicas, group: RaftGroupId, cx: &mut Cx<'_>) {
+    while let Some(replica) = replicas.running.get_mut(&group)
+        && let Some(report) = replica.machine.log.rebuilder.reports.pop()
+    {
+        match report {
+            RebuildReport::Rebuilt { copied } => {
+                *replica.repair.copied.get_or_insert(0) += copied;
+                replan_download(replicas, group, cx);
+            }
+            RebuildReport::Failed { file, offsets, obstacle } => {
+                let next_step = match obstacle {
+                    Obstacle::DiskFull => "free some space",
+                    _ => "start any replica that is down, or see `tidelog cluster status` for what to do",
+                };
+                cx.out.event(Event::Note(format!(
+                    "broker {}, {}: cannot rebuild {file} (offsets {} to {}) for now, because {obstacle}; {next_step}",
+                    cx.config.node,
+                    replicas.name_of(group),
+                    offsets.start,
+                    offsets.end.0 - 1,
+                )));
+            }
+        }
+    }
+}
+
+/// Sends the requests and responses that a replica's log has prepared.
+pub(super) fn send(replicas: &mut Replicas, group: RaftGroupId) {
+    while let Some(replica) = replicas.running.get_mut(&group)
+        && let Some(((node, to), body)) = next_message(replica)
+    {
+        let message = message(replica, to, Index(0), SnapshotBody::Repair(body));
+        replicas.send_snapshot_message(node, message);
+    }
+}
+
+fn next_message(replica: &mut Replica) -> Option<(Peer, RepairMessage)> {
+    let log = &mut replica.machine.log;
+    if let Some((peer, id, range)) = log.rebuilder.requests.pop() {
+        return Some((peer, RepairMessage::Read { id, range: Box::new(range) }));
+    }
+    let (peer, id, bytes) = log.ranges.responses.pop()?;
+    Some((peer, RepairMessage::Data { id, bytes }))
+}
+
+/// Handles a message from another replica.
+pub(super) fn receive(
+    replicas: &mut Replicas,
+    group: RaftGroupId,
+    (peer, index): (Peer, Index),
+    message: RepairMessage,
+    cx: &mut Cx<'_>,
+) {
+    let Some(replica) = replicas.running.get_mut(&group) else { return };
+    let has_no_segments = replica.is_state_lost() && replica.machine.log.segment_count() == 0;
+    match message {
+        RepairMessage::Damaged => {
+            if replica.repair.note_damaged_segments(peer.1, &mut replica.raft, cx) {
+                replicas.dirty.insert(group);
+            }
+            return;
+        }
+        RepairMessage::Verify { rereads } => return verification::request(replicas, group, peer, index, rereads, cx),
+        RepairMessage::Intact => return replica.verification.note_intact(peer.1, index, cx.now.mono),
+        RepairMessage::Read { id, range } if has_no_segments => {
+            let unclaimed = unclaimed_segments(replicas);
+            let Some(log) = replicas.log_mut(group) else { return };
+            RangeReads::serve_unclaimed(log, peer, id, *range, unclaimed);
+        }
+        RepairMessage::Read { id, range } => RangeReads::serve(&mut replica.machine.log, peer, id, &range),
+        RepairMessage::Data { id, bytes } => Rebuilder::receive(&mut replica.machine.log, peer, id, &bytes),
+    }
+    replicas.disk_pending.insert(group);
+    send(replicas, group);
+}
+
+/// Returns the segment files that no replica claimed at the start, and that are kept for that reason.
+fn unclaimed_segments(replicas: &Replicas) -> Vec<FileId> {
+    let claimed = replicas.files();
+    let segments = replicas.listed.keys().copied().filter(|file| file.kind() == FileKind::Segment);
+    segments.filter(|file| !claimed.contains(file)).collect()
+}
+
+/// Returns whether a read of an unclaimed file may be in flight, which delays the removal of those files.
+pub(super) fn reads_unclaimed(replicas: &Replicas) -> bool {
+    replicas.iter().any(|(_, replica)| RangeReads::reads_unclaimed(&replica.machine.log))
+        || replicas.retiring().next().is_some()
+}
