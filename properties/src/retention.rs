@@ -1,10 +1,10 @@
 //! Checks that retention and compaction remove a record only when the topic's configs allow it: `cleanup.policy`,
-//! `retention.ms`, `retention.bytes`, `min.compaction.lag.ms` and `delete.retention.ms`.
+//! `retention.ms`, `tidelog.retention.by`, `retention.bytes`, `min.compaction.lag.ms` and `delete.retention.ms`.
 //!
 //! A [`Retention`] follows one partition. Call it with every batch in offset order, and with every decision of a leader
-//! to remove records. A decision is checked against that leader's own clock and its own view of the configs, so clock
-//! skew, clock jumps and stale metadata need no tolerance. The checker then verifies that no more is removed than was
-//! decided. It does not know where segments end, and does not require that anything is ever removed.
+//! to remove records. A decision is checked against the latest time that the cluster may assume, and against the
+//! replicated configs as that leader knew them. The checker then verifies that no more is removed than was decided. It
+//! does not know where segments end, and does not require that anything is ever removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,13 +21,15 @@ pub struct Policy {
     deletes: bool,
     compacts: bool,
     retention_ms: i64,
+    /// Whether a record may expire by its timestamp alone, however recently it was appended.
+    by_timestamp: bool,
     retention_bytes: i64,
     min_compaction_lag_ms: i64,
     delete_retention_ms: i64,
 }
 
 impl Policy {
-    /// Parses a topic's config overrides, independently of the broker. Missing configs have Kafka's defaults.
+    /// Parses a topic's config overrides, independently of the broker. Missing configs have the built-in defaults.
     pub fn of(overrides: &BTreeMap<String, String>) -> Self {
         let number = |name, default| overrides.get(name).and_then(|value| value.trim().parse().ok()).unwrap_or(default);
         let cleanup = overrides.get("cleanup.policy").map_or("delete", String::as_str);
@@ -36,6 +38,7 @@ impl Policy {
             deletes: includes("delete"),
             compacts: includes("compact"),
             retention_ms: number("retention.ms", 7 * DAY_MS),
+            by_timestamp: overrides.get("tidelog.retention.by").is_some_and(|by| by.trim() == "timestamp"),
             retention_bytes: number("retention.bytes", -1),
             min_compaction_lag_ms: number("min.compaction.lag.ms", 0),
             delete_retention_ms: number("delete.retention.ms", DAY_MS),
@@ -56,7 +59,7 @@ pub struct Decision<'a> {
 }
 
 impl<'a> Decision<'a> {
-    /// Describes a decision at `wall` on the leader's wall clock. `mono` is read from one clock for all decisions,
+    /// Describes a decision for which the leader may assume the time `wall`. `mono` is read from one clock for all decisions,
     /// which must advance at least as fast as the monotonic clock of every broker. `policies` holds the topic's configs
     /// as the leader knew them: more than one if they changed at that moment.
     pub fn new(wall: Timestamp, mono: Instant, policies: &'a [Policy]) -> Self {
@@ -167,12 +170,15 @@ impl Retention {
         self.deletable_below = before;
         self.situations.insert("records_expired");
         let now = decision.wall;
-        // A segment whose largest timestamp is in the future ages from its last append instead.
-        let has_future = self.between(0, before).any(|(_, record)| record.timestamp > now);
+        // A segment whose largest timestamp is in the future ages from its last append instead. The leader's time may be
+        // earlier than `now`, but it is past the retention of that append.
+        let postdated = self.between(0, before).map(|(_, record)| age_ms(record.appended.min(now), record.timestamp)).max();
         let is_allowed = |offset: i64, record: &StoredRecord, policy: &Policy| {
             let by_size = u64::try_from(policy.retention_bytes).is_ok_and(|kept| self.bytes_after(record) >= kept);
-            let by_age = policy.is_past_retention(record.timestamp, now)
-                || (has_future && policy.is_past_retention(record.appended, now));
+            let by_timestamp = policy.is_past_retention(record.timestamp, now);
+            let by_append = policy.is_past_retention(record.appended, now);
+            let has_future = postdated > Some(policy.retention_ms);
+            let by_age = (by_timestamp && policy.by_timestamp) || (by_append && (by_timestamp || has_future));
             // A record that compaction has removed no longer keeps its segment.
             let compacted = offset < self.compacted_below() && (record.superseded || record.value_bytes.is_none());
             policy.deletes && (by_size || by_age || compacted)
@@ -181,11 +187,11 @@ impl Retention {
             .between(from, before)
             .filter(|(offset, record)| !decision.policies.iter().any(|policy| is_allowed(*offset, record, policy)));
         let Some((offset, record)) = early.last() else { return Ok(()) };
+        let age = age_ms(record.timestamp.max(record.appended), now);
         let sentence = format!(
             "The leader of {} deletes the records below offset {before}, although the topic's configs retain the \
-             record at offset {offset}: it is {} ms old, and {} bytes follow it.",
+             record at offset {offset}: it is {age} ms old, and {} bytes follow it.",
             self.name,
-            age_ms(record.timestamp, now),
             self.bytes_after(record)
         );
         let configs =
@@ -193,8 +199,7 @@ impl Retention {
         let details = Details::new(
             format!("offset {offset} is kept under {configs}"),
             format!(
-                "it is deleted at an age of {} ms, with {} bytes after it",
-                age_ms(record.timestamp, now),
+                "it is deleted at an age of {age} ms, with {} bytes after it",
                 self.bytes_after(record)
             ),
         );

@@ -174,7 +174,8 @@ impl Log {
         let is_expired = |(at, segment): &(usize, &Segment)| {
             let timestamps = segment.entries.iter().map(|entry| entry.timestamp);
             let newest = if bug == Some(Bug::OldestTimestamp) { timestamps.min() } else { timestamps.max() };
-            let since = newest.filter(|newest| *newest <= self.wall).unwrap_or(segment.appended.1);
+            let appended = if bug == Some(Bug::OldestTimestamp) { segment.appended.0 } else { segment.appended.1 };
+            let since = newest.filter(|newest| *newest <= self.wall).map_or(appended, |newest| newest.max(appended));
             let rest = &self.segments[at + usize::from(bug != Some(Bug::SizeIncludesSegment))..];
             let rest = rest.iter().map(Segment::bytes).sum::<u64>() as i64;
             (retention_ms >= 0 && self.wall - since > limit) || (0..=rest).contains(&retention_bytes)
@@ -333,10 +334,22 @@ fn kind(result: Result<(), Box<DetailedViolation>>) -> Option<&'static str> {
 }
 
 #[test]
-fn append_time_counts_only_while_a_timestamp_is_in_the_future() {
-    let delete_at = |wall| kind(three_records(500).deletion_decided(3, &decision(wall, 0, &[CONFIGS.policy(false)])));
+fn later_timestamp_counts_unless_it_is_beyond_the_retention() {
+    let policies = [CONFIGS.policy(false)];
+    let delete = |(timestamp, wall)| kind(three_records(timestamp).deletion_decided(3, &decision(wall, 0, &policies)));
     let early = Some("deleted-early");
-    assert_eq!([100, 101, 499, 500, 600, 601].map(delete_at), [early, None, None, early, early, None]);
+    assert_eq!([(100, 200), (100, 201), (101, 100), (101, 101)].map(delete), [early, None, early, None]);
+}
+
+#[test]
+fn old_timestamp_counts_only_if_the_topic_expires_by_timestamp() {
+    let delete = |by: &str, wall| {
+        let overrides = [("retention.ms", "100"), ("tidelog.retention.by", by)];
+        let policies = [Policy::of(&overrides.map(|(name, value)| (name.to_owned(), value.to_owned())).into())];
+        kind(three_records(-500).deletion_decided(3, &decision(wall, 0, &policies)))
+    };
+    assert_eq!([delete("append", 100), delete("append", 101)], [Some("deleted-early"), None]);
+    assert_eq!(delete("timestamp", 0), None);
 }
 
 #[test]

@@ -288,7 +288,11 @@ impl Host {
                 rack: (racks > 0).then(|| rack_of(node, racks)),
                 log_dir: "/data".to_owned(),
                 auto_create: scenario.auto_create,
-                settings: Settings { segment_bytes_max: segment_bytes(scenario, index), ..scenario.settings() },
+                settings: Settings {
+                    segment_bytes_max: segment_bytes(scenario, index),
+                    topics: scenario.topic_defaults(node),
+                    ..scenario.settings()
+                },
                 newest_level: scenario.versions().0,
                 mutants,
             },
@@ -339,7 +343,7 @@ impl Host {
             is_rebuilding: false,
             is_given_up: false,
             paused_until: 0,
-            wall_offset_ms: stream(streams::CLOCK).below(401) as i64 - 200,
+            wall_offset_ms: stream(streams::CLOCK).below(401) as i64 - 200 + scenario.wrong_clock_ms(node),
             epoch_shift_ms: 0,
             step_rng: stream(streams::PROCESS),
             disk_rng: stream(streams::DISK),

@@ -1,7 +1,8 @@
 //! Holds retention and compaction to the topics' configs.
 //!
 //! It follows the compacted topic and the topics with a retention, for which the history checkers excuse missing
-//! records. Each entry that removes records is checked in the step in which its leader proposes it.
+//! records, and all topics if brokers have defaults of their own. Each entry that removes records is checked in the step
+//! in which its leader proposes it. The oracle believes neither the leader's defaults nor its clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +20,10 @@ use tidelog_properties::{DetailedViolation, Stamp, Subject};
 use super::fastest_clock::FastestClock;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
+use super::true_time::TrueTime;
+use crate::machine::host::Host;
 use crate::report::verdict::Verdict;
-use crate::scenario::{Scenario, TableSpec};
+use crate::scenario::{Scenario, TableSpec, TopicSpec};
 
 pub(super) struct CleanupOracle {
     /// The names of the topics to follow.
@@ -29,6 +32,7 @@ pub(super) struct CleanupOracle {
     /// The configs of each topic in each broker's metadata.
     configs: BTreeMap<NodeId, BTreeMap<String, KnownConfigs>>,
     clock: FastestClock,
+    time: TrueTime,
     /// The offsets of the pending fetches from the compacted topic.
     fetches: BTreeMap<RequestKey, (RaftGroupId, i64)>,
 }
@@ -93,7 +97,7 @@ impl CleanupOracle {
         self.read_metadata(cx.node, cx.now, emitted.broker.inspect());
         let partition = self.partitions.get_mut(&group)?;
         let policies = self.configs.get(&cx.node)?.get(&partition.topic)?.at(cx.now);
-        let decision = Decision::new(emitted.clocks.wall, Instant(self.clock.now()), policies);
+        let decision = Decision::new(self.time.latest(cx.now), Instant(self.clock.now()), policies);
         partition.checker.at(cx.stamp());
         match cleanup {
             Cleanup::LogStart(offset) => Some(partition.checker.deletion_decided(offset.0, &decision)),
@@ -105,16 +109,17 @@ impl CleanupOracle {
     }
 
     /// Passes a batch to the checker when the first replica applies it.
-    fn on_batch(&mut self, now: Stamp, group: RaftGroupId, batch: &AppliedBatch, emitted: &Emitted<'_>) {
+    fn on_batch(&mut self, cx: &Context<'_>, group: RaftGroupId, batch: &AppliedBatch, emitted: &Emitted<'_>) {
         let (Some(partition), BatchOutcome::Appended(base)) = (self.partitions.get_mut(&group), batch.fate) else {
             return;
         };
         if base.0 == partition.checker.end()
             && let Some(bytes) = emitted.broker.inspect().applied_batch(group, base, |file| emitted.disk.content(file))
         {
+            let appended = batch.stamp.min(self.time.latest(cx.now));
             for view in views(bytes, Check::Header).flatten() {
-                partition.checker.at(now);
-                partition.checker.appended(&view.records().unwrap_or_default(), view.bytes().len() as u64, batch.stamp);
+                partition.checker.at(cx.stamp());
+                partition.checker.appended(&view.records().unwrap_or_default(), view.bytes().len() as u64, appended);
             }
         }
     }
@@ -161,15 +166,22 @@ impl Oracle for CleanupOracle {
     }
 
     fn new(scenario: &Scenario) -> Self {
-        let retained = scenario.topics.iter().filter(|it| it.deletions == 0 && (it.kept_ms > 0 || it.kept_bytes > 0));
+        let has_defaults = scenario.variations.retention.is_some_and(|spec| spec.short_defaults > 0);
+        let may_lose_records = |topic: &TopicSpec| has_defaults || topic.kept_ms > 0 || topic.kept_bytes > 0;
+        let retained = scenario.topics.iter().filter(|topic| topic.deletions == 0 && may_lose_records(topic));
         let table = scenario.table.iter().map(|_| TableSpec::TOPIC.to_owned());
         Self {
             topics: retained.map(|topic| topic.name.clone()).chain(table).collect(),
             partitions: BTreeMap::new(),
             configs: BTreeMap::new(),
             clock: FastestClock::default(),
+            time: TrueTime::new(scenario),
             fetches: BTreeMap::new(),
         }
+    }
+
+    fn on_timer(&mut self, cx: &mut Context<'_>, host: &Host) {
+        self.time.observe_host(cx, host);
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -182,13 +194,14 @@ impl Oracle for CleanupOracle {
             return;
         }
         self.clock.observe(cx.node, emitted.clocks.mono);
+        self.time.observe(cx, emitted.clocks.wall);
         let (group, result) = match *emitted.event {
             Event::Applied { group: RaftGroupId::CONTROLLER, .. }
             | Event::Installed { group: RaftGroupId::CONTROLLER, .. }
             | Event::Healed { group: RaftGroupId::CONTROLLER, .. }
             | Event::Recovered { .. } => return self.read_metadata(cx.node, cx.now, emitted.broker.inspect()),
             Event::Judged { group, judged, .. } => {
-                return self.on_batch(cx.stamp(), group, &judged, emitted);
+                return self.on_batch(cx, group, &judged, emitted);
             }
             Event::Appended { group, term, index, .. } => (group, self.on_appended(cx, emitted, (group, term, index))),
             Event::Applied { group, log_start, .. } => {

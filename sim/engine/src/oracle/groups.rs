@@ -14,6 +14,7 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use super::offset_expiry::{Incarnations, OffsetsLog};
+use crate::machine::host::Host;
 use crate::disturbances::{Disturbance, Rule};
 use crate::scenario::Scenario;
 
@@ -58,13 +59,18 @@ impl Oracle for GroupsOracle {
         self.checker.crashed(cx.node);
     }
 
+    fn on_timer(&mut self, cx: &mut Context<'_>, host: &Host) {
+        self.offsets_log.iter_mut().for_each(|log| log.time.observe_host(cx, host));
+    }
+
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        self.offsets_log.iter_mut().for_each(|log| log.time.observe(cx, emitted.clocks.wall));
         if let Event::Applied { group, next_offset, .. } = *emitted.event {
             if group == RaftGroupId::CONTROLLER {
                 self.read_metadata(emitted.broker.inspect());
             } else if let Some(log) = &mut self.offsets_log {
                 log.checker.at(cx.stamp());
-                log.on_applied((group, next_offset), emitted, &self.incarnations, &mut self.checker, cx.findings);
+                log.on_applied((group, next_offset), emitted, &self.incarnations, &mut self.checker, cx);
             }
         }
         let Event::MemberRemoved { group, member, named, missed } = emitted.event else { return };

@@ -50,6 +50,7 @@ mod tiering;
 mod timers;
 mod timestamps;
 mod transaction_requests;
+mod true_time;
 mod volumes;
 
 pub(crate) use dispatch::Oracles;

@@ -11,8 +11,8 @@ use tidelog_core::time::Timestamp;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::offset_expiry::OffsetExpiry;
 
-use super::findings::Findings;
-use super::hooks::Emitted;
+use super::hooks::{Context, Emitted};
+use super::true_time::TrueTime;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
@@ -21,6 +21,7 @@ pub(super) type Incarnations = BTreeMap<(String, i32), BTreeSet<RaftGroupId>>;
 
 pub(super) struct OffsetsLog {
     pub(super) checker: OffsetExpiry,
+    pub(super) time: TrueTime,
     /// The offset up to which each partition of `__consumer_offsets` has been checked.
     ends: BTreeMap<RaftGroupId, Offset>,
     /// The records of each open transaction.
@@ -32,7 +33,7 @@ impl OffsetsLog {
         let retention_ms = scenario.settings().groups.offsets_retention.as_millis().try_into().unwrap_or(i64::MAX);
         let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0).map(|topic| topic.name.clone());
         let checker = OffsetExpiry::new(retention_ms, lasting.collect());
-        Self { checker, ends: BTreeMap::new(), pending: BTreeMap::new() }
+        Self { checker, time: TrueTime::new(scenario), ends: BTreeMap::new(), pending: BTreeMap::new() }
     }
 
     /// Exempts the groups whose offsets a request removes, or gives another retention time. Notes who leaves a group.
@@ -65,7 +66,7 @@ impl OffsetsLog {
         emitted: &Emitted<'_>,
         incarnations: &Incarnations,
         groups: &mut ConsumerGroups,
-        findings: &mut Findings,
+        cx: &mut Context<'_>,
     ) {
         let Some(next) = self.ends.get_mut(&partition) else { return };
         while *next < end
@@ -82,14 +83,18 @@ impl OffsetsLog {
             } else {
                 batch.records().unwrap_or_default()
             };
-            for record in records {
+            for mut record in records {
+                // The checker takes a tombstone's timestamp for the time of the expiry.
+                if record.value.is_none() {
+                    record.timestamp = record.timestamp.min(self.time.latest(cx.now));
+                }
                 match self.checker.appended(&record) {
                     Ok(None) => {}
                     Ok(Some(removed)) => {
                         let targets = incarnations.get(&(removed.topic, removed.partition));
                         targets.into_iter().flatten().for_each(|target| groups.expired(&removed.group, *target));
                     }
-                    Err(violation) => findings.push(Verdict::History, *violation),
+                    Err(violation) => cx.findings.push(Verdict::History, *violation),
                 }
             }
         }

@@ -161,6 +161,8 @@ pub(crate) const TIERING: u64 = 405;
 /// Whether a run has stubborn clients and an observer: `[TIMERS]`. The observer: `[TIMERS, 1]`. The stubborn members of
 /// a classic group: `[TIMERS, 2]`. Those of a KIP-848 group: `[TIMERS, 3]`.
 pub(crate) const TIMERS: u64 = 9801;
+/// Whether brokers differ in their defaults and clocks: `[RETENTION]`. A broker's defaults: `[RETENTION, node]`.
+pub(crate) const RETENTION: u64 = 168;
 /// The consumer with fetch sessions: `[FETCH_SESSIONS]`.
 pub(crate) const FETCH_SESSIONS: u64 = 227;
 /// Whether a run limits its links: `[TRANSPORT]`. Lookups, connection attempts and backoffs: `[TRANSPORT, 1]`.

@@ -89,6 +89,7 @@ impl Scenario {
         scenario.draw_timers();
         scenario.draw_backups(shape);
         scenario.draw_damage(shape);
+        scenario.draw_retention();
         scenario
     }
 

@@ -24,6 +24,7 @@ pub(crate) mod plan;
 mod proxy;
 mod raw;
 mod registry;
+mod retention;
 mod rotation;
 mod scaling;
 pub(crate) mod security;

@@ -157,6 +157,9 @@ pub struct Variations {
     /// The limits of the links between brokers, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) links: Option<super::links::LinkSpec>,
+    /// The defaults, clocks and timestamps that tempt a leader to delete records early, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) retention: Option<super::retention::RetentionSpec>,
     /// The fault that stays during the first liveness check, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingFault>,

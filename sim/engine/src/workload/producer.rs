@@ -66,7 +66,10 @@ impl UnusualRecords {
     /// Returns the timestamp for a record that is sent to `topic` now.
     fn stamp(&mut self, topic: &str, now: Timestamp) -> Timestamp {
         const MINUTE_MS: u64 = 60_000;
-        if !self.topics.contains(topic) || !self.rng.per_mille(BAD_TIMESTAMPS_PER_MILLE) {
+        if !self.topics.contains(topic) {
+            return Timestamp(now.0 - self.variations.retention.map_or(0, |spec| spec.backdated_ms.cast_signed()));
+        }
+        if !self.rng.per_mille(BAD_TIMESTAMPS_PER_MILLE) {
             return now;
         }
         let off = self.rng.between(61 * MINUTE_MS, 300 * MINUTE_MS) as i64;

@@ -95,9 +95,23 @@ impl Watched {
     }
 }
 
+/// Returns whether the responding broker may have lacked contact with a majority of the voters at any time from `since`
+/// on. Retention and expiry pause then.
+fn may_lack_majority(sent: &Responded<'_>, since: u64) -> bool {
+    let is_active = |cause: Disturbance| sent.disturbances.end_of(cause) >= Some(since);
+    let is_disturbed =
+        |node: &NodeId| Disturbance::of_broker(*node).into_iter().chain([Disturbance::FullDisk(*node)]).any(is_active);
+    let members = sent.broker.inspect().image().into_iter().flat_map(|image| image.controllers());
+    let voters: Vec<NodeId> = members.filter(|(_, member)| member.voter).map(|(node, _)| *node).collect();
+    is_active(Disturbance::Network) || 2 * voters.iter().filter(|node| is_disturbed(node)).count() >= voters.len()
+}
+
 impl TimersOracle {
     fn check(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>, requested_at: u64, wall: Timestamp) {
         let reads = reads(sent);
+        // Expiry waits for the clocks of other brokers.
+        let processes = sent.hosts.iter().filter_map(|host| host.process.as_ref());
+        let wall = processes.map(|process| process.clock.read(requested_at).wall).fold(wall, Timestamp::min);
         let replicas = if reads.is_empty() { Vec::new() } else { sent.broker.status().groups };
         // A broker distrusts its wall clock for one check interval after it has started.
         let booted_at = sent.hosts[cx.node.0 as usize - 1].booted_at;
@@ -123,6 +137,10 @@ impl TimersOracle {
             let causes = Disturbance::of_broker(cx.node).into_iter().chain([Disturbance::FullDisk(cx.node)]);
             if !before.is_empty() && sent.disturbances.excuse(Rule::TimerLost, causes, last_at) {
                 before.clear();
+            }
+            let runs_alone = |watched: &Watched| matches!(watched.wait.due, Due::After(_));
+            if !before.iter().all(runs_alone) && sent.disturbances.count(Rule::TimerLost, may_lack_majority(sent, last_at)) {
+                before.retain(runs_alone);
             }
             let mut scope = Scope { subject, at: cx.now, watched: Vec::new() };
             for wait in waits.found {

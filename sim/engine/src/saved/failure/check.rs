@@ -174,6 +174,11 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
         ("file_rotations (per thousand)", variations.file_rotations, PER_MILLE),
     ];
+    if let Some(spec) = variations.retention {
+        within("short_defaults (per thousand)", spec.short_defaults, PER_MILLE)?;
+        within("wrong_clock_ms", spec.wrong_clock_ms, 0..=8 * 3_600_000)?;
+        within("backdated_ms", spec.backdated_ms, 0..=12 * 3_600_000)?;
+    }
     if let Some(spec) = variations.volume {
         within("the volume's bytes", spec.bytes, KIB..=KIB * KIB * KIB)?;
     }

@@ -98,8 +98,8 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
         let pairs =
             Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, ..Variations::default() };
         let Variations { perturbations, tiering, backups, levels, damage, .. } = it.variations;
-        let Variations { stubborn_clients, observer, stalled_reads, .. } = it.variations;
-        let pairs = Variations { stubborn_clients, observer, stalled_reads, ..pairs };
+        let Variations { stubborn_clients, observer, stalled_reads, retention, .. } = it.variations;
+        let pairs = Variations { stubborn_clients, observer, stalled_reads, retention, ..pairs };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         it.variations.perturbations = perturbations;
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
@@ -111,6 +111,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
+    |it| it.variations.retention.iter_mut().for_each(|spec| spec.short_defaults = 0),
+    |it| it.variations.retention.iter_mut().for_each(|spec| spec.wrong_clock_ms = 0),
+    |it| it.variations.retention.iter_mut().for_each(|spec| spec.backdated_ms = 0),
     |it| it.variations.resubscribe_after = 0,
     |it| it.variations.topic_codec = 0,
     |it| it.variations.offset_write_failures = 0,
