@@ -14,7 +14,8 @@ const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core -
 
 #[test]
 fn topic_configs() {
-    let intro = "tidelog recognises every public topic config of Apache Kafka 4.4, with one of two levels of support:\n\n\
+    let intro = "tidelog recognises every public topic config of Apache Kafka 4.4, and `tidelog.retention.by`. \
+        There are two levels of support:\n\n\
         - **supported**: the config behaves as it does in Kafka.\n\
         - **ignored**: any value that Kafka allows is accepted and has no effect. The description says why that is \
         safe.";

@@ -32,4 +32,5 @@ mod recording;
 mod reference;
 mod released;
 mod rest_api;
+mod retention;
 mod test_broker;

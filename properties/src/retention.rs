@@ -59,9 +59,9 @@ pub struct Decision<'a> {
 }
 
 impl<'a> Decision<'a> {
-    /// Describes a decision for which the leader may assume the time `wall`. `mono` is read from one clock for all decisions,
-    /// which must advance at least as fast as the monotonic clock of every broker. `policies` holds the topic's configs
-    /// as the leader knew them: more than one if they changed at that moment.
+    /// Describes a decision for which the leader may assume the time `wall`. `mono` is read from one clock for all
+    /// decisions, which must advance at least as fast as the monotonic clock of every broker. `policies` holds the
+    /// topic's configs as the leader knew them: more than one if they changed at that moment.
     pub fn new(wall: Timestamp, mono: Instant, policies: &'a [Policy]) -> Self {
         Self { wall, mono, policies }
     }
@@ -170,9 +170,10 @@ impl Retention {
         self.deletable_below = before;
         self.situations.insert("records_expired");
         let now = decision.wall;
-        // A segment whose largest timestamp is in the future ages from its last append instead. The leader's time may be
-        // earlier than `now`, but it is past the retention of that append.
-        let postdated = self.between(0, before).map(|(_, record)| age_ms(record.appended.min(now), record.timestamp)).max();
+        // A segment whose largest timestamp is in the future ages from its last append instead. The leader's time may
+        // be earlier than `now`, but it is past the retention of that append.
+        let postdated =
+            self.between(0, before).map(|(_, record)| age_ms(record.appended.min(now), record.timestamp)).max();
         let is_allowed = |offset: i64, record: &StoredRecord, policy: &Policy| {
             let by_size = u64::try_from(policy.retention_bytes).is_ok_and(|kept| self.bytes_after(record) >= kept);
             let by_timestamp = policy.is_past_retention(record.timestamp, now);
@@ -198,10 +199,7 @@ impl Retention {
             decision.configs(|it| format!("retention.ms={}, retention.bytes={}", it.retention_ms, it.retention_bytes));
         let details = Details::new(
             format!("offset {offset} is kept under {configs}"),
-            format!(
-                "it is deleted at an age of {age} ms, with {} bytes after it",
-                self.bytes_after(record)
-            ),
+            format!("it is deleted at an age of {age} ms, with {} bytes after it", self.bytes_after(record)),
         );
         let action = format!("The leader decides to delete the records below offset {before} ({configs})");
         Err(self.violation("deleted-early", sentence, offset, details, action))

@@ -80,7 +80,15 @@ impl Draw {
 
 pub(crate) fn register_broker(node: NodeId, directory: DirectoryId, boot: u64) -> Command {
     let rack = Some(format!("rack{}", node.0 % 3));
-    Command::RegisterBroker(RegisterBroker { node, host: "host".into(), port: 9092, rack, directory, boot })
+    Command::RegisterBroker(RegisterBroker {
+        node,
+        host: "host".into(),
+        port: 9092,
+        rack,
+        directory,
+        boot,
+        retention: None,
+    })
 }
 
 pub(crate) fn create_topic(origin: Origin, name: &str, partitions: i32, replication_factor: i16) -> Command {

@@ -112,6 +112,6 @@ fn describe(member: &DescribeClusterMember) -> NodeDescription {
         store_health: (!member.store_health.is_empty()).then(|| member.store_health.clone()),
         store_error: (!member.store_error.is_empty()).then(|| (error_age, member.store_error.clone())),
         unreachable_from: member.unreachable_from.clone(),
-        founds_alone: member.founds_alone,
+        warnings: member.warnings.clone(),
     }
 }

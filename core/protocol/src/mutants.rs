@@ -391,6 +391,12 @@ pub enum Mutant {
     WaitsTwice,
     /// Segments are deleted after half of retention.ms.
     RetentionHalved,
+    /// A leader applies the retention settings that it was started with, instead of the cluster's.
+    OwnRetentionDefaults,
+    /// A leader deletes by its own clock, without comparing it with the others.
+    OwnClockExpires,
+    /// A segment ages from its largest timestamp, however recently it was appended.
+    TimestampAloneExpires,
     /// Retention keeps only half of retention.bytes.
     RetentionBytesHalved,
     /// Retention also deletes from topics that are only compacted.

@@ -79,9 +79,6 @@ pub struct WallClock {
     /// How long the clock is distrusted after startup, when it may not have been set yet.
     startup_distrust: Duration,
     distrusted_until: Instant,
-    /// Whether nothing may expire, because the cluster was restored from a backup of any age.
-    #[doc(hidden)]
-    pub is_paused: bool,
 }
 
 /// The smallest deviation from the monotonic clock that counts as a jump, and also how long the clock is distrusted
@@ -91,7 +88,7 @@ const JUMP: Duration = Duration::from_secs(60 * 60);
 impl WallClock {
     /// Creates a clock that is not trusted until `startup_distrust` after its first observation.
     pub const fn new(startup_distrust: Duration) -> Self {
-        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0), is_paused: false }
+        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0) }
     }
 
     /// Records the current time. If the wall clock has jumped, returns the size of the jump in milliseconds.
@@ -117,7 +114,7 @@ impl WallClock {
     /// Returns the time to use for retention and expiry. Returns `None` just after startup and for an hour after a
     /// jump.
     pub fn trusted(&self) -> Option<Timestamp> {
-        self.last.filter(|now| self.distrusted_until <= now.mono && !self.is_paused).map(|now| now.wall)
+        self.last.filter(|now| self.distrusted_until <= now.mono).map(|now| now.wall)
     }
 
     #[doc(hidden)]
@@ -134,7 +131,8 @@ impl WallClock {
 }
 
 /// Advances the wall-clock time of `from` by the monotonic time elapsed until `to`.
-fn extrapolate(from: Now, to: Instant) -> Timestamp {
+#[doc(hidden)]
+pub fn extrapolate(from: Now, to: Instant) -> Timestamp {
     let passed = i64::try_from(to.since(from.mono).as_millis()).unwrap_or(i64::MAX);
     Timestamp(from.wall.0.saturating_add(passed))
 }

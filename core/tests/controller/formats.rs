@@ -74,7 +74,15 @@ fn any_register() -> impl Strategy<Value = RegisterBroker> {
     let host = prop_oneof![9 => Just("h".to_owned()), 1 => Just(String::new())];
     let rack = prop::option::of(Just("r".to_owned()));
     (1u32..5, host, any::<u16>(), rack, 0u8..8, 0u64..3).prop_map(|(node, host, port, rack, directory, boot)| {
-        RegisterBroker { node: NodeId(node), host, port, rack, directory: DirectoryId([directory; 16]), boot }
+        RegisterBroker {
+            node: NodeId(node),
+            host,
+            port,
+            rack,
+            directory: DirectoryId([directory; 16]),
+            boot,
+            retention: None,
+        }
     })
 }
 

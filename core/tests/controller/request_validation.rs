@@ -275,7 +275,7 @@ fn the_level_never_falls_and_to_ask_for_it_again_changes_no_topic() {
 fn each_config_is_described_with_where_it_comes_from() {
     const STATIC: i8 = 4;
     const DEFAULT: i8 = 5;
-    let topics = overrides(&[("retention.ms", "5")]);
+    let topics = overrides(&[("retention.ms", "-1")]);
     let settings = BrokerSettings { node: NodeId(1), auto_create_topics: true, defaults: Defaults::default(), topics };
     let resource = |(resource_type, name): (i8, &str)| DescribeConfigsResource {
         resource_type,

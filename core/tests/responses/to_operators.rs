@@ -225,7 +225,7 @@ fn every_broker_reports_the_quorum_leader_and_the_log_end_of_each_voter() {
     }
     client.cluster.cut_off.insert(client.node);
     client.cluster.restart(client.node);
-    client.cluster.pass(ms(100));
+    client.cluster.pass(ms(500));
     client.connect(client.node);
     let quorum = client.quorum();
     assert_eq!((quorum.leader_id, quorum.leader_epoch), (-1, -1));

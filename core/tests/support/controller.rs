@@ -19,6 +19,7 @@ pub(crate) fn register(node: u32) -> RegisterBroker {
         rack: node.is_multiple_of(2).then(|| "rack-a".to_owned()),
         directory: DirectoryId([u8::try_from(node).unwrap(); 16]),
         boot: 1,
+        retention: None,
     }
 }
 

@@ -2807,7 +2807,7 @@ impl Draw for DescribeClusterMember {
         this.store_error = d.draw();
         this.store_error_age_ms = d.draw();
         this.unreachable_from = d.draw();
-        this.founds_alone = d.draw();
+        this.warnings = d.draw();
         this
     }
 }

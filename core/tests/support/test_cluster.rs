@@ -49,6 +49,8 @@ pub(crate) type Watch = fn(&TestCluster, NodeId, &Seen<'_>) -> Option<String>;
 /// The brokers and the messages in flight between them.
 pub(crate) struct TestCluster {
     pub(crate) now: Now,
+    /// How far the wall clocks of some brokers are ahead, in milliseconds.
+    pub(crate) clock_errors: BTreeMap<NodeId, i64>,
     pub(crate) nodes: BTreeMap<NodeId, TestNode>,
     pub(crate) inputs: VecDeque<(NodeId, Input)>,
     pub(crate) answers: Vec<(NodeId, ConnId, Response)>,
@@ -124,6 +126,7 @@ impl TestCluster {
     pub(crate) fn empty(nodes: u32) -> Self {
         Self {
             now: Now { mono: Instant(1_000_000), wall: Timestamp(1_700_000_000_000) },
+            clock_errors: BTreeMap::new(),
             nodes: BTreeMap::new(),
             inputs: VecDeque::new(),
             answers: Vec::new(),
@@ -255,8 +258,10 @@ impl TestCluster {
             let Some(test_node) = self.nodes.get_mut(&node) else {
                 return true;
             };
-            let before = self.strict.then(|| test_node.broker.check_before(self.now, &input)).flatten();
-            test_node.broker.step(self.now, input, &mut out);
+            let error = self.clock_errors.get(&node).copied().unwrap_or(0);
+            let now = Now { wall: Timestamp(self.now.wall.0 + error), ..self.now };
+            let before = self.strict.then(|| test_node.broker.check_before(now, &input)).flatten();
+            test_node.broker.step(now, input, &mut out);
             if let Some(before) = before {
                 test_node.broker.check_after(&before, &out);
                 if self.steps.is_multiple_of(size(7, 1)) {
@@ -397,6 +402,11 @@ impl TestCluster {
                 }
             }
         }
+    }
+
+    /// Lets a long time pass at once, as if all brokers were paused.
+    pub(crate) fn skip(&mut self, span: Duration) {
+        self.advance(self.now.mono + span);
     }
 
     fn advance(&mut self, to: Instant) {

@@ -299,6 +299,7 @@ pub(super) fn start(args: NodeArgs, broker_wait: Duration) -> Result<Started, Co
     }
     network.rest_shares = pending.iter().map(|service| service.file_shares()).sum();
     let has_authorizer = broker.security.authorizer;
+    let joins = network.peers.joins(&options);
     let server = start_broker(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
     if !broker_wait.is_zero() {
         server.wait_ready_for(broker_wait);
@@ -309,7 +310,7 @@ pub(super) fn start(args: NodeArgs, broker_wait: Duration) -> Result<Started, Co
     let console_hosts = [&hosts, options.admin_listen.as_slice()].concat();
     let console_url = console.start(&host(&console_hosts), &services)?;
     services.urls.splice(..0, console_url.clone().map(|url| ("Web console", url)));
-    let mut banner = banner(&server, &options, &services.urls);
+    let mut banner = banner(&server, &options, &services.urls, joins);
     banner.extend(wants_ready_line.then(|| kafka_ready_line(options.node)));
     Ok(Started { server, services, console_url, banner, creates_topics })
 }
@@ -395,7 +396,7 @@ fn wait_ready(server: &Server) -> bool {
 }
 
 /// The startup message, with three commands that can be pasted into a shell.
-fn banner(server: &Server, options: &Options, urls: &[(&str, String)]) -> String {
+fn banner(server: &Server, options: &Options, urls: &[(&str, String)], joins: bool) -> String {
     let program = program_name();
     let address = server.advertised();
     let is_default = address.to_string() == "127.0.0.1:9092" && !profiles::is_any_selected();
@@ -432,9 +433,10 @@ fn banner(server: &Server, options: &Options, urls: &[(&str, String)]) -> String
     if !urls.is_empty() {
         write!(text, "\n{urls}").expect("writing to a String cannot fail");
     }
-    // Mention the default retention only on the first start, and only if the operator has not changed it.
+    // Mention the default retention only on the first start, and only if the operator has not changed it. A node that
+    // joins inherits the cluster's.
     let has_retention_setting = options.topics.keys().any(|config| config.starts_with("retention."));
-    if server.directory().boot().counter == 1 && !has_retention_setting {
+    if server.directory().boot().counter == 1 && !has_retention_setting && !joins {
         text.push_str(
             "\nAs in Kafka, records are kept for 7 days. To keep them forever, create the topic with --config \
              retention.ms=-1.",

@@ -668,7 +668,7 @@ def _milliseconds(timestamp: object) -> int:
             raise ValueError(f"the timestamp {timestamp} has no time zone")
         timestamp = round(timestamp.timestamp() * 1000)
     elif isinstance(timestamp, float):
-        # The result of `time.time()` would be a day in 1970, and retention would delete the record at once.
+        # The result of `time.time()` would be a day in 1970.
         if not _SECONDS_MAX <= timestamp < 2**63:
             raise ValueError(f"the timestamp {timestamp} is not in milliseconds: multiply seconds by 1000")
         timestamp = int(timestamp)

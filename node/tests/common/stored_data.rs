@@ -276,5 +276,14 @@ pub(crate) fn run_backup(directory: &Scratch, command: &str) -> Vec<Value> {
 /// Asserts that a restored cluster is paused, and resumes it.
 pub(crate) fn resume(broker: &BrokerProcess) {
     assert_eq!(broker.json("cluster status")[0]["paused"], true);
-    assert_eq!(broker.json("backup resume")[0]["resumed"], true);
+    // Backups up to 0.5.0 lack the default retention, which a topic without one of its own needs.
+    if let Err(refusal) = broker.run("backup resume") {
+        assert!(refusal.contains("log.retention.ms"), "{refusal}");
+        broker.json("cluster config set log.retention.ms=-1");
+        assert_eq!(broker.json("backup resume")[0]["resumed"], true);
+    }
+    eventually(|| match broker.json("cluster status")[0]["paused"] == false {
+        true => Ok(()),
+        false => Err("the cluster is still paused"),
+    });
 }

@@ -128,6 +128,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("segment.index.bytes", Int(4, i32::MAX), "10485760", 4, "log.index.size.max.bytes"),
     setting("segment.jitter.ms", Long(0), "0", 4, "log.roll.jitter.ms"),
     setting("segment.ms", Long(1), "604800000", 4, "log.roll.ms"),
+    setting("tidelog.retention.by", Word(&["append", "timestamp"]), "append", 17, "tidelog.retention.by"),
     setting("unclean.leader.election.enable", Boolean, "false", 5, "unclean.leader.election.enable"),
 ];
 

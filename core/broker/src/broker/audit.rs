@@ -124,6 +124,12 @@ impl<'a> Inspection<'a> {
         self.broker.replicas.logs().map(|(group, _)| group)
     }
 
+    /// Returns whether nothing is deleted, because some broker has yet to register its retention settings.
+    #[doc(hidden)]
+    pub fn awaits_retention_settings(self) -> bool {
+        self.image().is_some_and(crate::controller::retention::is_undecided)
+    }
+
     /// Returns whether a backup keeps the proposals of a Raft group out of its log.
     #[doc(hidden)]
     pub fn holds_proposals(self, group: RaftGroupId) -> bool {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Broker, Phase, REGISTER_EVERY};
 use crate::controller::command::Command;
+use crate::controller::retention;
 use crate::disk::{DiskCommand, DiskError};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
@@ -346,6 +347,9 @@ impl Broker {
             if moves { retention_cursor > last } else { retention_cursor == RaftGroupId::CONTROLLER },
             "retention visits replicas round-robin"
         );
+        if self.clock.is_paused {
+            return;
+        }
         for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retention_cursor) {
             self.replicas.check_horizon(replica, self.now.mono, snapshot_messages, self.config.node);
             let end = out.events.iter().find_map(|event| match event {
@@ -354,9 +358,11 @@ impl Broker {
             });
             // Skip a full disk: compaction is not proposed then, and a delayed compaction may replace segments later in
             // the step.
-            let waits = full || self.clock.is_paused || self.replicas.hold.is_on;
+            let waits = full || self.replicas.hold.is_on;
             if !waits && replica.raft.serving() && !replica.raft.is_transferring_leadership() {
-                replica.check_cleanup_proposals(end.unwrap_or(replica.raft.last()), self.clock.trusted());
+                let last = end.unwrap_or(replica.raft.last());
+                let resumed_at = self.replicas.image().map_or_else(Default::default, |it| it.retention.resumed_at);
+                replica.check_cleanup_proposals(last, self.clock.time().expiry, resumed_at);
             }
         }
     }
@@ -364,7 +370,12 @@ impl Broker {
     /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
         let is_registering = self.unregistered_profile().is_some() || self.unregistered_listeners().is_some();
-        if self.registered() && !is_registering && self.unreported_start().is_none() {
+        let has_settings = |image| retention::is_registered(image, &self.config, &self.options);
+        if self.registered()
+            && self.replicas.image().is_some_and(has_settings)
+            && !is_registering
+            && self.unreported_start().is_none()
+        {
             let due = self.cluster.commands.check_tick(self.now.mono);
             // Tiering sends its commands on a schedule of its own.
             let commands = sent.iter().flat_map(|it| &it.commands);

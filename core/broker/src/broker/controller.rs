@@ -4,6 +4,7 @@ use super::{Broker, journal_damage};
 use crate::cluster::commands::Purpose;
 use crate::controller::command::{Command, Origin, RegisterBroker};
 use crate::controller::image::{Applied, Rejection};
+use crate::controller::retention;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
@@ -76,7 +77,9 @@ impl Broker {
         if self.awaits_controller_role() || may_have_lost_role {
             return;
         }
-        if self.registered() {
+        // An upgrade makes a registered broker register again, with its settings.
+        let lacks_settings = |image| !retention::is_registered(image, &self.config, &self.options);
+        if self.registered() && !self.replicas.image().is_some_and(lacks_settings) {
             return self.register_listeners();
         }
         // Members report a removal only in response to the gossip of a level that has removals. This node may have been
@@ -88,6 +91,7 @@ impl Broker {
         {
             self.cluster.formation().send_join();
         }
+        let has_defaults = self.replicas.level().max(self.cluster.level()) >= FeatureLevel::LAST_COPY;
         let command = RegisterBroker {
             node: self.config.node,
             host: self.config.host.clone(),
@@ -95,6 +99,7 @@ impl Broker {
             rack: self.config.rack.clone(),
             directory: self.config.directory,
             boot: self.boot.counter,
+            retention: has_defaults.then(|| retention::own_settings(&self.config, &self.options)),
         };
         self.send_command(Command::RegisterBroker(command).encode());
         self.register_listeners();

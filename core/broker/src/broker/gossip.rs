@@ -37,6 +37,7 @@ impl Broker {
             disk_full: self.has_full_disk(),
             stopping: self.stopping.map(|_| self.boot.counter),
             store,
+            clock: (self.cluster.level() >= FeatureLevel::LAST_COPY).then(|| self.clock.own()),
             ..BrokerStatus::default()
         }
     }
@@ -51,6 +52,9 @@ impl Broker {
         }
         if envelope.level < FeatureLevel::TIERED_STORAGE {
             own.store = Default::default();
+        }
+        if envelope.level < FeatureLevel::LAST_COPY {
+            own.clock = None;
         }
         Some(&mut envelope.status.get_or_insert_with(|| Box::new(own)).members)
     }
@@ -133,6 +137,10 @@ impl Broker {
         leading: &[(RaftGroupId, Term)],
         status: Option<&BrokerStatus>,
     ) {
+        // A member that has just started waits for this broker's clock, which the next round would deliver too late.
+        if status.is_some_and(|status| status.clock.is_some()) && self.cluster.peers.clock(from).is_none() {
+            self.members_status(from);
+        }
         self.cluster.peers.received(from, status, self.now.mono, &self.config);
         status.into_iter().for_each(|status| self.receive_moves(from, status.moves.clone()));
         for (group, term) in leading {

@@ -41,6 +41,9 @@ impl Broker {
         if !self.registered() || self.unregistered_listeners().is_some() || has_new_address {
             return "this broker's registration".into();
         }
+        if self.clock.is_awaited() {
+            return "the clocks of the other members".into();
+        }
         let name_of = |group| view.public_name(group);
         if self.replicas.suspended.has_unknown_groups() {
             return "new replica ids, because the journal was damaged".into();

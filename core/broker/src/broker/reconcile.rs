@@ -4,6 +4,7 @@ use super::Broker;
 use crate::controller::configs::Overrides;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::move_queries::{Duty, Owner};
+use crate::controller::retention::replica_defaults;
 use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::halt::Halt;
@@ -142,7 +143,7 @@ impl Broker {
     /// Passes changed topic configs to the running replicas.
     fn reconfigure_replicas(&mut self) {
         let Some(image) = self.current_image() else { return };
-        let defaults = &image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
+        let defaults = &replica_defaults(image, &self.config);
         let mut changed = Vec::new();
         for topic in image.topics().values() {
             let config = topic.config(defaults);
@@ -158,7 +159,7 @@ impl Broker {
     pub(super) fn unstarted_replicas(&self, count: usize) -> Vec<(Assignment, PartitionName)> {
         let Some(image) = self.current_image() else { return Vec::new() };
         let node = self.config.node;
-        let defaults = &image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
+        let defaults = &replica_defaults(image, &self.config);
         let partitions = image
             .topics()
             .values()
@@ -190,7 +191,7 @@ impl Broker {
         let (topic, _, info) = image.partition_of(group).filter(|_| image.was_recovered(group))?;
         let founding = info.founding.iter().find(|(other, _)| *other == node).map(|(_, replica)| *replica);
         let replica = owner.0.or(self.replicas.stored_member(group, node)).or(founding)?;
-        let defaults = &image.topic_defaults(node, &self.config.settings.topics).merged();
+        let defaults = &replica_defaults(image, &self.config);
         Some(self.assignment((topic, info), defaults, (replica, owner), Index(u64::MAX)))
     }
 

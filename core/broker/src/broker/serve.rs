@@ -30,7 +30,7 @@ impl Broker {
     pub(super) fn request(&mut self, conn: ConnId, id: RequestId, request: &mut Request, out: &mut Effects) {
         let Request { header, body, bytes, batches } = request;
         let Some(session) = self.connections.enqueue(conn, id, u64::from(*bytes), out) else { return };
-        if !matches!(self.phase, Phase::Running) || self.awaits_security_state() {
+        if !matches!(self.phase, Phase::Running) || self.awaits_security_state() || self.clock.is_waiting() {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
         }
@@ -104,7 +104,7 @@ impl Broker {
         };
         let mut cx = Cx {
             now: self.now,
-            clock: self.clock,
+            time: self.clock.time(),
             config: &self.config,
             options: &self.options,
             view: &view,

@@ -4,9 +4,10 @@
 use super::shutdown::Shutdown;
 use super::storage::Owner;
 use super::{Broker, JobOwner, Phase, journal_damage};
+use crate::cluster::clock::ClusterTime;
 use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
-use crate::controller::restore;
+use crate::controller::{restore, retention};
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::{CommandOutcome, Event};
@@ -65,6 +66,7 @@ impl Broker {
         let now = self.now.mono;
         if now >= self.next_tick {
             self.next_tick = now + self.config.settings.tick;
+            self.clock.update(&self.replicas, &self.cluster.peers, &self.config, &self.options);
             let campaigning = self.with_replicas(out, Replicas::tick);
             self.note_campaigns(campaigning);
             if now >= self.next_heartbeat && self.cluster.level() > FeatureLevel::FIRST {
@@ -84,10 +86,13 @@ impl Broker {
                 self.reconcile(out);
             }
             self.scrub_tick(out);
-            self.clock.is_paused = self.replicas.image().is_some_and(restore::is_paused);
-            let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
+            // Until the image has this incarnation's registration, it may lack a retention that was raised meanwhile.
+            let is_stale = self.replicas.level() >= FeatureLevel::LAST_COPY && !self.registered();
+            let is_paused = |image| restore::is_paused(image) || retention::is_undecided(image);
+            self.clock.is_paused = is_stale || self.replicas.image().is_some_and(is_paused);
+            let time = ClusterTime { stamp: self.stamp(), ..self.clock.time() };
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
-            self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
+            self.with_replicas(out, |replicas, cx| replicas.retention_tick(time, is_urgent, cx));
             let store = self.store_settings();
             self.with_tiering(out, |tiering, cx| tiering.tick(&store, cx));
             self.cluster.peers.own_store_rank = self.tiering.rank();
@@ -165,7 +170,7 @@ impl Broker {
     }
 
     fn scrub_tick(&mut self, out: &mut Effects) {
-        let time = self.clock.steady();
+        let time = self.clock.own();
         let has_space = !self.lacks_space() && !self.has_full_disk();
         if let Some(command) = self.with_replicas(out, |replicas, cx| replicas.scrub_tick(time, has_space, cx)) {
             self.disk(Owner::Scrubber, command, out);

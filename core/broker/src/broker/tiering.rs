@@ -30,7 +30,7 @@ impl Broker {
     ) -> T {
         let mut cx = Cx {
             now: self.now.mono,
-            time: self.clock.trusted(),
+            time: self.clock.time().expiry,
             stamp: self.stamp(),
             seed: self.boot.seed,
             has_caught_up: self.caught_up,

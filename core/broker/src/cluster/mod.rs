@@ -5,6 +5,7 @@
 
 mod balancer;
 pub(crate) mod calls;
+pub(crate) mod clock;
 pub(crate) mod commands;
 pub(crate) mod fencing;
 pub(crate) mod handover;
@@ -436,6 +437,9 @@ impl Cluster {
                 let sent = envelope.status.get_or_insert_default();
                 if envelope.level >= FeatureLevel::TIERED_STORAGE {
                     sent.store.clone_from(&status.store);
+                }
+                if envelope.level >= FeatureLevel::LAST_COPY {
+                    sent.clock = status.clock;
                 }
                 (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
                 sent.lists_all_leaders |= group.is_none() && !config.mutants.planted(Mutant::LeadsToldOnce);

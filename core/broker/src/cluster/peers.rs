@@ -16,7 +16,7 @@ use crate::peer::members::Sender;
 use crate::peer::reachability::{ReachabilityStatus, Relayed};
 use crate::replica::Replicas;
 use crate::store::StoreStatus;
-use crate::time::{Duration, Instant};
+use crate::time::{Duration, Instant, Now};
 
 /// How often an earlier incarnation of a node must return before two of them count as running at once. A delayed
 /// message explains one or two returns.
@@ -45,6 +45,8 @@ struct Peer {
     disk_full: bool,
     /// Its latest [`BrokerStatus::store`], unless its connection has closed since.
     store: Option<StoreStatus>,
+    /// Its latest [`BrokerStatus::clock`] with the time of arrival, unless its connection has closed since.
+    clock: Option<Now>,
     /// The boot counter of an incarnation that announced its shutdown.
     stopping: Option<u64>,
     /// Its latest [`BrokerStatus::high_watermarks`].
@@ -83,6 +85,7 @@ impl Peers {
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
             peer.store = Some(status.store.clone());
+            peer.clock = status.clock.map(|wall| Now { mono: now, wall }).or(peer.clock);
             peer.controller_log_ends.clone_from(&status.controller_log_ends);
             if status.high_watermarks.is_some() {
                 peer.high_watermarks.clone_from(&status.high_watermarks);
@@ -166,6 +169,7 @@ impl Peers {
         let peer = self.peers.get_or_default(node);
         (peer.lost, peer.disk_full, peer.report) = (true, false, None);
         (peer.store, peer.reachability) = (None, None);
+        peer.clock = None;
     }
 
     /// Drops the state of a node that has left the cluster.
@@ -185,6 +189,11 @@ impl Peers {
     /// Returns whether this broker has been listening for statuses for at least `duration`.
     pub(crate) fn has_listened_for(&self, duration: Duration) -> bool {
         self.listening >= duration
+    }
+
+    /// Returns the wall clock that a member last reported, with this broker's monotonic time at the report's arrival.
+    pub(crate) fn clock(&self, node: NodeId) -> Option<Now> {
+        self.peers.get(&node)?.clock
     }
 
     pub(crate) fn last_contact(&self, node: NodeId) -> Option<Instant> {

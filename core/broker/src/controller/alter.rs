@@ -14,7 +14,7 @@ use super::describe::{BROKER, BROKER_LOGGER, GROUP, TOPIC, validate_broker_name}
 use super::group_configs::{self, GroupProtocolSettings};
 use super::image::{Image, Rejection};
 use super::loggers::Loggers;
-use super::{COMMAND_BYTES_MAX, apply, configs, names};
+use super::{COMMAND_BYTES_MAX, apply, configs, names, retention};
 use crate::collections::{CollectTree, count_each};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -164,11 +164,12 @@ fn step(
         }
         BROKER => {
             let (changes, origin) = (by_name(changes)?, next_origin());
-            let broker = (!name.is_empty()).then(|| validate_broker_name(name, origin.node).map(|()| origin.node));
-            let alter = AlterBrokerConfigs::new(origin, broker.transpose()?, changes, replaces);
+            let node = (!name.is_empty()).then(|| validate_broker_name(name, origin.node).map(|()| origin.node));
+            let alter = AlterBrokerConfigs::new(origin, node.transpose()?, changes, replaces);
             // Older versions cannot decode this command, so it must not reach the log below its feature level.
             image.validate_broker_configs_level()?;
             image.validate_dynamic_configs_available(&alter)?;
+            retention::validate_resume(image, &alter, broker.topics)?;
             Command::AlterBrokerConfigs(alter)
         }
         GROUP => {

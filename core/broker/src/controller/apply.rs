@@ -21,7 +21,7 @@ use super::image::{
 use super::placement_policy::Placer;
 use super::{
     BROKER_NAME_BYTES_MAX, BROKERS_MAX, PARTITIONS_TOTAL_MAX, PRODUCER_IDS_PER_BLOCK, configs, growth, names,
-    placement, snapshot,
+    placement, retention, snapshot,
 };
 use crate::collections::SharedSort;
 use crate::id::{DirectoryId, Index, NodeId, ReplicaId, TopicId};
@@ -103,6 +103,9 @@ impl Image {
                 self.admit_scaling(command.origin()).and_then(|()| self.apply_moves(index, command)).map(Applied::Moves)
             }
         };
+        if matches!(result, Ok(Applied::Members(_))) {
+            retention::review(self, &[]);
+        }
         self.digest = self.digest_of(digest, &result).value();
         result
     }
@@ -186,7 +189,7 @@ impl Image {
     }
 
     fn register(&mut self, register: RegisterBroker) -> Result<Applied, Rejection> {
-        let RegisterBroker { node, host, port, rack, directory, boot } = register;
+        let RegisterBroker { node, host, port, rack, directory, boot, retention } = register;
         let invalid = |message: &str| Err(Rejection::new(ErrorCode::InvalidRegistration, message));
         if host.is_empty() || host.len() > BROKER_NAME_BYTES_MAX || port == 0 {
             return invalid("A broker needs a host and a port that clients can reach.");
@@ -251,6 +254,9 @@ impl Image {
         let info = BrokerInfo { host, port, rack, directory, boot, retired, window, fenced };
         let changed = self.brokers.get(&node) != Some(&info);
         self.brokers.insert(node, info);
+        if let Some(stated) = retention {
+            retention::register(self, node, stated);
+        }
         Ok(Applied::BrokerRegistered { node, changed })
     }
 

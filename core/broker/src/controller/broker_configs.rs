@@ -12,7 +12,13 @@ use crate::level::FeatureLevel;
 impl Image {
     /// Returns the defaults for topic configs on broker `node`, whose startup settings are `startup`.
     pub(crate) fn topic_defaults<'a>(&'a self, node: NodeId, startup: &'a Overrides) -> TopicDefaults<'a> {
-        TopicDefaults { broker: self.broker_configs.get(&Some(node)), cluster: self.broker_configs.get(&None), startup }
+        TopicDefaults {
+            broker: self.broker_configs.get(&Some(node)),
+            cluster: self.broker_configs.get(&None),
+            startup,
+            stored: self.retention.values(),
+            is_undecided: super::retention::is_undecided(self),
+        }
     }
 
     /// Returns the trimmed value of a dynamic config of a broker, or else the cluster's default.

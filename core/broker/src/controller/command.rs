@@ -18,6 +18,7 @@ use prost::Message;
 use super::members::{self, MembersCommand};
 use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
+use super::retention::ValuesRecord;
 use super::tiering;
 pub use super::tiering::TieringCommand;
 #[doc(hidden)]
@@ -83,6 +84,9 @@ pub struct RegisterBroker {
     pub directory: DirectoryId,
     /// The boot counter stored in that directory.
     pub boot: u64,
+    /// The settings for retention, compaction and expiry that the broker was started with. `None` below feature level
+    /// 17.
+    pub retention: Option<BTreeMap<String, String>>,
 }
 
 /// Creates a topic. The name and counts are unvalidated client input until the command is applied.
@@ -392,6 +396,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::RegisterBroker(RegisterBroker { retention: Some(_), .. }) => 13,
             Self::Tiering(TieringCommand::Counter(_)) => 12,
             Self::Members(MembersCommand(members::MembersRequest::SetBrokenLinks(_))) => 11,
             Self::Tiering(_) => 10,
@@ -425,6 +430,7 @@ impl Command {
                 rack: register.rack.clone(),
                 directory: Bytes::copy_from_slice(&register.directory.0),
                 boot: register.boot,
+                retention: register.retention.as_ref().map(ValuesRecord::new),
             }),
             Self::CreateTopic(create) => wire::Kind::CreateTopic(wire::Create {
                 origin: Some(create.origin.into()),
@@ -527,6 +533,10 @@ impl Command {
                 rack: register.rack,
                 directory: DirectoryId(uuid(&register.directory, "directory")?),
                 boot: register.boot,
+                retention: match register.retention {
+                    Some(record) => Some(record.parse().ok_or(CommandError::Field("retention setting"))?),
+                    None => None,
+                },
             }),
             wire::Kind::CreateTopic(create) => Self::CreateTopic(CreateTopic {
                 origin: origin(create.origin)?,

@@ -1,6 +1,6 @@
 //! Topic configs: Kafka's names and types, their validation, and their effect in tidelog.
 //!
-//! Every public topic config of Kafka 4.4 is defined, in one of three classes:
+//! Every public topic config of Kafka 4.4 is defined, and `tidelog.retention.by`. Each is in one of three classes:
 //!
 //! - [`Support::Effective`] configs work as in Kafka.
 //! - [`Support::Given`] configs are accepted and ignored, because ignoring them is harmless.
@@ -14,6 +14,7 @@
 
 mod defaults;
 pub(crate) mod dynamic;
+pub(crate) mod retention;
 pub(crate) mod tiered;
 #[doc(hidden)]
 pub mod unsupported;
@@ -160,7 +161,11 @@ impl Definition {
     /// Returns the first feature level at which a topic has this config.
     #[doc(hidden)]
     pub fn level(&self) -> FeatureLevel {
-        if ADDED_IN_KAFKA_4_4.contains(&self.name) { KAFKA_4_4_LEVEL } else { FeatureLevel::FIRST }
+        match self.name {
+            retention::BY => FeatureLevel::LAST_COPY,
+            name if ADDED_IN_KAFKA_4_4.contains(&name) => KAFKA_4_4_LEVEL,
+            _ => FeatureLevel::FIRST,
+        }
     }
 
     /// Returns the only value accepted at `level`, if the config is fixed at that level.
@@ -291,8 +296,8 @@ definitions! {
              Only whole segments are deleted, so a partition can exceed this size by up to one segment. A value of \
              -1 means no size limit.";
     "retention.ms", Long, Rule::Long(-1), WEEK, Effective, Some("log.retention.ms"),
-        "The time, in milliseconds, to retain records under the delete policy. A segment is deleted when its \
-             newest record timestamp is older than this. A value of -1 means no time limit.";
+        "The time, in milliseconds, to retain records under the delete policy. A segment is deleted when it is \
+             older than this, as tidelog.retention.by measures it. A value of -1 means no time limit.";
     "segment.bytes", Int, Rule::Int(SEGMENT_BYTES_MIN), "1073741824", Effective, Some("log.segment.bytes"),
         "The maximum size of a segment file, in bytes. Retention and compaction work on whole segments, so \
              smaller segments give finer control but more files.";
@@ -305,6 +310,11 @@ definitions! {
     "segment.ms", Long, Rule::Long(1), WEEK, Effective, Some("log.roll.ms"),
         "The time, in milliseconds, after which the active segment is rolled even if it is not full. The roll \
              happens when the next batch is appended.";
+    "tidelog.retention.by", String, Rule::OneOf(&["append", "timestamp"]), "append", Effective,
+        Some("tidelog.retention.by"),
+        "The time from which a segment ages. With append, it is the later of its last append and its newest record \
+             timestamp, so records with old timestamps stay for retention.ms. With timestamp, it is that timestamp \
+             alone, as in Kafka.";
     "unclean.leader.election.enable", Boolean, Rule::Boolean, "false", Given, Some("unclean.leader.election.enable"),
         "Whether a replica that lacks acknowledged records may be elected leader. Ignored: tidelog never elects \
              such a replica, so a partition without a majority stays unavailable instead of losing records.";
@@ -536,6 +546,15 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// The time from which a segment ages (`tidelog.retention.by`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RetentionBy {
+    /// The latest of its largest timestamp, its last append and the end of the pause after a restore.
+    Append,
+    /// Its largest timestamp, as in Kafka.
+    Timestamp,
+}
+
 /// The parsed values of the configs that take effect, except for the compression configs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicConfig {
@@ -555,6 +574,8 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// How long records are retained, in milliseconds. Negative means unlimited.
     pub retention_ms: i64,
+    /// The time from which a segment ages.
+    pub retention_by: RetentionBy,
     /// How many bytes are retained per partition. Negative means unlimited.
     pub retention_bytes: i64,
     /// Whether `cleanup.policy` includes `delete`.
@@ -585,6 +606,7 @@ impl Default for TopicConfig {
             timestamp_after_max_ms: TIMESTAMP_AFTER_MAX_MS_DEFAULT,
             segment_ms: WEEK_MS,
             retention_ms: WEEK_MS,
+            retention_by: RetentionBy::Append,
             retention_bytes: -1,
             deletes: true,
             compacts: false,
@@ -624,6 +646,10 @@ impl TopicConfig {
             timestamp_after_max_ms: long("message.timestamp.after.max.ms", default.timestamp_after_max_ms),
             segment_ms: long("segment.ms", default.segment_ms),
             retention_ms: long("retention.ms", default.retention_ms),
+            retention_by: match value(retention::BY) {
+                Some("timestamp") => RetentionBy::Timestamp,
+                Some(_) | None => RetentionBy::Append,
+            },
             retention_bytes: long("retention.bytes", default.retention_bytes),
             deletes: value("cleanup.policy")
                 .map_or(default.deletes, |policy| items(policy, level).any(|it| it == "delete")),

@@ -58,6 +58,7 @@ fn overrides_reach_partitions() {
         timestamp_after_max_ms: i64::MAX,
         segment_ms: 8,
         retention_ms: -1,
+        retention_by: RetentionBy::Append,
         retention_bytes: 5,
         deletes: false,
         compacts: true,

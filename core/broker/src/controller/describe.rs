@@ -224,7 +224,8 @@ fn default_synonyms(
     let set = defaults.values(config.name, name);
     let set = set.map(move |(value, source)| Synonym::new(name, Some(config.kind.canonical(value)), source));
     let default = Synonym::new(name, Some(config.default_at(level)), Source::Default);
-    set.chain(details.scaled_synonyms(config)).chain([default])
+    let is_used = !defaults.ignores_startup(config);
+    set.chain(details.scaled_synonyms(config).filter(move |_| is_used)).chain([default])
 }
 
 fn topic_config(

@@ -13,6 +13,7 @@ fn image() -> Image {
         rack: None,
         directory: DirectoryId([1; 16]),
         boot: 1,
+        retention: None,
     };
     image.apply(Index(1), Command::RegisterBroker(register)).expect("registered");
     let create = CreateTopic {

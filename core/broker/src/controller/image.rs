@@ -15,6 +15,7 @@ use super::configs::{Overrides, TopicConfig, validate_all};
 use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
 pub use super::rejection::Rejection;
+use super::retention::RetentionState;
 use super::tiering::TieringState;
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::collections::{SharedSort, VecMap, sorted_distinct};
@@ -342,12 +343,13 @@ impl Applied {
             | Self::ControllerRenewed { .. }
             | Self::TopicAltered { .. }
             | Self::BrokerConfigsAltered { .. }
+            // A registration can change the cluster's defaults.
+            | Self::BrokerRegistered { .. }
             // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
             Self::Members(applied) => applied.concerns_replicas(),
             Self::Moves(applied) => applied.concerns_replicas(),
-            Self::BrokerRegistered { .. }
-            | Self::BrokerFenced { .. }
+            Self::BrokerFenced { .. }
             | Self::ProducerIds { .. }
             | Self::GroupConfigsAltered { .. }
             | Self::Tiering
@@ -390,6 +392,7 @@ pub struct Image {
     pub(crate) members: MembersState,
     pub(super) moves: MovesState,
     pub(super) tiering: TieringState,
+    pub(crate) retention: RetentionState,
     // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
@@ -428,6 +431,7 @@ impl Image {
             members: MembersState::default(),
             moves: MovesState::default(),
             tiering: TieringState::default(),
+            retention: RetentionState::default(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),

@@ -49,6 +49,7 @@ pub(crate) mod placement_policy;
 mod rejection;
 pub mod responses;
 pub(crate) mod restore;
+pub(crate) mod retention;
 mod security;
 pub mod snapshot;
 pub(crate) mod survivors;

@@ -13,6 +13,7 @@ fn register(image: &mut Image, node: u8) {
         rack: None,
         directory: DirectoryId([node; 16]),
         boot: 1,
+        retention: None,
     };
     image.apply(image.applied().next(), Command::RegisterBroker(register)).expect("registered");
 }

@@ -60,6 +60,7 @@ pub(crate) fn rewrite(
     let enforcing = hosts.iter().filter(|_| image.security.requires_authorizer);
     image.security.brokers =
         enforcing.map(|node| (*node, BrokerListeners { endpoints: Vec::new(), authorizer: true })).collect();
+    image.retention.forget_members();
     image.tiering.counter.takeover = None;
     if !has_remote_segments {
         image.tiering.marker = None;

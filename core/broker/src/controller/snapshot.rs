@@ -17,7 +17,7 @@ use super::command::{self, CommandError, TopicKind, wire::Origin};
 use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
-use super::{ORIGIN_WINDOW, configs, members, moves, names, tiering};
+use super::{ORIGIN_WINDOW, configs, members, moves, names, retention, tiering};
 use crate::collections::CollectTree;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
@@ -111,6 +111,7 @@ impl Image {
             members: members::wire::StateRecord::new(&self.members),
             moves: moves::wire::StateRecord::new(&self.moves),
             tiering: tiering::wire::StateRecord::new(&self.tiering),
+            retention: retention::StateRecord::new(&self.retention),
             group_configs: self
                 .group_configs
                 .iter()
@@ -198,6 +199,7 @@ impl Image {
             }
             image.add_tombstone(index, tombstone);
         }
+        image.retention = decode_retention(snapshot.retention, image.level)?;
         let image = image.with_tiering(snapshot.tiering)?;
         image.with_scaling_state(snapshot.members, snapshot.moves)?.with_group_configs(snapshot.group_configs)
     }
@@ -245,6 +247,17 @@ impl Image {
             return Err(SnapshotError::Field("move"));
         }
         Ok(self)
+    }
+}
+
+fn decode_retention(
+    record: Option<retention::StateRecord>,
+    level: FeatureLevel,
+) -> Result<retention::RetentionState, SnapshotError> {
+    match record.map(retention::StateRecord::parse) {
+        None => Ok(retention::RetentionState::default()),
+        Some(Some(state)) if level >= FeatureLevel::LAST_COPY => Ok(state),
+        Some(_) => Err(SnapshotError::Field("retention state")),
     }
 }
 
@@ -488,6 +501,9 @@ struct Snapshot {
     /// Since version 9.
     #[prost(message, optional, tag = "16")]
     tiering: Option<tiering::wire::StateRecord>,
+    /// Since version 12.
+    #[prost(message, optional, tag = "40")]
+    retention: Option<retention::StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -14,6 +14,7 @@ fn image() -> Image {
         rack: None,
         directory: DirectoryId([1; 16]),
         boot: 1,
+        retention: None,
     };
     image.apply(image.applied().next(), Command::RegisterBroker(register)).expect("registered");
     image

@@ -3,7 +3,7 @@
 //! Only whole segments are deleted, oldest first. The leader proposes the new log start offset, and each replica
 //! deletes the segments when it applies that entry.
 
-use crate::controller::configs::TopicConfig;
+use crate::controller::configs::{RetentionBy, TopicConfig};
 use crate::id::Offset;
 use crate::log::Extent;
 use crate::time::Timestamp;
@@ -17,12 +17,18 @@ pub(crate) struct Expired {
 }
 
 /// Finds the expired prefix of `segments`, which are ordered oldest first. Time-based retention is skipped if `now` is
-/// `None`.
-pub(crate) fn expired(segments: &[Extent], config: &TopicConfig, now: Option<Timestamp>) -> Option<Expired> {
+/// `None`. `resumed_at` is when the cluster was last resumed after a restore.
+pub(crate) fn expired(
+    segments: &[Extent],
+    config: &TopicConfig,
+    now: Option<Timestamp>,
+    resumed_at: Timestamp,
+) -> Option<Expired> {
     let mut bytes: u64 = segments.iter().map(|segment| segment.bytes).sum();
     let bytes_max = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
     let is_old = |segment: &Extent| {
-        let age = now.and_then(|now| Some(now.0.saturating_sub(newest(segment, now)?.0)));
+        let age =
+            now.and_then(|now| Some(now.0.saturating_sub(newest(segment, config.retention_by, now, resumed_at)?.0)));
         config.retention_ms >= 0 && age.is_some_and(|age| age > config.retention_ms)
     };
     let deletable = |segment: &&Extent| {
@@ -36,11 +42,50 @@ pub(crate) fn expired(segments: &[Extent], config: &TopicConfig, now: Option<Tim
     Some(Expired { log_start: last.end, ends_segment: !last.sealed })
 }
 
-/// Returns the time from which a segment's age is measured. This is its largest timestamp, or its last append time if
-/// that timestamp is missing or in the future. Otherwise one bad timestamp could retain the segment forever.
-fn newest(segment: &Extent, now: Timestamp) -> Option<Timestamp> {
-    let is_past = (Timestamp(0)..=now).contains(&segment.max_timestamp);
-    if is_past { Some(segment.max_timestamp) } else { segment.appended }
+/// Returns the time from which a segment's age is measured.
+fn newest(segment: &Extent, by: RetentionBy, now: Timestamp, resumed_at: Timestamp) -> Option<Timestamp> {
+    // One timestamp in the future must not retain the segment forever.
+    let timestamp = Some(segment.max_timestamp).filter(|timestamp| (Timestamp(0)..=now).contains(timestamp));
+    match by {
+        RetentionBy::Append => Some(timestamp.max(segment.appended)?.max(resumed_at)),
+        RetentionBy::Timestamp => timestamp.or(segment.appended),
+    }
+}
+
+/// An append time that is further ahead than this comes from a wrong clock, in milliseconds.
+const AHEAD_MAX_MS: i64 = 60 * 60 * 1_000;
+
+/// The segments of a replica whose append time is in the future.
+///
+/// A Raft group's time never goes back, so after one entry from a clock that was years ahead, no later segment would
+/// ever expire. Such a segment ages from when this process first saw it, which is never before its last append.
+#[derive(Default, Debug)]
+pub(crate) struct FutureAppends {
+    /// Later append times were in the future at the last check.
+    limit: Timestamp,
+    /// The ascending ends of the segments, each with the time since which it has been known.
+    seen: Vec<(Offset, Timestamp)>,
+}
+
+impl FutureAppends {
+    fn seen_at(&self, segment: &Extent) -> Option<Timestamp> {
+        self.seen.get(self.seen.partition_point(|(end, _)| *end < segment.end)).map(|(_, at)| *at)
+    }
+
+    /// Notes the segments that a log has at `now`.
+    pub(crate) fn observe(&mut self, segments: &[Extent], now: Timestamp) {
+        self.limit = Timestamp(now.0.saturating_add(AHEAD_MAX_MS));
+        let future = segments.iter().filter(|segment| segment.appended > Some(self.limit));
+        self.seen = future.map(|segment| (segment.end, self.seen_at(segment).unwrap_or(now))).collect();
+    }
+
+    /// Replaces the append times that are in the future.
+    pub(crate) fn corrected(&self, mut segments: Vec<Extent>) -> Vec<Extent> {
+        for segment in segments.iter_mut().filter(|segment| segment.appended > Some(self.limit)) {
+            segment.appended = self.seen_at(segment).or(segment.appended);
+        }
+        segments
+    }
 }
 
 #[cfg(test)]
@@ -64,7 +109,7 @@ mod tests {
     }
 
     fn start(newest: &[i64], config: &TopicConfig, now: i64) -> Option<(i64, bool)> {
-        expired(&segments(newest), config, Some(Timestamp(now)))
+        expired(&segments(newest), config, Some(Timestamp(now)), Timestamp(0))
             .map(|expired| (expired.log_start.0, expired.ends_segment))
     }
 
@@ -85,7 +130,7 @@ mod tests {
         let start = |time: i64, appended: Option<i64>, now: Option<i64>| {
             let mut segments = segments(&[time, 1_000]);
             segments[0].appended = appended.map(Timestamp);
-            expired(&segments, &config(100, -1), now.map(Timestamp)).map(|expired| expired.log_start.0)
+            expired(&segments, &config(100, -1), now.map(Timestamp), Timestamp(0)).map(|expired| expired.log_start.0)
         };
         for time in [-1, 900, i64::MAX] {
             assert_eq!(start(time, Some(50), Some(150)), None, "{time}");

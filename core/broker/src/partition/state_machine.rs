@@ -18,6 +18,7 @@ use super::share::{Operation, OperationResult};
 use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied as ImageApplied, Image, Rejection};
 use crate::controller::placement_policy::Placer;
+use crate::controller::{restore, retention};
 use crate::coordinator::Coordinator;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::groups::write::{GroupWrite, WriteId};
@@ -554,7 +555,11 @@ impl Machine {
             image.forget_commands();
         }
         let origin = command.origin();
+        let was_paused = restore::is_paused(image);
         let result = image.apply_with(index, command, self.placer);
+        if was_paused && !restore::is_paused(image) {
+            retention::resumed(image, self.group_time);
+        }
         if self.mutants.planted(Mutant::GenerationReused) {
             image.reuse_generation();
         }

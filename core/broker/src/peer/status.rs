@@ -9,7 +9,7 @@ use crate::collections::CollectTree;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::store::{AuditState, StoreHealth, StoreStatus, Verdict};
-use crate::time::Duration;
+use crate::time::{Duration, Timestamp};
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,6 +35,8 @@ pub struct BrokerStatus {
     pub deleted_below: Vec<(RaftGroupId, Offset)>,
     /// The state of the sender's object store. Requires feature level 13.
     pub store: StoreStatus,
+    /// The sender's wall clock. Requires feature level 17.
+    pub(crate) clock: Option<Timestamp>,
     pub(crate) members: MembersStatus,
     pub(crate) moves: MovesStatus,
     pub(crate) reachability: Option<ReachabilityStatus>,
@@ -72,6 +74,9 @@ pub(super) struct Wire {
     /// Since envelope version 16.
     #[prost(message, optional, tag = "11")]
     reachability: Option<reachability::Wire>,
+    /// Since envelope version 19.
+    #[prost(int64, optional, tag = "40")]
+    clock: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -134,7 +139,9 @@ impl WireStore {
 impl Wire {
     /// Returns the lowest feature level whose envelopes can carry this status.
     pub(super) fn level(&self) -> FeatureLevel {
-        if self.store.as_ref().is_some_and(|store| store.verdict != 0 || store.audit != 0 || store.is_harmless) {
+        if self.clock.is_some() {
+            FeatureLevel::LAST_COPY
+        } else if self.store.as_ref().is_some_and(|store| store.verdict != 0 || store.audit != 0 || store.is_harmless) {
             FeatureLevel::STORE_COUNTER
         } else if self.reachability.is_some() {
             FeatureLevel::LINKS
@@ -194,6 +201,9 @@ impl BrokerStatus {
             wire.members = self.members.to_wire();
             wire.moves = self.moves.to_wire();
         }
+        if level >= FeatureLevel::LAST_COPY {
+            wire.clock = self.clock.map(|clock| clock.0);
+        }
         if level >= FeatureLevel::TIERED_STORAGE && self.store != StoreStatus::default() {
             wire.store = Some(WireStore::new(&self.store, level));
         }
@@ -219,6 +229,7 @@ impl BrokerStatus {
             high_watermarks,
             controller_log_ends,
             deleted_below,
+            clock: wire.clock.map(Timestamp),
             store: wire.store.map(WireStore::parse).unwrap_or_default(),
             members: wire.members.map(MembersStatus::from_wire).unwrap_or_default(),
             moves: wire.moves.map(MovesStatus::from_wire).unwrap_or_default(),

@@ -5,6 +5,7 @@
 use super::checkpoint_body::CheckpointBody;
 use super::{ActiveSegment, Checkpoint, Owner, Replica, Replicas};
 use crate::config::Config;
+use crate::controller::configs::RetentionBy;
 use crate::controller::configs::WHOLE;
 use crate::disk::DiskCommand;
 use crate::id::{FileId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
@@ -119,7 +120,7 @@ impl Replica {
 
     /// Asserts that the entries after `last`, which a leader appended during its retention pass, are exactly the
     /// retention and compaction proposals that were due.
-    pub(crate) fn check_cleanup_proposals(&self, last: Index, now: Option<Timestamp>) {
+    pub(crate) fn check_cleanup_proposals(&self, last: Index, now: Option<Timestamp>, resumed_at: Timestamp) {
         let segments = self.machine.log.extents_in_both_tiers();
         let (mut start, mut compact) = (None, None);
         for head in self.raft.entries_after(last).iter().filter_map(|entry| EntryHead::decode(&entry.context)) {
@@ -135,7 +136,7 @@ impl Replica {
                 _ => {}
             }
         }
-        self.check_retained(&segments, start, now);
+        self.check_retained(start, now, resumed_at);
         if self.machine.log.remote.generation().is_none() {
             self.check_compacted(&segments, compact, now);
         }
@@ -143,7 +144,8 @@ impl Replica {
 
     /// Asserts that every deleted segment exceeds the time or size retention, and that the first retained segment
     /// exceeds neither.
-    pub(super) fn check_retained(&self, segments: &[Extent], start: Option<Offset>, now: Option<Timestamp>) {
+    pub(super) fn check_retained(&self, start: Option<Offset>, now: Option<Timestamp>, resumed_at: Timestamp) {
+        let segments = self.future_appends.corrected(self.machine.log.extents_in_both_tiers());
         let (config, deleted) = (&self.config, segments.partition_point(|segment| Some(segment.end) <= start));
         assert_eq!(segments[..deleted].last().map(|segment| segment.end), start, "retention deletes whole segments");
         let deletes = config.deletes && !self.machine.is_coordinator();
@@ -151,6 +153,10 @@ impl Replica {
             let behind: u64 = segments[at + 1..].iter().map(|segment| segment.bytes).sum();
             let surplus = u64::try_from(config.retention_bytes).is_ok_and(|kept| kept <= behind);
             let newest = Some(segment.max_timestamp).filter(|at| at.0 >= 0 && Some(*at) <= now).or(segment.appended);
+            let newest = match config.retention_by {
+                RetentionBy::Append => newest.and(newest.max(segment.appended).max(Some(resumed_at))),
+                RetentionBy::Timestamp => newest,
+            };
             let old =
                 now.zip(newest).is_some_and(|(now, at)| (0..now.0.saturating_sub(at.0)).contains(&config.retention_ms));
             assert_eq!(

@@ -59,6 +59,7 @@ use crate::journal::{self, Journal, Mark, Ticket};
 use crate::level::FeatureLevel;
 use crate::log::Manifest;
 use crate::mutants::{Mutant, Mutants};
+use crate::partition::retention::FutureAppends;
 use crate::partition::state_machine::{AppendInfo, Machine, Outcome, Unknown};
 use crate::raft::{Committed, Conf, Output, RaftGroup, Recovered, Setup, is_change};
 use crate::time::{Instant, Now, Timestamp};
@@ -154,6 +155,7 @@ pub(crate) struct Replica {
     extents_max: Option<u64>,
     /// Leader only: determines which tombstones may be removed.
     horizon: Horizon,
+    pub(crate) future_appends: FutureAppends,
     /// The number of the log's latest compaction job.
     job_number: u64,
     /// Whether a consumer has read from this replica while it was a follower.
@@ -234,6 +236,7 @@ impl Replica {
             active_segment: ActiveSegment::default(),
             extents_max: None,
             horizon: Horizon::default(),
+            future_appends: FutureAppends::default(),
             job_number: 0,
             serves_as_follower: false,
         }

@@ -17,6 +17,7 @@ use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticCon
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
 use crate::controller::loggers::{LevelChanges, Loggers};
+use crate::controller::retention;
 use crate::id::ConnId;
 use crate::kafka::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, ListConfigResourcesRequest,
@@ -270,6 +271,7 @@ fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
 
 /// The settings for committed offsets and their topic.
 fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
+    let offsets_retention = retention::offsets_retention_ms(image, cx.config, cx.options);
     let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
     let replicas = StaticConfig::new(
         "offsets.topic.replication.factor",
@@ -297,9 +299,10 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
         StaticConfig::new(
             "offsets.retention.minutes",
             Int,
-            set.offsets_retention.as_millis() / 60_000,
+            offsets_retention.map_or(default.offsets_retention.as_millis(), i64::unsigned_abs) / 60_000,
             default.offsets_retention.as_millis() / 60_000,
-            "How long the committed offsets of a consumer group without members are kept.",
+            "How long the committed offsets of a consumer group without members are kept. Unless it is set, they also \
+             last as long as the records of their topic.",
         ),
         StaticConfig::new(
             "offsets.retention.check.interval.ms",
@@ -320,7 +323,10 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
 
 /// The settings of the transaction coordinator and its topic.
 fn transactions(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 5] {
-    let (set, default) = (&cx.options.transactions, TransactionSettings::default());
+    let id_expiration =
+        crate::time::Duration::from_millis(retention::id_expiration_ms(image, cx.config, cx.options).unsigned_abs());
+    let set = &TransactionSettings { id_expiration, ..cx.options.transactions };
+    let default = TransactionSettings::default();
     let config = |name, value: &dyn Fn(&TransactionSettings) -> String, doc| {
         StaticConfig::new(name, Int, value(set), value(&default), doc)
     };

@@ -8,9 +8,11 @@ use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, takeover};
+use crate::cluster::clock;
 use crate::controller::command::{Command, CounterCommand, TieringCommand};
 use crate::controller::image::{Image, Rejection};
 use crate::controller::members::{DrainAction, MembersCommand, MembersRequest};
+use crate::controller::retention;
 use crate::controller::tiering::counter::{CounterChange, Takeover};
 use crate::id::{DirectoryId, NodeId, RaftGroupId};
 use crate::kafka::messages::{
@@ -284,7 +286,15 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
                 it.store_error_age_ms = age.as_millis() as i64;
             }
             it.problem = cx.view.problem(node).unwrap_or_default();
-            it.founds_alone = cx.view.founds_alone(node);
+            it.warnings = retention::warnings(image, node);
+            let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
+            it.warnings.extend(reading.and_then(|reading| clock::warning(node, reading, cx.now.mono, cx.time)));
+            if cx.view.founds_alone(node) && image.controllers().len() > 1 {
+                it.warnings.push(format!(
+                    "node {node} would found a second cluster if it lost its data directory while no other node can \
+                     reach it: add --join with the peer address of another node to its flags"
+                ));
+            }
             it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
         })
     };

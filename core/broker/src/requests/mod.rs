@@ -70,6 +70,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::backup_protocol::Pin;
+use crate::cluster::clock::ClusterTime;
 use crate::compute::{Job, Output};
 use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin, TopicKind};
@@ -91,7 +92,7 @@ use crate::peer::moves::MovesStatus;
 use crate::peer::{CallId, ShareBody, ShareMessage, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
-use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
+use crate::time::{Duration, Instant, Now, Timestamp};
 use authorize::Authorized;
 use connections::{Connections, Reply};
 use handler::{Handler, register_handlers};
@@ -343,7 +344,7 @@ impl IdAllocator {
 /// The context passed to every handler call.
 pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
-    pub(crate) clock: WallClock,
+    pub(crate) time: ClusterTime,
     pub(crate) config: &'a Config,
     pub(crate) options: &'a Options,
     pub(crate) view: &'a dyn View,

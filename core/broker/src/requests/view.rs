@@ -15,7 +15,7 @@ use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
 use crate::store::StoreStatus;
-use crate::time::{Instant, Timestamp};
+use crate::time::{Instant, Now, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;
 
@@ -187,6 +187,9 @@ pub(crate) trait View {
 
     /// Whether a node would found a cluster on an empty data directory, according to its own reports.
     fn founds_alone(&self, node: NodeId) -> bool;
+
+    /// The wall clock that another member last reported, with the time of the report's arrival.
+    fn clock(&self, node: NodeId) -> Option<Now>;
 
     /// The links between running members that are broken, each as its sender and its receiver.
     fn broken_links(&self) -> Vec<(NodeId, NodeId)>;

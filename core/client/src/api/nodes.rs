@@ -63,9 +63,8 @@ pub struct NodeDescription {
     pub store_error: Option<(Duration, String)>,
     /// The running nodes whose messages do not reach it. Empty below feature level 14.
     pub unreachable_from: Vec<i32>,
-    /// Whether it is the only founder and lacks `--join`, so that it could found a second cluster if it lost its data
-    /// directory. Below feature level 17, only the responding node reports this.
-    pub founds_alone: bool,
+    /// What an operator should correct, although the node works, such as a wrong clock.
+    pub warnings: Vec<String>,
 }
 
 impl NodeDescription {

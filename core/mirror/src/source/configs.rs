@@ -16,6 +16,8 @@ pub(super) const MILLIS_BEHIND: &str = "message.timestamp.before.max.ms";
 /// The configs that the mirror raises when a record needs it, and therefore never lowers.
 const LIMITS: [&str; 4] = [BYTES, RECORD_BYTES, MILLIS_AHEAD, MILLIS_BEHIND];
 const POLICY: &str = "cleanup.policy";
+/// This stays the target's choice: Kafka lacks it, and the copies are appended at other times than the originals.
+const RETENTION_BY: &str = "tidelog.retention.by";
 /// These are also copied if the source's brokers set them, because the target's defaults could drop records.
 const PROTECTIVE: [&str; 4] = [POLICY, BYTES, "retention.bytes", "retention.ms"];
 /// A lower value removes records sooner. A negative value is no limit.
@@ -90,7 +92,7 @@ pub(super) fn changes(
     let mut changes = Changes::default();
     for ConfigEntry { name, value, is_default } in &source.entries {
         let Some(value) = value else { continue };
-        if !config.topic_configs.accepts(name) {
+        if name == RETENTION_BY || !config.topic_configs.accepts(name) {
             continue;
         }
         if is_tiering(name) {

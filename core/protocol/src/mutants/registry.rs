@@ -462,6 +462,9 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::StaleOwner, "stale-owner", "a partition is reassigned before its owner has revoked it"),
     (Mutant::CommandTwice, "command-twice", "a retried controller command is applied twice"),
     (Mutant::RetentionHalved, "retention-halved", "segments are deleted after half of retention.ms"),
+    (Mutant::OwnRetentionDefaults, "own-retention-defaults", "a leader applies its own retention settings"),
+    (Mutant::OwnClockExpires, "own-clock-expires", "a leader deletes by its own clock alone"),
+    (Mutant::TimestampAloneExpires, "timestamp-alone-expires", "records with old timestamps expire at once"),
     (Mutant::RetentionBytesHalved, "retention-bytes-halved", "retention keeps only half of retention.bytes"),
     (
         Mutant::RetentionOnCompacted,

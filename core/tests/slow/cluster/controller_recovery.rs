@@ -73,6 +73,7 @@ fn learner_can_be_the_survivor_and_the_recovery_can_be_repeated() {
         survivor = recover(&mut cluster, 4, Some(survivor), ControllerRecovery::Force);
     }
     cluster.start_joiner(4, Some(survivor), |_| {});
+    cluster.wait_until("the survivor accepts clients", |cluster| cluster.nodes[&NodeId(4)].broker.accepts_clients());
     assert_eq!(cluster.controller_leader(), NodeId(4));
     assert_eq!(cluster.replica_lists("t"), [[1, 2, 3, 4]]);
 }

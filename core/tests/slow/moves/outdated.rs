@@ -187,6 +187,8 @@ fn write_to_given_up_brokers(is_recovered_twice: bool) -> Vec<Bytes> {
     fixture.pass(500);
     let others = [1, 2, 3, 6, 7].map(|node| (node, fixture.kill(node)));
     fixture.start(lost);
+    // Without a majority of the members, they first wait for the other clocks.
+    fixture.pass(500);
     fixture.until("they elect a leader", |it| it.leads(4) || it.leads(5));
     let leader = if fixture.leads(4) { 4 } else { 5 };
     assert_eq!(fixture.try_write(leader), ErrorCode::None);

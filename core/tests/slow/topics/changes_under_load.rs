@@ -257,6 +257,7 @@ fn an_upgrade_that_runs_takes_nobodys_data() {
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only: false };
     let ResponseBody::UpdateFeatures(response) = cluster.ask(ONE, conn, 2, request) else { panic!("another answer") };
     assert_eq!(response.error_code, 0, "{response:?}");
+    cluster.skip(Duration::from_secs(8 * 24 * 60 * 60));
     cluster.pass(Duration::from_secs(10));
     assert_eq!(starts(&cluster), [0]);
     assert_eq!(set(&mut cluster, ONE, conn, ("retention.ms", None)), (0, String::new()));

@@ -57,7 +57,8 @@ fn zero_is_a_retention_and_a_time_like_any_other() {
     for (retention, of_1970) in [("0", false), ("60000", true)] {
         let mut cluster = new_cluster(1, 4_000);
         let conn = cluster.open(ONE, 1);
-        assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[("retention.ms", retention)]), 0);
+        let configs = [("retention.ms", retention), ("tidelog.retention.by", "timestamp")];
+        assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &configs), 0);
         let time = if of_1970 { 0 } else { cluster.now.wall.0 };
         assert_eq!(cluster.produce(ONE, conn, "t", batch(None, &["x"], time)).error_code, 0);
         cluster.pass(Duration::from_secs(5));

@@ -83,13 +83,8 @@ fn report(Health { state, is_paused, problems }: &Health, json: bool) -> Result<
     // Producers and readers of recent records do not need the store.
     let store_warnings = state.nodes.iter().filter(|node| has_store_problem(node)).filter_map(store_state);
     let mut warnings: Vec<String> = store_warnings.collect();
-    for founder in state.nodes.iter().filter(|node| node.founds_alone && state.nodes.len() > 1) {
-        warnings.push(format!(
-            "node {} would found a second cluster if it lost its data directory while no other node can reach it: add \
-             --join with the peer address of another node to its flags",
-            founder.id
-        ));
-    }
+    let node_warnings = state.nodes.iter().flat_map(|node| &node.warnings);
+    warnings.extend(node_warnings.map(|warning| tidelog_text::escape(warning).to_string()));
     if *is_paused {
         warnings.push(format!("the cluster is {PAUSED}"));
     }

@@ -161,7 +161,9 @@ impl KafkaSettings {
                 match parse_topic_default(config, factor, value) {
                     Ok(scaled) => _ = options.topics.insert(config.to_owned(), scaled),
                     // Earlier releases started with any value for a config that they did not know.
-                    Err(_) if configs::definition(config).is_some_and(|it| it.level() > FeatureLevel::FIRST) => {
+                    Err(_)
+                        if configs::definition(config).is_some_and(|it| it.level() == FeatureLevel::DEAD_LETTERS) =>
+                    {
                         unused.push(key.clone());
                     }
                     Err(reason) => errors.push(invalid(reason)),

@@ -362,7 +362,8 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "offsets.retention.minutes",
         default: Literal("10080"),
-        doc: "How long the committed offsets of a consumer group without members are kept.",
+        doc: "How long the committed offsets of a consumer group without members are kept. Unless it is set, they also \
+              last as long as the records of their topic.",
         parser: Parser::Integer {
             min: 1,
             max: INT_MAX,

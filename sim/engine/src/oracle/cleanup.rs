@@ -1,8 +1,8 @@
 //! Holds retention and compaction to the topics' configs.
 //!
 //! It follows the compacted topic and the topics with a retention, for which the history checkers excuse missing
-//! records, and all topics if brokers have defaults of their own. Each entry that removes records is checked in the step
-//! in which its leader proposes it. The oracle believes neither the leader's defaults nor its clock.
+//! records, and all topics if brokers have defaults of their own. Each entry that removes records is checked in the
+//! step in which its leader proposes it. The oracle believes neither the leader's defaults nor its clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 

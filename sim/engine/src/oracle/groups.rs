@@ -14,8 +14,8 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use super::offset_expiry::{Incarnations, OffsetsLog};
-use crate::machine::host::Host;
 use crate::disturbances::{Disturbance, Rule};
+use crate::machine::host::Host;
 use crate::scenario::Scenario;
 
 pub(super) struct GroupsOracle {

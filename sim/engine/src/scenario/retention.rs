@@ -74,7 +74,7 @@ impl Scenario {
         if !self.outvotes_one_clock() {
             spec.wrong_clock_ms = 0;
         }
-        // DescribeProducers reports a record's timestamp, from which the `timers` oracle infers that a producer is idle.
+        // The `timers` oracle infers that a producer is idle from the record timestamp in DescribeProducers.
         if self.sizes.producer_silence != raw::default_producer_expiry() {
             spec.backdated_ms = 0;
         }

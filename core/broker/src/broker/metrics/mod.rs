@@ -216,7 +216,7 @@ impl Broker {
             ..self.requests.share_partitions()
         };
         metrics.fetch_sessions = self.requests.fetch_sessions();
-        metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
+        metrics.transactions = self.requests.transactions(&self.view(), self.stamp());
         let StoreTraffic { puts, gets, lists, deletes, errors, uploaded_bytes, downloaded_bytes, .. } =
             *self.tiering.traffic();
         metrics.store = StoreMetrics {

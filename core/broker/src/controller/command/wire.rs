@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 pub(in crate::controller) use crate::controller::origin::OriginRecord as Origin;
-use crate::controller::{members, moves, tiering};
+use crate::controller::{members, moves, retention, tiering};
 use crate::security::wire::{ChangeRecord, ListenersRecord};
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -162,6 +162,9 @@ pub(in crate::controller) struct Register {
     pub(in crate::controller) directory: Bytes,
     #[prost(uint64, tag = "6")]
     pub(in crate::controller) boot: u64,
+    /// Since version 13.
+    #[prost(message, optional, tag = "40")]
+    pub(in crate::controller) retention: Option<retention::ValuesRecord>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

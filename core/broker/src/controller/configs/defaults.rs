@@ -1,14 +1,15 @@
 //! The defaults for topic configs that brokers supply, and the validation of those that can change at runtime.
 //!
 //! As in Kafka (KIP-226), a topic's own value comes first, then the dynamic config of the broker, the dynamic default
-//! of the cluster, the broker's startup setting and the built-in default. The first two differ between brokers. That is
-//! safe, because only a partition's leader acts on topic configs, and it replicates its decisions.
+//! of the cluster, the broker's startup setting and the built-in default. Brokers can differ in these, because only a
+//! partition's leader acts on topic configs, and it replicates its decisions. For the configs that delete records, the
+//! [cluster's stored values](crate::controller::retention) take the place of the startup settings.
 
 use std::collections::BTreeMap;
 
 use super::dynamic::dynamic_config;
 use super::values::trim;
-use super::{ConfigError, DEFINITIONS, Definition, Overrides, RECORD_BYTES_MAX, changed, truncated};
+use super::{ConfigError, DEFINITIONS, Definition, Overrides, RECORD_BYTES_MAX, changed, retention, truncated};
 use crate::collections::CollectTree;
 use crate::controller::command::Change;
 use crate::kafka::batch::{Compression, Compressor};
@@ -35,15 +36,39 @@ pub(crate) struct TopicDefaults<'a> {
     pub(crate) cluster: Option<&'a Overrides>,
     /// The broker's startup settings, keyed by topic config name.
     pub(crate) startup: &'a Overrides,
+    /// The values that the cluster has adopted for retention and compaction, likewise keyed.
+    pub(crate) stored: Option<&'a Overrides>,
+    /// Whether the cluster has yet to adopt these values, and deletes nothing meanwhile.
+    pub(crate) is_undecided: bool,
 }
 
 impl<'a> TopicDefaults<'a> {
+    /// Returns the value of a topic config that applies unless a dynamic config overrides it.
+    fn static_value(self, name: &str) -> Option<&'a String> {
+        if let Some(stored) = self.stored.filter(|_| retention::NAMES.contains(&name)) {
+            return stored.get(name);
+        }
+        // A value that keeps less than the built-in one applies only if all brokers turn out to have such a value.
+        let is_doubtful = |value: &str| {
+            retention::NAMES.contains(&name)
+                && retention::keeps_all(name, retention::built_in(name), value)
+                && !retention::keeps_all(name, value, retention::built_in(name))
+        };
+        self.startup.get(name).filter(|value| !(self.is_undecided && is_doubtful(value)))
+    }
+
+    /// Returns whether the broker's startup setting for a topic config gives way to another value of the cluster.
+    pub(crate) fn ignores_startup(self, config: &Definition) -> bool {
+        let canonical = |value: &String| config.kind.canonical(value);
+        self.static_value(config.name).map(canonical) != self.startup.get(config.name).map(canonical)
+    }
+
     /// Returns the values that are set for a topic config, in order of precedence.
     pub(crate) fn values(self, name: &str, broker_name: &str) -> impl Iterator<Item = (&'a str, Source)> + use<'a> {
         let values = [
             (self.broker.and_then(|configs| configs.get(broker_name)), Source::DynamicBroker),
             (self.cluster.and_then(|configs| configs.get(broker_name)), Source::DynamicDefault),
-            (self.startup.get(name), Source::Startup),
+            (self.static_value(name), Source::Startup),
         ];
         values.into_iter().filter_map(|(value, source)| Some((value?.as_str(), source)))
     }
@@ -51,7 +76,9 @@ impl<'a> TopicDefaults<'a> {
     /// Returns the effective defaults, keyed by topic config name.
     pub(crate) fn merged(self) -> Overrides {
         let dynamic = self.cluster.into_iter().chain(self.broker).flat_map(by_topic_name);
-        self.startup.clone().into_iter().chain(dynamic).collect_map()
+        let names = self.startup.keys().chain(self.stored.into_iter().flat_map(Overrides::keys));
+        let fixed = names.filter_map(|name| Some((name.clone(), self.static_value(name)?.clone())));
+        fixed.chain(dynamic).collect_map()
     }
 
     /// Returns the value that is set for a topic, of a config whose broker config has the same name.

@@ -124,10 +124,10 @@ impl MembersCommand {
 }
 
 impl MembershipChange {
-    /// Returns whether the command may have changed a broker's set of replicas.
+    /// Returns whether the command may have changed a broker's set of replicas or their configs.
     pub(super) fn concerns_replicas(&self) -> bool {
-        // A node starts no replica until its image lists it.
-        matches!(self, Self::Joined { .. })
+        // A node starts no replica until its image lists it, and the members decide the cluster's retention defaults.
+        !matches!(self, Self::Unchanged)
     }
 
     /// Adds the result to the image's digest.

@@ -10,13 +10,16 @@
 
 use std::cell::OnceCell;
 
+use super::offset_retention::{Age, OffsetRetention};
 use super::removals::build_tombstones;
 use super::shard::{Scan, WriteWaiter};
 use super::{Cx, GroupCoordinator};
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::kind::GroupType;
-use crate::coordinator::groups::records::CommittedOffset;
-use crate::coordinator::groups::subscription::{is_consumer_protocol, subscribed_by};
+use crate::coordinator::groups::records::{CommittedOffset, GroupMetadata};
+use crate::coordinator::groups::state::State;
+use crate::coordinator::groups::subscription::{Subscribed, is_consumer_protocol, subscribed_by};
+use crate::coordinator::groups::table::Groups;
 use crate::id::RaftGroupId;
 use crate::mutants::Mutant;
 use crate::slices::Budget;
@@ -68,6 +71,12 @@ impl GroupCoordinator {
                 }
                 return self.schedule_slice(cx);
             }
+            if scan.by_age
+                && let Some(shard) = self.shards.get_mut(&partition)
+                && let Some((topic, ..)) = cx.view.image().and_then(|image| image.partition_of(partition))
+            {
+                shard.idle.end_scan(topic.partitions.len());
+            }
         }
     }
 
@@ -75,61 +84,110 @@ impl GroupCoordinator {
     /// work that this took.
     pub(super) fn expire_group(&mut self, cx: &Cx<'_>, partition: RaftGroupId, name: &str, by_age: bool) -> usize {
         let (Some(shard), Some(table)) = (self.shards.get_mut(&partition), cx.view.groups(partition)) else { return 0 };
-        let retention = i64::try_from(cx.config.settings.groups.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let group_time = cx.planted(Mutant::DueByGroupTimeAlone).then(|| cx.view.group_time(partition));
-        // Nothing expires by age while the wall clock is untrusted, or a transaction has pending offsets in the group.
-        // A share group never does, because its start offsets are stored in the partitions that it reads.
+        // Nothing expires by age while the time is unknown, or a transaction has pending offsets in the group. A share
+        // group never does, because its start offsets are stored in the partitions that it reads.
         let by_age = by_age && !table.has_pending(name) && table.group_type(name) != Some(GroupType::Share);
-        let wall = group_time.or(cx.clock.trusted()).filter(|_| by_age);
-        let generation = table.generation(name).map(|generation| &generation.metadata);
-        let has_members = shard.has_members(table, name) || table.members(name) > 0;
-        let modern = shard.modern.get(name).map(|loaded| loaded.state()).or_else(|| table.modern(name));
-        let empty = !has_members || cx.planted(Mutant::ExpireWhileRebalancing);
-        let loaded = shard.groups.get(name);
-        // During a rebalance, a joining member may subscribe to topics that the last generation did not.
-        let stable = loaded.is_some_and(Group::is_stable);
-        let subscribed = OnceCell::new();
-        let is_subscribed = |group, topic: &str| subscribed.get_or_init(|| subscribed_by(group)).covers(topic);
         let image = cx.view.image();
+        let now = if by_age { group_time.or(cx.time.expiry) } else { None };
+        let retention = image.zip(now).map(|(image, now)| OffsetRetention::new(image, cx.config, cx.options, now));
+        let has_members = shard.has_members(table, name) || table.members(name) > 0;
+        let usage = Usage {
+            generation: table.generation(name).map(|generation| &generation.metadata),
+            modern: shard.modern.get(name).map(|loaded| loaded.state()).or_else(|| table.modern(name)),
+            loaded: shard.groups.get(name),
+            is_empty: !has_members || cx.planted(Mutant::ExpireWhileRebalancing),
+            subscribed: OnceCell::new(),
+        };
+        let idle_since = retention.as_ref().and_then(|retention| usage.idle_since(cx, retention, table, name));
+        let is_excess = idle_since.is_some_and(|since| shard.idle.exceeds_limit(name, since));
         let is_obsolete = |topic: &str, offset: &CommittedOffset| {
             let deleted = image.is_some_and(|image| image.has_deleted(offset.topic));
-            let Some(wall) = wall.filter(|_| !deleted) else { return deleted };
+            let Some(retention) = retention.as_ref().filter(|_| !deleted) else { return deleted };
             if let Some(expires_at) = offset.expires_at {
-                return empty && expires_at <= wall;
+                return usage.is_empty && expires_at <= retention.now;
             }
-            // In an empty group, retention runs from the later of the commit and the time the group became empty. For
-            // standalone consumers and unsubscribed topics, it runs from the commit.
-            let is_expired = |since: Timestamp| since.0.saturating_add(retention) <= wall.0;
-            if let Some(state) = modern {
-                let since = state.group_epoch().map_or(offset.committed_at, |epoch| epoch.since);
-                let is_unread = || loaded.is_none() && !subscribed.get_or_init(|| state.subscription()).covers(topic);
-                return if empty {
-                    is_expired(offset.committed_at.max(since))
-                } else {
-                    is_expired(offset.committed_at) && is_unread()
-                };
+            // This spares most groups the parsing of their subscriptions.
+            if retention.is_recent(offset.committed_at) {
+                return false;
             }
-            match generation {
-                Some(_) if empty && cx.planted(Mutant::OffsetsExpireFromCommit) => is_expired(offset.committed_at),
-                Some(_) if stable && cx.planted(Mutant::SubscribedOffsetsExpire) => is_expired(offset.committed_at),
-                Some(group) if empty => is_expired(offset.committed_at.max(group.since)),
-                Some(group) => {
-                    stable
-                        && is_expired(offset.committed_at)
-                        && is_consumer_protocol(group)
-                        && !is_subscribed(group, topic)
-                }
-                None => is_expired(offset.committed_at),
+            match usage.unused_since(cx, topic, offset).map(|since| retention.age(offset.topic, since)) {
+                Some(Age::Expired) => true,
+                Some(Age::Unlimited) => is_excess,
+                Some(Age::Recent | Age::Retained) | None => false,
             }
         };
         // An empty group stays loaded while a consumer is about to join it.
-        let is_unused = by_age && empty && (!shard.is_loaded(name) || has_members);
+        let is_unused = by_age && usage.is_empty && (!shard.is_loaded(name) || has_members);
         let delete_group = is_unused && table.offsets(name).all(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
         let obsolete = table.offsets(name).filter(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
-        let Some((write, tombstones)) = build_tombstones(table, name, obsolete, delete_group, cx.now.wall) else {
+        let Some((write, tombstones)) = build_tombstones(table, name, obsolete, delete_group, cx.time.stamp) else {
             return 0;
         };
         shard.batcher.enqueue(write, WriteWaiter::Expiry(by_age, tombstones));
         tombstones.units()
+    }
+}
+
+/// The membership of a group, which decides which of its offsets are in use.
+struct Usage<'a> {
+    generation: Option<&'a GroupMetadata>,
+    modern: Option<&'a State>,
+    loaded: Option<&'a Group>,
+    is_empty: bool,
+    subscribed: OnceCell<Subscribed>,
+}
+
+impl Usage<'_> {
+    /// Returns the time from which the retention of an offset runs, or `None` if a member may need the offset.
+    ///
+    /// In an empty group, that is the later of the commit and the time the group became empty. For standalone consumers
+    /// and unsubscribed topics, it is the commit.
+    fn unused_since(&self, cx: &Cx<'_>, topic: &str, offset: &CommittedOffset) -> Option<Timestamp> {
+        let committed_at = offset.committed_at;
+        if let Some(state) = self.modern {
+            if self.is_empty {
+                return Some(state.group_epoch().map_or(committed_at, |epoch| epoch.since.max(committed_at)));
+            }
+            let is_unread =
+                self.loaded.is_none() && !self.subscribed.get_or_init(|| state.subscription()).covers(topic);
+            return is_unread.then_some(committed_at);
+        }
+        // During a rebalance, a joining member may subscribe to topics that the last generation did not.
+        let is_stable = self.loaded.is_some_and(Group::is_stable);
+        match self.generation {
+            Some(_) if self.is_empty && cx.planted(Mutant::OffsetsExpireFromCommit) => Some(committed_at),
+            Some(_) if is_stable && cx.planted(Mutant::SubscribedOffsetsExpire) => Some(committed_at),
+            Some(group) if self.is_empty => Some(committed_at.max(group.since)),
+            Some(group) => {
+                let is_subscribed = || self.subscribed.get_or_init(|| subscribed_by(group)).covers(topic);
+                (is_stable && is_consumer_protocol(group) && !is_subscribed()).then_some(committed_at)
+            }
+            None => Some(committed_at),
+        }
+    }
+
+    /// Returns when the group was last used, if it counts towards the limit on idle groups.
+    fn idle_since(
+        &self,
+        cx: &Cx<'_>,
+        retention: &OffsetRetention<'_>,
+        table: &Groups,
+        name: &str,
+    ) -> Option<Timestamp> {
+        if !self.is_empty {
+            return None;
+        }
+        let mut last_use = Timestamp(0);
+        let mut has_unlimited = false;
+        for (topic, _, entry) in table.offsets(name) {
+            let since = self.unused_since(cx, topic, &entry.offset)?;
+            if retention.is_recent(since) {
+                return None;
+            }
+            has_unlimited = has_unlimited || retention.age(entry.offset.topic, since) == Age::Unlimited;
+            last_use = last_use.max(since);
+        }
+        has_unlimited.then_some(last_use)
     }
 }

@@ -14,6 +14,7 @@ mod limit_warnings;
 mod membership;
 mod modern;
 pub(super) mod offset_fetch;
+mod offset_retention;
 mod offsets;
 mod queries;
 mod removals;
@@ -242,7 +243,7 @@ impl GroupCoordinator {
         let group = shard.groups.entry(name.to_owned()).or_insert_with(|| Group::new(stored, config, now));
         let before = group.deadline();
         let mut output = Output::default();
-        let wall = cx.now.wall.max(cx.view.group_time(partition));
+        let wall = cx.time.stamp.max(cx.view.group_time(partition));
         let result = work(group, now, wall, &mut output);
         let (after, idle) = (group.deadline(), group.is_idle());
         shard.reschedule(name, before, after);

@@ -138,7 +138,7 @@ impl GroupCoordinator {
         Some(Env {
             name,
             now: shard.clock(cx.now.mono),
-            wall: cx.now.wall.max(cx.view.group_time(partition)),
+            wall: cx.time.stamp.max(cx.view.group_time(partition)),
             image: cx.view.image()?,
             config: modern_config(cx, kind, name),
             is_disk_full: shard.is_stuck && cx.view.partition(partition).is_ok_and(|replica| replica.full),

@@ -179,7 +179,7 @@ impl GroupCoordinator {
             }
             self.precheck_commit(cx, &caller, partition, &group, &identity, generation).map(|()| partition)
         });
-        let now = cx.now.wall.max(partition.map_or(Timestamp(0), |partition| cx.view.group_time(partition)));
+        let now = cx.time.stamp.max(partition.map_or(Timestamp(0), |partition| cx.view.group_time(partition)));
         let expires_at = (retention_time_ms >= 0).then(|| Timestamp(now.0.saturating_add(retention_time_ms)));
         let first = partition.ok().filter(|_| cx.planted(Mutant::CommitNotBoundToGroup));
         let target_group = first.and_then(|it| cx.view.groups(it)?.names().next()).unwrap_or(&group);

@@ -145,14 +145,14 @@ impl GroupCoordinator {
                 return Err(ErrorCode::GroupIdNotFound);
             }
             Target::Groups if has_members => return Err(ErrorCode::NonEmptyGroup),
-            Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx.now.wall),
+            Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx.time.stamp),
             Target::Offsets(response) => {
                 let subscribed = if has_members { subscription(shard, table, group)? } else { Subscribed::default() };
                 let deletable = validate_partitions(cx, response, &subscribed);
                 let offsets = table
                     .offsets(group)
                     .filter(|(topic, partition, _)| deletable.binary_search(&(*topic, *partition)).is_ok());
-                build_tombstones(table, group, offsets, false, cx.now.wall)
+                build_tombstones(table, group, offsets, false, cx.time.stamp)
             }
         };
         Ok(write.map(|(write, tombstones)| {

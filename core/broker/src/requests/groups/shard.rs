@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::offset_retention::IdleGroups;
 use super::share_work::ShareWork;
 use super::{Cx, Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
@@ -69,6 +70,7 @@ pub(super) struct Shard {
     /// Whether the last proposal was rejected for lack of disk space, or was still in flight when a request timed out.
     pub(super) is_stuck: bool,
     pub(super) scan: Option<Scan>,
+    pub(super) idle: IdleGroups,
     /// When to scan for expired offsets next.
     pub(super) next_expiry_scan: Instant,
     /// The controller log index of the newest topic deletion when the last scan started.
@@ -88,6 +90,7 @@ impl Shard {
             is_stuck: false,
             // The first scan loads the groups that have members.
             scan: Some(Scan::default()),
+            idle: IdleGroups::default(),
             next_expiry_scan,
             scanned_deletion: None,
             connections: NewestConnections::new(cx),

@@ -77,7 +77,15 @@ fn broker_without_an_admission_request_is_not_admitted() {
 #[test]
 fn feature_level_is_raised_only_if_every_broker_supports_it() {
     let directory = DirectoryId([2; 16]);
-    let other = RegisterBroker { node: NodeId(2), host: "b".into(), port: 9092, rack: None, directory, boot: 1 };
+    let other = RegisterBroker {
+        node: NodeId(2),
+        host: "b".into(),
+        port: 9092,
+        rack: None,
+        directory,
+        boot: 1,
+        retention: None,
+    };
     let send = |newest: Option<FeatureLevel>, feature: &str, level: i16, version: i16| {
         let mut harness = Harness::new();
         harness.view.newest = newest;

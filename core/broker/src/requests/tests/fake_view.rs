@@ -151,6 +151,10 @@ impl View for FakeView {
         Vec::new()
     }
 
+    fn clock(&self, _: NodeId) -> Option<crate::time::Now> {
+        None
+    }
+
     fn problem(&self, _: NodeId) -> Option<String> {
         None
     }

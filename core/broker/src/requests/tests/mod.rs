@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::fake_view::FakeView;
+use crate::cluster::clock::ClusterTime;
 use crate::config::{Config, Options, Settings};
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
 use crate::controller::configs::TopicConfig;
@@ -32,7 +33,7 @@ use crate::partition::state_machine::AppendInfo;
 use crate::requests::connections::Connections;
 use crate::requests::view::PartitionView;
 use crate::requests::{Action, Caller, Cx, IdAllocator, Outcome, Requests, Waiter};
-use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
+use crate::time::{Duration, Instant, Now, Timestamp};
 
 const HERE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
@@ -73,7 +74,8 @@ impl Harness {
         for id in 1..=brokers {
             let node = NodeId(id.into());
             let directory = DirectoryId([id; 16]);
-            let register = RegisterBroker { node, host: "a".into(), port: 9092, rack: None, directory, boot: 1 };
+            let register =
+                RegisterBroker { node, host: "a".into(), port: 9092, rack: None, directory, boot: 1, retention: None };
             image.apply(Index(id.into()), Command::RegisterBroker(register)).expect("the broker registers");
         }
         let create = CreateTopic {
@@ -150,7 +152,7 @@ impl Harness {
         let mut cx = Cx {
             buckets: &mut Default::default(),
             now: self.now,
-            clock: WallClock::new(Duration::ZERO),
+            time: ClusterTime { stamp: self.now.wall, expiry: None, is_paused: false },
             config: &self.config,
             options: &self.options,
             view: &self.view,

@@ -12,6 +12,7 @@ use super::markers::PendingMarkers;
 use super::validate_id;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
+use crate::controller::retention;
 use crate::coordinator::TransactionMetrics;
 use crate::coordinator::transactions::draft::{Conditions, Draft, NewProducerId, Refusal};
 use crate::coordinator::transactions::metadata::{Partitions, ProducerIdAndEpoch, State};
@@ -265,7 +266,7 @@ impl Shard {
 
     /// The time for the start of a transaction. It never goes back, not even after a failover.
     fn wall(&self, cx: &Cx<'_>) -> Timestamp {
-        cx.clock.steady().max(cx.view.group_time(self.partition))
+        cx.time.stamp.max(cx.view.group_time(self.partition))
     }
 
     /// Whether the prepared transaction of `id` is known to have its marker in a partition.
@@ -350,9 +351,14 @@ impl Shard {
 
     /// Marks a few ids that have been unused for `transactional.id.expiration.ms` for deletion.
     fn schedule_expiries(&mut self, cx: &Cx<'_>) {
-        let (Some(now), Some(table)) = (cx.clock.trusted(), cx.view.transactions(self.partition)) else { return };
-        let age = i64::try_from(cx.options.transactions.id_expiration.as_millis()).unwrap_or(i64::MAX);
-        for id in table.idle_since(Timestamp(now.0.saturating_sub(age))).take(cx.options.scaled(EXPIRIES_PER_POLL)) {
+        let (Some(now), Some(table)) = (cx.time.expiry, cx.view.transactions(self.partition)) else { return };
+        let Some(image) = cx.view.image() else { return };
+        let since = Timestamp(now.0.saturating_sub(retention::id_expiration_ms(image, cx.config, cx.options)));
+        // No producer could use its id between a backup and the restore.
+        if since < image.retention.resumed_at {
+            return;
+        }
+        for id in table.idle_since(since).take(cx.options.scaled(EXPIRIES_PER_POLL)) {
             let task = table.get(id).map(|stored| Task::Expire(stored.version));
             self.active.entry(id.clone()).or_insert_with(|| Active { task, ..Active::default() });
             self.busy.insert(id.clone());

@@ -465,8 +465,8 @@ pub struct DescribeClusterMember {
     pub store_error_age_ms: i64,
     /// The running nodes whose messages do not reach this one.
     pub unreachable_from: Vec<i32>,
-    /// Whether the node would found a cluster of its own on an empty data directory.
-    pub founds_alone: bool,
+    /// What an operator should correct, although the node works.
+    pub warnings: Vec<String>,
 }
 
 impl Wire for DescribeClusterMember {
@@ -495,8 +495,8 @@ impl Wire for DescribeClusterMember {
             if !self.unreachable_from.is_empty() {
                 tags.put(4, &self.unreachable_from);
             }
-            if self.founds_alone {
-                tags.put(45, &self.founds_alone);
+            if !self.warnings.is_empty() {
+                tags.put(40, &self.warnings);
             }
         });
     }
@@ -516,7 +516,7 @@ impl Wire for DescribeClusterMember {
             store_error: String::new(),
             store_error_age_ms: 0,
             unreachable_from: Vec::new(),
-            founds_alone: false,
+            warnings: Vec::new(),
         };
         r.tags(|tag, r| {
             match tag {
@@ -525,7 +525,7 @@ impl Wire for DescribeClusterMember {
                 2 => this.store_error = r.get()?,
                 3 => this.store_error_age_ms = r.get()?,
                 4 => this.unreachable_from = r.get()?,
-                45 => this.founds_alone = r.get()?,
+                40 => this.warnings = r.get()?,
                 _ => return Ok(false),
             }
             Ok(true)

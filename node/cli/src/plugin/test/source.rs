@@ -161,7 +161,7 @@ pub(super) async fn credit(case: &Case<'_>) -> CheckResult<String> {
 pub(super) async fn records(case: &Case<'_>) -> CheckResult<String> {
     let records = Reader::fresh(case).await?.records;
     if records.iter().filter_map(|record| record.timestamp).any(|timestamp| SECONDS.contains(&timestamp)) {
-        case.warn("a record has a timestamp in 1970, so retention would delete it: use milliseconds, not seconds");
+        case.warn("a record has a timestamp in 1970: use milliseconds, not seconds");
     }
     if records.iter().all(|record| record.offset.is_none()) && !records.is_empty() {
         case.warn("no record has an offset, so the source cannot resume after a restart: set one, or {} for a queue");

@@ -110,7 +110,7 @@ pub(super) fn restore(
 async fn create(driver: &mut Driver, args: &RestoreArgs, name: &str, partitions: i32) -> Result<(), CommandError> {
     let defaults = CONFIGS.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let configs: BTreeMap<String, String> = defaults.into_iter().chain(args.configs.clone()).collect();
-    if configs["retention.ms"] != "-1" {
+    if configs["retention.ms"] != "-1" && configs.get("tidelog.retention.by").is_some_and(|by| by == "timestamp") {
         tidelog_service::warn!("the records keep their timestamps, so retention.ms may delete them as they arrive");
     }
     let replicas = args.replication_factor.unwrap_or(-1);

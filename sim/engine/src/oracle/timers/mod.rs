@@ -96,11 +96,14 @@ impl Watched {
 }
 
 /// Returns whether the responding broker may have lacked contact with a majority of the voters at any time from `since`
-/// on. Retention and expiry pause then.
+/// on, or waits for the settings of a broker that is disturbed. Retention and expiry pause then.
 fn may_lack_majority(sent: &Responded<'_>, since: u64) -> bool {
     let is_active = |cause: Disturbance| sent.disturbances.end_of(cause) >= Some(since);
     let is_disturbed =
         |node: &NodeId| Disturbance::of_broker(*node).into_iter().chain([Disturbance::FullDisk(*node)]).any(is_active);
+    if sent.broker.inspect().awaits_retention_settings() && sent.hosts.iter().any(|it| is_disturbed(&it.config.node)) {
+        return true;
+    }
     let members = sent.broker.inspect().image().into_iter().flat_map(|image| image.controllers());
     let voters: Vec<NodeId> = members.filter(|(_, member)| member.voter).map(|(node, _)| *node).collect();
     is_active(Disturbance::Network) || 2 * voters.iter().filter(|node| is_disturbed(node)).count() >= voters.len()
@@ -139,7 +142,9 @@ impl TimersOracle {
                 before.clear();
             }
             let runs_alone = |watched: &Watched| matches!(watched.wait.due, Due::After(_));
-            if !before.iter().all(runs_alone) && sent.disturbances.count(Rule::TimerLost, may_lack_majority(sent, last_at)) {
+            if !before.iter().all(runs_alone)
+                && sent.disturbances.count(Rule::TimerLost, may_lack_majority(sent, last_at))
+            {
                 before.retain(runs_alone);
             }
             let mut scope = Scope { subject, at: cx.now, watched: Vec::new() };
