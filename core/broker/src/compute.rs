@@ -58,7 +58,7 @@ pub enum Job {
     },
     /// Assigns the partitions of a group, or finds the topics that match a member's pattern.
     Group(GroupJob),
-    /// Hashes a chunk of a segment for its upload.
+    /// Hashes a chunk of a segment for its upload, or to verify that.
     Digest {
         /// The chunk.
         bytes: Bytes,

@@ -197,6 +197,11 @@ impl Backend for Folder {
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
         let read = || {
             let mut file = File::open(self.root.join(name))?;
+            // A whole object is read to verify it, which the cache must not answer.
+            #[cfg(target_os = "linux")]
+            if range.is_none() {
+                let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+            }
             let range = range.unwrap_or(0..file.metadata()?.len());
             let len = range.end.saturating_sub(range.start);
             if len > OBJECT_BYTES_MAX {

@@ -5,7 +5,6 @@ use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::RaftGroupId;
 use crate::raft::RaftGroup;
-use crate::requests::view::View;
 
 /// The number of partitions that a warning names.
 const NAMED_PARTITIONS_MAX: usize = 10;
@@ -24,7 +23,7 @@ impl Broker {
             return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
         }
         let view = self.view();
-        if let Some(problem) = view.problem(self.config.node) {
+        if let Some(problem) = self.cluster.outdated.problem(self.config.node, |group| view.public_name(group)) {
             return format!("an operator: {problem}");
         }
         if self.cluster.calls.is_rechecking() {

@@ -111,7 +111,8 @@ impl ChunkDigest {
 pub struct StoreSettings {
     /// The memory budget for summaries and blocks, in bytes (`tidelog.remote.cache.bytes`).
     pub cache_bytes: u64,
-    /// The most bytes uploaded per second (Kafka: `remote.log.manager.copy.max.bytes.per.second`).
+    /// The most bytes uploaded per second, and as many read back (Kafka:
+    /// `remote.log.manager.copy.max.bytes.per.second`).
     pub copy_bytes_per_second: Option<u64>,
     /// The most bytes downloaded per second (Kafka: `remote.log.manager.fetch.max.bytes.per.second`).
     pub fetch_bytes_per_second: Option<u64>,

@@ -18,7 +18,8 @@ pub enum StoreHealth {
     MarkerMissing,
     /// The store is the cluster's, and its requests succeed.
     Usable,
-    /// Some other kind of request keeps failing or hangs, or consumers need an object that is missing or damaged.
+    /// Some other kind of request keeps failing or hangs, consumers need an object that is missing or damaged, or
+    /// uploading such an object again has not helped.
     Failing,
     /// Its store is an older copy of the cluster's. Requires feature level 15.
     Outdated,
@@ -117,7 +118,7 @@ pub struct StoreMetrics {
     pub errors: u64,
     /// The bytes in all requests to store an object.
     pub uploaded_bytes: u64,
-    /// The bytes of summaries and blocks that were requested.
+    /// The bytes of summaries, blocks and chunks that were requested.
     pub downloaded_bytes: u64,
     /// The size of the cached summaries and blocks.
     pub cache_bytes: u64,

@@ -180,6 +180,11 @@ impl Audit {
         is_intact.then_some(Adoption::Intact)
     }
 
+    /// Returns whether the store lacks records of which no replica has a copy.
+    pub(super) fn has_found_loss(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
     /// Describes a store that is outdated or ahead, and the ways out.
     pub(super) fn explain(&self, health: StoreHealth) -> Option<String> {
         let cause = match health {

@@ -42,6 +42,22 @@ pub(super) enum Content {
     Block(Bytes),
 }
 
+impl Content {
+    /// Returns the result of a download if it has the bytes that `key` names, and otherwise the reason.
+    pub(super) fn verify(key: Key, result: StoreResult) -> Result<Self, StoreError> {
+        match (result?, key.crc) {
+            (StoreOutput::Read(bytes), None) => match Summary::decode(bytes, key.object) {
+                Ok(summary) => Ok(Self::Summary(Arc::new(summary))),
+                Err(error) => Err(StoreError::Failed(error.to_string())),
+            },
+            (StoreOutput::Read(bytes), Some(crc)) if bytes.len() as u64 == key.len && crc == crc32c::crc32c(&bytes) => {
+                Ok(Self::Block(bytes))
+            }
+            _ => Err(StoreError::Failed("the response has the wrong length or checksum".to_owned())),
+        }
+    }
+}
+
 #[derive(Debug)]
 enum State {
     /// It has no memory yet.
@@ -306,18 +322,7 @@ impl Cache {
         let mut entry = self.take(key).expect("an entry stays during its download");
         assert!(matches!(entry.state, State::Downloading), "an entry has one download at a time");
         self.failures = if matches!(result, Err(StoreError::Failed(_))) { self.failures.saturating_add(1) } else { 0 };
-        let content = match (result, key.crc) {
-            (Ok(StoreOutput::Read(bytes)), None) => Summary::decode(bytes, key.object)
-                .map(|summary| Content::Summary(Arc::new(summary)))
-                .map_err(|error| error.to_string()),
-            (Ok(StoreOutput::Read(bytes)), crc)
-                if bytes.len() as u64 == key.len && crc == Some(crc32c::crc32c(&bytes)) =>
-            {
-                Ok(Content::Block(bytes))
-            }
-            (Ok(_), _) => Err("the response has the wrong length or checksum".to_owned()),
-            (Err(error), _) => Err(error.to_string()),
-        };
+        let content = Content::verify(key, result);
         entry.attempts += 1;
         match &content {
             Ok(content) => {
@@ -335,7 +340,12 @@ impl Cache {
                 entry.readers.into_iter().for_each(|reader| self.revoke(reader));
             }
         }
-        content.err()
+        content.err().map(|error| error.to_string())
+    }
+
+    /// Returns the partition of a read that waits for an entry.
+    pub(super) fn reader_of(&self, key: Key) -> Option<RaftGroupId> {
+        self.entries.get(&key)?.readers.first().map(|reader| reader.group)
     }
 
     pub(super) fn tick(&mut self, now: Instant) {

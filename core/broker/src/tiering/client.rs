@@ -43,6 +43,8 @@ pub(super) enum Owner {
     Cache(Key),
     /// Repeats a download that has failed. A broker that has given up its leaderships gets no other reads.
     Probe,
+    /// Repeats a download whose object was missing or damaged.
+    Check(Key),
     Task(u64),
 }
 
@@ -66,7 +68,7 @@ pub(super) struct Pending {
     pub(super) owner: Owner,
     operation: Operation,
     /// The name or prefix that it concerns.
-    name: String,
+    pub(super) name: String,
     began: Instant,
 }
 
@@ -89,7 +91,7 @@ fn operation(owner: Owner, command: &StoreCommand) -> Operation {
         (Owner::Counter, StoreCommand::Put { .. }) => Operation::StoreCount,
         (Owner::Counter, StoreCommand::List { .. }) => Operation::ListCounts,
         (Owner::Marker | Owner::Counter, _) => Operation::Other,
-        (Owner::Cache(_) | Owner::Probe, _) => Operation::Download,
+        (Owner::Cache(_) | Owner::Probe | Owner::Check(_), _) => Operation::Download,
         (Owner::Task(_), StoreCommand::Put { .. }) => Operation::Upload,
         (Owner::Task(_), StoreCommand::Get { .. }) => Operation::ReadSummary,
         (Owner::Task(_), StoreCommand::List { .. }) => Operation::List,
@@ -99,6 +101,16 @@ fn operation(owner: Owner, command: &StoreCommand) -> Operation {
 
 impl Client {
     pub(super) fn begin(&mut self, owner: Owner, command: StoreCommand, cx: &mut Cx<'_>) {
+        self.begin_as(operation(owner, &command), owner, command, cx);
+    }
+
+    /// Downloads a whole chunk, which should have `len` bytes.
+    pub(super) fn reread(&mut self, owner: Owner, name: String, len: u64, cx: &mut Cx<'_>) {
+        self.traffic.downloaded_bytes += len;
+        self.begin_as(Operation::Reread, owner, StoreCommand::Get { name, range: None }, cx);
+    }
+
+    fn begin_as(&mut self, operation: Operation, owner: Owner, command: StoreCommand, cx: &mut Cx<'_>) {
         let (count, name) = match &command {
             StoreCommand::Put { name, bytes } => {
                 self.traffic.uploaded_bytes += bytes.len() as u64;
@@ -114,7 +126,6 @@ impl Client {
         *count += 1;
         self.last_op += 1;
         let op = OpId(self.last_op);
-        let operation = operation(owner, &command);
         self.in_flight.insert(op, Pending { owner, operation, name: name.clone(), began: cx.now });
         cx.out.push(Effect::Store { op, command });
     }

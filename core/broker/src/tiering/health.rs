@@ -21,9 +21,9 @@ pub(super) enum Operation {
     Upload,
     List,
     ReadSummary,
+    /// The download of a whole chunk, before its local copies are dropped.
+    Reread,
     Delete,
-    /// A download whose object is missing or damaged. It would fail on every broker.
-    FindObject,
     /// A request whose failure does not matter.
     Other,
 }
@@ -31,7 +31,7 @@ pub(super) enum Operation {
 impl Operation {
     /// Returns the review intervals without any response after which a request counts as hanging.
     pub(super) fn reviews_max(self) -> u64 {
-        if self == Self::Upload { 30 } else { 10 }
+        if matches!(self, Self::Upload | Self::Reread) { 30 } else { 10 }
     }
 
     /// Returns the state of a store in which this kind fails.
@@ -42,7 +42,7 @@ impl Operation {
     /// Returns the kinds that need the same permission as this request for the marker or the counter.
     fn represents(self) -> &'static [Self] {
         match self {
-            Self::ReadMarker => &[Self::Download, Self::ReadSummary],
+            Self::ReadMarker => &[Self::Download, Self::ReadSummary, Self::Reread],
             Self::StoreCount => &[Self::Upload],
             Self::ListCounts => &[Self::List],
             _ => &[],
@@ -52,7 +52,7 @@ impl Operation {
     /// Returns whether another broker should lead while this kind fails. A store that protects its objects refuses the
     /// deletions of all brokers.
     pub(super) fn moves_leaders(self) -> bool {
-        !matches!(self, Self::Delete | Self::FindObject)
+        self != Self::Delete
     }
 }
 

@@ -7,7 +7,8 @@
 //! # Guarantees
 //!
 //! - A segment is listed only after the store has acknowledged its objects, and they match the segment's checksum.
-//! - Local segments are dropped only after a second look at the store, and while a majority of the voters can use it.
+//! - Local segments are dropped only after every chunk was read back with the right hash, and while a majority of the
+//!   voters can use the store.
 //! - Objects are deleted, and local segments dropped, only after a round of the [`counter`] has shown that the
 //!   store is neither an older copy nor in use by another copy of the cluster.
 //! - Produce requests, elections, starts and reads of local segments never wait for the store. A fetch that also
@@ -17,29 +18,33 @@
 mod audit;
 mod cache;
 mod check;
+mod chunks;
 mod client;
 mod counter;
 mod health;
 mod marker;
 mod plan;
 mod read;
+mod repeats;
 mod rounds;
 mod step;
 mod sweep;
 mod tasks;
+mod unreadable;
 mod upload;
 mod verify;
 
 use std::collections::BTreeSet;
 
 use audit::Audit;
-use cache::{Cache, Reader};
+use cache::{Cache, Content, Reader};
 use client::{Client, Owner};
 use counter::Counter;
 use health::Operation;
 use marker::Marker;
 use read::Attempt;
 use tasks::{TaskId, Tasks};
+use unreadable::Unreadable;
 
 use crate::cluster::peers::Peers;
 use crate::compute::Job;
@@ -129,6 +134,7 @@ pub(crate) struct Tiering {
     /// Since when the store has been in a state in which other brokers should lead.
     impaired_since: Option<Instant>,
     cache: Cache,
+    unreadable: Unreadable,
     tasks: Tasks,
     /// The partitions that the current review has yet to visit, and how many it visits on each tick.
     unreviewed: Vec<RaftGroupId>,
@@ -145,7 +151,11 @@ impl Tiering {
         };
         let explanation = self.audit.explain(health).map(|text| (self.diverged.map_or(now, |(at, _)| at), text));
         let error = explanation.as_ref().or(self.client.traffic.last_error.as_ref());
-        let error = error.map(|(at, reason)| (now.since(*at), reason));
+        let mut error = error.map(|(at, reason)| (*at, reason));
+        if explanation.is_none() {
+            error = self.tasks.repeats.failure().or(error);
+        }
+        let error = error.map(|(at, reason)| (now.since(at), reason));
         let error = error.filter(|(age, _)| health != StoreHealth::Usable || *age < ERROR_SHOWN_FOR);
         let last_error = error.map(|(age, it)| (age, it.chars().take(ERROR_CHARS_MAX).collect()));
         StoreStatus {
@@ -155,6 +165,21 @@ impl Tiering {
             audit: self.audit.state,
             is_harmless: self.is_harmless(),
         }
+    }
+
+    /// Describes the remote records that this broker knows to be unreadable, if there are any.
+    pub(crate) fn problem(
+        &self,
+        node: NodeId,
+        replicas: &Replicas,
+        name_of: impl Fn(RaftGroupId) -> String,
+    ) -> Option<String> {
+        let cause = if self.audit.has_found_loss() {
+            "the store lacks their objects. `tidelog cluster status` names the offsets and the next step".to_owned()
+        } else {
+            self.unreadable.describe(replicas, name_of)?
+        };
+        Some(format!("broker {node} cannot read records that only the object store had: {cause}"))
     }
 
     /// Returns whether requests are failing, but only such as would fail on any other leader too.
@@ -187,8 +212,10 @@ impl Tiering {
     }
 
     pub(crate) fn health(&self) -> StoreHealth {
+        let has_bad_object = self.unreadable.has_any() || self.tasks.repeats.failure().is_some();
         match (self.identity(), self.client.operations.failing().next()) {
             (StoreHealth::Usable | StoreHealth::Unchecked, Some(operation)) => operation.health(),
+            (StoreHealth::Usable, None) if has_bad_object => StoreHealth::Failing,
             (identity, _) => identity,
         }
     }
@@ -213,9 +240,8 @@ impl Tiering {
     /// Runs on each tick. `settings` are the broker's, with the rates of its dynamic configs.
     pub(crate) fn tick(&mut self, settings: &StoreSettings, cx: &mut Cx<'_>) {
         let elapsed = cx.now.since(std::mem::replace(&mut self.last_tick, cx.now));
-        self.tasks.throttle.refill(settings.copy_bytes_per_second, elapsed);
         self.cache.throttle.refill(settings.fetch_bytes_per_second, elapsed);
-        self.tasks.tick();
+        self.tasks.tick(settings.copy_bytes_per_second, elapsed);
         self.cache.tick(cx.now);
         self.tasks.rounds.is_enabled = cx.replicas.level() >= FeatureLevel::STORE_COUNTER;
         self.check_store(cx);
@@ -252,6 +278,8 @@ impl Tiering {
     /// Continues the audit, and follows the health of the store.
     fn review_store(&mut self, cx: &mut Cx<'_>) {
         self.client.review(cx);
+        self.tasks.repeats.review(cx);
+        self.unreadable.review(&mut self.cache.throttle, &mut self.client, cx);
         if self.marker.health == StoreHealth::Usable {
             self.audit.review(self.counter.verdict, &mut self.tasks, cx);
         }
@@ -325,26 +353,30 @@ impl Tiering {
             Owner::Counter => self.counter.store_done(result, cx),
             Owner::Probe => result.err().map(|error| error.to_string()),
             Owner::Cache(key) => {
+                let group = self.cache.reader_of(key);
                 let failure = self.cache.done(key, result, cx.now + cx.settings().review_every);
-                match failure {
-                    None => self.client.operations.succeeded(Operation::FindObject, cx.now),
-                    Some(_) if has_responded => {
-                        self.client.operations.failed(Operation::FindObject, cx.now, &cx.settings());
+                // An outage says nothing about an object.
+                if has_responded {
+                    if let (Some(group), Some(_)) = (group, &failure) {
+                        self.unreadable.suspect(group, key, &pending.name);
                     }
-                    Some(_) => {}
+                    self.unreadable.record(key, failure.is_none());
                 }
                 failure
+            }
+            Owner::Check(key) => {
+                let failure = Content::verify(key, result).err();
+                if has_responded {
+                    self.unreadable.record(key, failure.is_none());
+                }
+                self.unreadable.checked(failure.is_none(), cx);
+                failure.map(|error| error.to_string())
             }
             Owner::Task(number) => {
                 self.tasks.done(number, Done::Store(result), &mut self.client, cx).map(|error| error.to_string())
             }
         };
-        if let Some((group, from)) = self.tasks.incomplete.take() {
-            plan::upload_again(&mut self.tasks, group, from, cx);
-        }
-        if let Some((group, segments)) = self.tasks.audited.take() {
-            self.audit.record(group, segments);
-        }
+        self.take_verdicts(cx);
         if let Some(reason) = failure {
             self.client.report_failure(&pending, &reason, cx);
         }
@@ -353,9 +385,20 @@ impl Tiering {
         }
     }
 
-    /// Handles the result of an upload's read or job.
+    /// Handles the result of a task's read or job.
     pub(crate) fn step_done(&mut self, number: u64, done: Done, cx: &mut Cx<'_>) {
         self.tasks.done(number, done, &mut self.client, cx);
+        self.take_verdicts(cx);
+    }
+
+    /// Acts on a verification or an audit that has just ended.
+    fn take_verdicts(&mut self, cx: &Cx<'_>) {
+        if let Some((group, from)) = self.tasks.incomplete.take() {
+            plan::upload_again(&mut self.tasks, group, from, cx);
+        }
+        if let Some((group, segments)) = self.tasks.audited.take() {
+            self.audit.record(group, segments);
+        }
     }
 
     /// Takes the partitions whose reads should be attempted again.

@@ -18,6 +18,11 @@ pub(super) enum Step {
         block_bytes: u32,
     },
     Store(StoreCommand),
+    /// Downloads a whole chunk of this size, to verify it.
+    Reread {
+        name: String,
+        len: u64,
+    },
     /// The part has finished.
     Continue,
     Propose(TierChange),
@@ -44,7 +49,7 @@ impl Step {
     }
 
     pub(super) fn takes_slot(&self) -> bool {
-        self.is_read() || matches!(self, Self::Digest { .. } | Self::Store(_))
+        self.is_read() || matches!(self, Self::Digest { .. } | Self::Store(_) | Self::Reread { .. })
     }
 }
 

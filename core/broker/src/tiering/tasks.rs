@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::Cx;
 use super::check::{check_deletion, check_upload};
 use super::client::{Client, Owner};
+use super::repeats::Repeats;
 use super::rounds::Rounds;
 use super::step::{Done, Failure, Step};
 use super::sweep::{Scope, Sweep};
@@ -28,7 +29,7 @@ use crate::replica::Bucket;
 use crate::requests::Waiter;
 use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError};
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 
 const SLOTS: usize = 8;
 
@@ -89,10 +90,13 @@ struct Slot {
 #[derive(Default, Debug)]
 pub(super) struct Tasks {
     tasks: BTreeMap<TaskId, Task>,
-    /// The tasks that may have a part to begin. Uploads move to `throttled` while they must wait.
+    /// The tasks that may have a part to begin. They move to `throttled` while they must wait for their rate.
     ready: VecDeque<TaskId>,
     throttled: VecDeque<TaskId>,
-    pub(super) throttle: Bucket,
+    throttle: Bucket,
+    /// Each chunk is read back once, so the rate of uploads suffices, and consumers keep theirs.
+    reread_throttle: Bucket,
+    pub(super) repeats: Repeats,
     slots: BTreeMap<u64, Slot>,
     /// Failures halve the number of slots in use, because requests that share a slow link can all time out.
     withheld_slots: usize,
@@ -153,8 +157,10 @@ impl Tasks {
         ended.into_iter().for_each(|id| self.end(id));
     }
 
-    pub(super) fn tick(&mut self) {
-        if self.throttle.is_open() {
+    pub(super) fn tick(&mut self, copy_rate: Option<u64>, elapsed: Duration) {
+        self.throttle.refill(copy_rate, elapsed);
+        self.reread_throttle.refill(copy_rate, elapsed);
+        if self.throttle.is_open() || self.reread_throttle.is_open() {
             self.throttled.append(&mut self.ready);
             self.ready = std::mem::take(&mut self.throttled);
         }
@@ -166,7 +172,12 @@ impl Tasks {
             && let Some(id) = self.ready.pop_front()
         {
             let task = self.tasks.get_mut(&id).expect("a queued task exists");
-            if matches!(task.work, Work::Upload(_)) && !self.throttle.is_open() {
+            let is_throttled = match &task.work {
+                Work::Upload(_) => !self.throttle.is_open(),
+                Work::Verification(verification) => verification.reads_chunks() && !self.reread_throttle.is_open(),
+                Work::Sweep(_) | Work::Proposed => false,
+            };
+            if is_throttled {
                 self.throttled.push_back(id);
                 continue;
             }
@@ -184,7 +195,7 @@ impl Tasks {
             let next = match &mut task.work {
                 _ if !may_run || cx.now < task.paused_until => None,
                 Work::Upload(upload) => upload.next(),
-                Work::Verification(verification) => verification.next(&task.prefix).map(|step| (0, step)),
+                Work::Verification(verification) => verification.next(&task.prefix),
                 Work::Sweep(sweep) => sweep.next(&task.prefix),
                 Work::Proposed => None,
             };
@@ -215,7 +226,7 @@ impl Tasks {
                 let log = &cx.replicas.get(id.group()?)?.machine.log;
                 upload.resume(part, done, &task.prefix, log, mutants)
             }
-            Work::Verification(verification) => verification.resume(done, &task.prefix),
+            Work::Verification(verification) => verification.resume(part, done, &task.prefix),
             Work::Sweep(sweep) => sweep.resume(part, done, &task.prefix, mutants),
             Work::Proposed => return None,
         };
@@ -240,6 +251,19 @@ impl Tasks {
                 }
             }
         }
+    }
+
+    /// Ends a verification that has found `object` missing or damaged, and has its segment uploaded again.
+    fn upload_again(&mut self, id: TaskId, group: RaftGroupId, offsets: Range<Offset>, object: &str, cx: &mut Cx<'_>) {
+        self.repeats.record(group, offsets.start, object, cx);
+        if self.rounds.is_enabled {
+            // No leader then verifies the segment before its upload has succeeded and has been counted.
+            let generation = self.tasks[&id].generation;
+            propose(group, TierOperation { generation, change: TierChange::Unlist(offsets.end) }, cx);
+        } else {
+            self.incomplete = Some((group, offsets.start));
+        }
+        self.end(id);
     }
 
     fn perform(&mut self, id: TaskId, part: usize, step: Step, client: &mut Client, cx: &mut Cx<'_>) {
@@ -268,22 +292,16 @@ impl Tasks {
                     self.perform(id, part, proposal, client, cx);
                 }
             }
+            (Step::Reread { name, len }, _) => {
+                self.reread_throttle.charge(u32::try_from(len).unwrap_or(u32::MAX));
+                client.reread(Owner::Task(number), name, len, cx);
+            }
             (Step::Propose(change), _) => {
                 propose(group, TierOperation { generation: task.generation, change }, cx);
                 task.work = Work::Proposed;
                 task.paused_until = cx.now + cx.config.settings.request_timeout;
             }
-            (Step::UploadAgain { offsets: Range { start, end }, object }, _) => {
-                report_repeated_upload(group, start, &object, cx);
-                task.work = Work::Proposed;
-                task.paused_until = cx.now + cx.settings().backoff(u32::MAX);
-                if self.rounds.is_enabled {
-                    // No leader then verifies the segment before its upload has succeeded and has been counted.
-                    propose(group, TierOperation { generation: task.generation, change: TierChange::Unlist(end) }, cx);
-                } else {
-                    self.incomplete = Some((group, start));
-                }
-            }
+            (Step::UploadAgain { offsets, object }, _) => self.upload_again(id, group, offsets, &object, cx),
             (Step::Audited(segments), _) => {
                 self.audited = Some((group, segments));
                 self.end(id);
@@ -313,13 +331,6 @@ impl Tasks {
             _ => unreachable!("only an upload reads the log, and only a sweep rests"),
         }
     }
-}
-
-fn report_repeated_upload(group: RaftGroupId, start: Offset, object: &str, cx: &mut Cx<'_>) {
-    cx.out.event(Event::Sometimes(coverage::UPLOAD_REPEATED));
-    let name = cx.replicas.name_of(group);
-    let text = format!("the object {object} is missing or damaged, so {name} is uploaded again from offset {start}");
-    cx.out.event(Event::Note(text));
 }
 
 fn report_damage(group: RaftGroupId, file: FileId, cx: &mut Cx<'_>) {

@@ -1,11 +1,13 @@
 //! Checks that the store still has the objects of some segments: before their local copies are dropped, or in an audit.
 //!
-//! It lists each segment's objects, and reads its summary. A folder whose mount has gone accepts uploads too, so that
+//! It lists each segment's objects, and reads its summary. Before a drop, it also reads every chunk. An audit does not,
+//! because each replica would download the whole store. A folder whose mount has gone accepts uploads too, so all that
 //! proves nothing unless the store was the cluster's both before and after.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use super::chunks::Chunks;
 use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
@@ -13,8 +15,8 @@ use crate::remote::summary::Summary;
 use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError, StoreOutput};
 
-/// How often an audit repeats the read of a summary that fails or is damaged.
-const FAILED_READS_MAX: u32 = 3;
+/// How often a read is repeated that returns damaged bytes, or that fails in an audit.
+pub(super) const FAILED_READS_MAX: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct Verification {
@@ -34,6 +36,8 @@ pub(super) struct Verification {
     damaged_reads: u32,
     page: Option<String>,
     is_in_flight: bool,
+    /// The chunks of the first segment, once its summary has been read.
+    chunks: Option<Chunks>,
 }
 
 impl Verification {
@@ -50,6 +54,7 @@ impl Verification {
             damaged_reads: 0,
             page: None,
             is_in_flight: false,
+            chunks: None,
         }
     }
 
@@ -61,6 +66,7 @@ impl Verification {
     fn finish_segment(&mut self, missing: Option<String>) -> Step {
         let segment = self.segments.pop_front().expect("a segment is being checked");
         self.listed.clear();
+        self.chunks = None;
         self.has_listed = false;
         self.failed_reads = 0;
         self.damaged_reads = 0;
@@ -76,12 +82,20 @@ impl Verification {
         Step::Continue
     }
 
-    pub(super) fn next(&mut self, prefix: &str) -> Option<Step> {
+    pub(super) fn reads_chunks(&self) -> bool {
+        self.chunks.is_some()
+    }
+
+    /// Begins the next part, if one is ready. Only chunks are read in parallel.
+    pub(super) fn next(&mut self, prefix: &str) -> Option<(usize, Step)> {
+        if let Some(chunks) = &mut self.chunks {
+            return chunks.next(prefix);
+        }
         if std::mem::replace(&mut self.is_in_flight, true) {
             return None;
         }
         let read_marker = || StoreCommand::Get { name: self.marker.clone(), range: None };
-        Some(Step::Store(match (self.segments.front(), self.has_listed) {
+        let command = match (self.segments.front(), self.has_listed) {
             (None, _) => read_marker(),
             _ if !self.has_read_marker => read_marker(),
             (Some(first), true) => {
@@ -90,10 +104,19 @@ impl Verification {
             (Some(first), false) => {
                 StoreCommand::List { prefix: format!("{prefix}{}", first.folder()), page: self.page.clone() }
             }
-        }))
+        };
+        Some((0, Step::Store(command)))
     }
 
-    pub(super) fn resume(&mut self, done: Done, prefix: &str) -> Result<Step, Failure> {
+    pub(super) fn resume(&mut self, part: usize, done: Done, prefix: &str) -> Result<Step, Failure> {
+        if let Some(chunks) = &mut self.chunks {
+            let step = chunks.resume(part, done)?;
+            if !chunks.is_finished() {
+                return Ok(step);
+            }
+            let defect = chunks.defect.map(|chunk| chunk.under(prefix));
+            return Ok(self.finish_segment(defect));
+        }
         self.is_in_flight = false;
         let Done::Store(result) = done else { unreachable!("a verification uses only the store") };
         if !self.has_read_marker {
@@ -120,10 +143,15 @@ impl Verification {
                 let missing = match Summary::decode(bytes, first.summary_hash) {
                     Ok(summary) => {
                         let mut chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
-                        chunks.find(|(name, len)| self.listed.get(name) != Some(len)).map(|(name, _)| name)
+                        let missing = chunks.find(|(name, len)| self.listed.get(name) != Some(len));
+                        if missing.is_none() && self.audited.is_none() && !summary.chunks.is_empty() {
+                            self.chunks = Some(Chunks::new(&summary, first.folder()));
+                            return Ok(Step::Continue);
+                        }
+                        missing.map(|(name, _)| name)
                     }
-                    // The damage may be in the response alone, and an audit must not give up records because of that.
-                    Err(error) if self.audited.is_some() && self.damaged_reads < FAILED_READS_MAX => {
+                    // The damage may be in the response alone, which must cost neither records nor uploads.
+                    Err(error) if self.damaged_reads < FAILED_READS_MAX => {
                         self.damaged_reads += 1;
                         return Err(Failure::Store(StoreError::Failed(error.to_string())));
                     }

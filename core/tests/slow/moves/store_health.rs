@@ -15,7 +15,7 @@ type Selection = fn(NodeId, &StoreCommand) -> bool;
 const ONE: NodeId = NodeId(1);
 
 fn is_download(command: &StoreCommand) -> bool {
-    matches!(command, StoreCommand::Get { name, .. } if name.ends_with(".chunk"))
+    matches!(command, StoreCommand::Get { name, range: Some(_) } if name.ends_with(".chunk"))
 }
 
 impl Fixture {

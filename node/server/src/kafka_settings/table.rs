@@ -253,7 +253,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: COPY_RATE,
         default: Described("no limit"),
-        doc: "The most bytes per second that this broker uploads to the store. Can be changed at runtime.",
+        doc: "The most bytes per second that this broker uploads to the store, and that it reads back. Can be changed at runtime.",
         parser: Parser::None,
     },
     Setting {
