@@ -76,6 +76,11 @@ impl ClientArgs {
         self.bootstrap_server.iter().map(|server| (server.host.clone(), server.port)).collect()
     }
 
+    /// Returns whether `--bootstrap-server` was given.
+    pub(super) fn names_brokers(&self) -> bool {
+        !self.servers().is_empty()
+    }
+
     /// Builds the client configuration from the flags.
     pub(super) fn config(&self) -> Config {
         Config {

@@ -261,6 +261,32 @@ fn lost_objects_are_reported_and_a_repeated_restore_continues() {
 }
 
 #[test]
+fn verify_and_health_fail_if_the_store_lacks_what_the_brokers_have_dropped() {
+    let store = Store::new();
+    let node = store.node("data");
+    node.run(&format!("topic create t --partitions 1 {TIERED}"), "");
+    for segment in ["a\nb\n", "c\nd\n"] {
+        node.run("produce t", segment);
+        node.upload();
+    }
+    node.run("topic alter t -c local.retention.ms=1", "");
+    wait_until(|| node.offsets("earliest-local") == "t:0:4\n");
+    node.run(&store.restore("--verify"), "");
+
+    let newest = [store.segment(4, "chunk"), store.segment(4, "summary")].concat();
+    newest.iter().for_each(|(path, _)| fs::remove_file(path).expect("delete the object"));
+    fails(&mut node.command(&store.restore("--verify")), "cannot read offsets 2 to 3 of partition 0 ");
+    let consumer = node.command("consume t --from-beginning").spawn();
+    wait_until(|| node.run("cluster status", "").contains("an object with offsets 2 to 3 of t-0 is missing"));
+    drop(consumer);
+    assert!(exits(1, &mut node.command("cluster health")).0.contains("broker 1 cannot read records"));
+
+    newest.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("put the object back"));
+    node.run("cluster health --wait", "");
+    node.run(&store.restore("--verify"), "");
+}
+
+#[test]
 fn restored_backups_diverge_only_if_their_records_do() {
     let store = Store::new();
     let mut node = store.node("original");

@@ -1,6 +1,7 @@
 //! `tidelog topic restore`: lists, verifies and restores the tiered topics in an object store, or restores a topic of a
 //! backup. It only reads the store.
 
+mod completeness;
 mod from_backup;
 mod report;
 mod source;
@@ -17,6 +18,7 @@ use crate::client::{ClientArgs, print_json};
 use crate::error::{CommandError, Failures};
 use crate::output::{self, Rows};
 use crate::{backup, values};
+use completeness::Completeness;
 use report::Report;
 use source::{Bucket, Partitions, StoredTopic};
 use target::{Source, Tally};
@@ -40,7 +42,8 @@ pub(crate) struct RestoreArgs {
     /// Select a topic; append /TOPIC_ID if the store has several with its name
     #[arg(long, value_name = "CLUSTER_ID/TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     from: Option<String>,
-    /// Read and check every record of the topic, or of all topics, without restoring it
+    /// Read and check every record of the topic, or of all topics, without restoring it, and check that the store has
+    /// all records that a running cluster has left to it
     #[arg(long)]
     verify: bool,
     /// Read only this partition; can be repeated [default: all partitions]
@@ -73,23 +76,27 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), CommandError> {
         return from_backup::restore(args, choice);
     }
     let bucket = Bucket::open(&args.store)?;
-    let topics = bucket.topics(args.from.as_deref().unwrap_or_default())?;
     let mut failures = Failures::default();
+    let mut completeness = if args.verify { Some(Completeness::begin(args, &mut failures)?) } else { None };
+    let topics = bucket.topics(args.from.as_deref().unwrap_or_default())?;
     match (&args.from, &topics[..]) {
         (None, []) if args.verify => Err(format!("{bucket} has no tiered topic: check --store"))?,
         (None, _) if args.verify => {
             for topic in &topics {
-                let result = process(args, &bucket, topic, &mut failures);
+                let result = process(args, &bucket, topic, completeness.as_mut(), &mut failures);
                 failures.report(result)?;
             }
         }
         (None, _) => list(&bucket, &topics, args.client.json)?,
-        (Some(_), [topic]) => process(args, &bucket, topic, &mut failures)?,
+        (Some(_), [topic]) => process(args, &bucket, topic, completeness.as_mut(), &mut failures)?,
         (Some(from), []) => Err(format!("{bucket} has no topic {from}: list its topics by leaving out --from"))?,
         (Some(from), _) => {
             list(&bucket, &topics, args.client.json)?;
             Err(format!("{from} matches {} topics: pass one whole name to --from", topics.len()))?;
         }
+    }
+    if let Some(completeness) = completeness {
+        completeness.finish(args, &mut failures)?;
     }
     failures.finish()
 }
@@ -119,9 +126,13 @@ fn process(
     args: &RestoreArgs,
     bucket: &Bucket,
     topic: &StoredTopic,
+    completeness: Option<&mut Completeness>,
     failures: &mut Failures,
 ) -> Result<(), CommandError> {
     let (count, partitions) = bucket.partitions(topic, &args.partitions, failures)?;
+    if let Some(completeness) = completeness {
+        completeness.found(topic, &partitions);
+    }
     let chosen = check_choices(args, count, &partitions)?;
     // Every leader writes at least the object that shows its log start offset.
     let is_absent = |index: &i32| !partitions.contains_key(index);
