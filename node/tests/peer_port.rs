@@ -231,6 +231,24 @@ fn lengths_that_lie_end_the_connection_or_wait_without_memory() {
 }
 
 #[test]
+fn flipped_bit_ends_the_connection_at_once() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, hearing) = node(&scratch, &other);
+    let address = node.peer_address().expect("it listens");
+    let frame = to_one("retention.ms=86400000").encode().concat();
+    // The first two make the frame a megabyte and 4 kB longer.
+    for at in [1, 2, frame.len() - 1] {
+        let mut damaged = frame.clone();
+        damaged[at] ^= 0x10;
+        let mut stream = as_two(address);
+        stream.write_all(&damaged).expect("it reads");
+        expect_end(&mut stream);
+    }
+    serves(&node, &hearing);
+    node.kill();
+}
+
+#[test]
 fn older_connection_that_completes_its_handshake_late_does_not_replace_a_newer_one() {
     let (scratch, other) = (Scratch::new(), Other::new());
     let (node, hearing) = node(&scratch, &other);

@@ -93,6 +93,7 @@ impl Whitebox {
         let group = match event {
             Event::Recovered { group, .. }
             | Event::Appended { group, .. }
+            | Event::Truncated { group, .. }
             | Event::Persisted { group, .. }
             | Event::HardStatePersisted { group, .. }
             | Event::Applied { group, .. }

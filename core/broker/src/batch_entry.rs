@@ -1,23 +1,30 @@
 //! Recognizes the Raft entries whose data is a producer's batch, which has a CRC of its own.
 
-use prost::Message as _;
-
+use crate::kafka::batch::Header;
 use crate::kafka::batch::crc::append_batch;
 
 /// The kind of an entry with a batch.
 pub(crate) const PRODUCE: u32 = 1;
 /// The kind of an entry with a batch of a verified transaction.
 pub(crate) const TXN_PRODUCE: u32 = 7;
+/// The position of the first byte that a batch's CRC covers.
+const CRC_FROM: usize = 21;
 
-/// The first field of an [`EntryHead`](crate::partition::entry::EntryHead).
-#[derive(Clone, PartialEq, prost::Message)]
-struct Head {
-    #[prost(uint32, tag = "1")]
-    kind: u32,
+/// Returns whether the entry with this header has a batch. Its kind is the first field of the encoded
+/// [`EntryHead`](crate::partition::entry::EntryHead).
+pub(crate) fn is_batch(context: &[u8]) -> bool {
+    const KIND_KEY: u8 = 1 << 3;
+    matches!(*context, [KIND_KEY, kind, ..] if matches!(u32::from(kind), PRODUCE | TXN_PRODUCE))
 }
 
 /// Returns the CRC-32C that an entry's data has according to its batch header, if it is a large batch.
 pub(crate) fn stated_crc(context: &[u8], data: &[u8]) -> Option<u32> {
-    let crc = append_batch(0, data, data.len())?;
-    matches!(Head::decode(context).ok()?.kind, PRODUCE | TXN_PRODUCE).then_some(crc)
+    if is_batch(context) { append_batch(0, data, data.len()) } else { None }
+}
+
+/// Returns whether an entry has a batch that has changed since its leader validated it.
+pub(crate) fn has_damaged_batch(context: &[u8], data: &[u8]) -> bool {
+    let matches =
+        |header: Header| header.total_bytes() == data.len() && header.crc == crc32c::crc32c(&data[CRC_FROM..]);
+    is_batch(context) && !Header::read(data).is_ok_and(matches)
 }

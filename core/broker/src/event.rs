@@ -126,6 +126,15 @@ pub enum Event {
         /// A digest of the entry's bytes.
         digest: u64,
     },
+    /// A former leader dropped its own uncommitted entries after `last`, because one was damaged in memory.
+    Truncated {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The index of the last entry that stays.
+        last: Index,
+        /// The term of that entry.
+        term: Term,
+    },
     /// The replica's Raft log is durable up to and including this entry.
     Persisted {
         /// The Raft group.

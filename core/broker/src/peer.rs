@@ -2,9 +2,13 @@
 //! protobuf header followed by the raw payloads.
 //!
 //! The wire format is specific to tidelog and is versioned. [`crate::raft`] translates to and from raft-rs messages.
-//! Decoding never panics and never allocates more than the frame's size. It checks only the structure, so the receiver
-//! must still validate the contents.
+//! Decoding never panics and never allocates more than the frame's size. It checks only the structure and the
+//! checksums, so the receiver must still validate the contents.
+//!
+//! A frame has its length (4 bytes), the version (2), the header's length (4), the header and the payloads. From
+//! version 19 on, the complement of the frame's length (4) precedes the header, and a CRC (4) follows it.
 
+mod checksum;
 pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod reachability;
@@ -15,10 +19,8 @@ mod status;
 mod transactions;
 
 use bytes::{BufMut, Bytes};
-use crc32c::crc32c;
 use prost::Message as _;
 
-use crate::batch_entry::stated_crc;
 use crate::formation::Message;
 use crate::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
@@ -67,6 +69,8 @@ pub struct Envelope {
     /// The messages between coordinators and partition leaders: verifications and marker requests of transactions (from
     /// feature level 6), share state requests (from level 11), dead letters (from level 16), and their responses.
     pub transactions: Vec<TxnMessage>,
+    /// Whether [`Self::decode`] has ended an append before a damaged batch. This is not sent.
+    pub had_damaged_batch: bool,
 }
 
 /// A Raft message with its group, sender and receiver.
@@ -180,6 +184,8 @@ pub enum BadEnvelope {
     Header(String),
     /// The payload lengths do not match the header.
     Payloads,
+    /// The bytes have changed since the sender encoded them.
+    Checksum,
 }
 
 impl std::fmt::Display for BadEnvelope {
@@ -193,6 +199,9 @@ impl std::fmt::Display for BadEnvelope {
             ),
             Self::Header(detail) => write!(f, "invalid envelope header: {detail}"),
             Self::Payloads => write!(f, "the envelope's payload lengths do not match its header"),
+            Self::Checksum => {
+                write!(f, "an envelope does not match its checksum: check the network and the memory of both machines")
+            }
         }
     }
 }
@@ -380,12 +389,22 @@ impl Envelope {
             .filter(|payload| !payload.is_empty())
             .collect();
         let header_length = header.encoded_len();
-        let total = 6 + header_length + payloads.iter().map(Bytes::len).sum::<usize>();
-        let mut head = Vec::with_capacity(10 + header_length);
-        head.put_u32(u32::try_from(total).expect("an envelope's length fits in u32"));
+        let has_checksum = self.level >= FeatureLevel::LAST_COPY;
+        let head_length = 6 + header_length + if has_checksum { 8 } else { 0 };
+        let total = head_length + payloads.iter().map(Bytes::len).sum::<usize>();
+        let total = u32::try_from(total).expect("an envelope's length fits in u32");
+        let mut head = Vec::with_capacity(4 + head_length);
+        head.put_u32(total);
         head.put_u16(self.level.formats().envelope);
         head.put_u32(u32::try_from(header_length).expect("a header's length fits in u32"));
+        if has_checksum {
+            head.put_u32(!total);
+        }
         header.encode(&mut head).expect("writing to a Vec cannot fail");
+        if has_checksum {
+            let crc = self.checksum(&head[4..]);
+            head.put_u32(crc);
+        }
         let mut slices = Vec::with_capacity(1 + payloads.len());
         slices.push(head.into());
         slices.extend(payloads);
@@ -393,11 +412,11 @@ impl Envelope {
     }
 
     /// Decodes a frame without its length prefix, for a broker that supports feature levels up to `newest`. Payloads
-    /// share the frame's memory.
+    /// share the frame's memory. An append loses its entries from the first damaged batch on.
     ///
     /// # Errors
     ///
-    /// Fails if the frame is malformed, has a large batch with a wrong CRC, or was written by a newer version.
+    /// Fails if the frame is malformed, does not match its checksum, or was written by a newer version.
     pub fn decode(frame: Bytes, newest: FeatureLevel) -> Result<Self, BadEnvelope> {
         if frame.len() < 6 || frame.len() > ENVELOPE_BYTES_MAX as usize {
             return Err(BadEnvelope::Truncated);
@@ -405,15 +424,28 @@ impl Envelope {
         let version = u16::from_be_bytes([frame[0], frame[1]]);
         let level = newest.of_envelope(version).ok_or(BadEnvelope::Version(version))?;
         let header_length = u32::from_be_bytes([frame[2], frame[3], frame[4], frame[5]]) as usize;
-        if header_length > frame.len() - 6 {
+        let has_checksum = level >= FeatureLevel::LAST_COPY;
+        let word = if has_checksum { 4 } else { 0 };
+        let header_end = header_length.saturating_add(6 + word);
+        if header_end > frame.len() - word {
             return Err(BadEnvelope::Truncated);
         }
-        let header = wire::Header::decode(frame.slice(6..6 + header_length))
+        let header = wire::Header::decode(frame.slice(6 + word..header_end))
             .map_err(|error| BadEnvelope::Header(error.to_string()))?;
         if header.encoded_len() != header_length {
             return Err(BadEnvelope::Header("it contains fields that this version does not support".into()));
         }
-        let mut payloads = Payloads { rest: frame.slice(6 + header_length..) };
+        let mut envelope = Self::from_wire(header, level, Payloads { rest: frame.slice(header_end + word..) })?;
+        let (head, rest) = frame.split_at(header_end);
+        if has_checksum && !rest.starts_with(&envelope.checksum(head).to_be_bytes()) {
+            return Err(BadEnvelope::Checksum);
+        }
+        envelope.drop_damaged_batches();
+        Ok(envelope)
+    }
+
+    fn from_wire(header: wire::Header, level: FeatureLevel, mut payloads: Payloads) -> Result<Self, BadEnvelope> {
+        let version = level.formats().envelope;
         let cluster: [u8; 16] = header
             .cluster
             .as_ref()
@@ -468,6 +500,7 @@ impl Envelope {
             commands,
             formation,
             copies,
+            had_damaged_batch: false,
         })
     }
 }
@@ -538,11 +571,6 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
             data: payloads.take(entry.length)?,
         });
     }
-    // A follower derives the journal's checksums from those of large batches, as the leader does.
-    if entries.iter().any(|it| stated_crc(&it.context, &it.data).is_some_and(|crc| crc != crc32c(&it.data))) {
-        let text = format!("a batch of Raft group {} after entry {} has a wrong CRC", message.group, message.index);
-        return Err(BadEnvelope::Header(text));
-    }
     Ok(GroupMessage {
         group: RaftGroupId(message.group),
         from: ReplicaId(message.from),
@@ -566,31 +594,10 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
 mod tests {
     use super::*;
     use crate::id::Offset;
-    use crate::kafka::batch::Builder;
-    use crate::partition::entry::{EntryHead, EntryKind};
-    use crate::time::Timestamp;
 
     fn message(bytes: usize) -> GroupMessage {
         let entry = RaftEntry { data: Bytes::from(vec![7; bytes]), ..RaftEntry::default() };
         GroupMessage { raft: RaftMessage { entries: vec![entry], ..RaftMessage::default() }, ..GroupMessage::default() }
-    }
-
-    #[test]
-    fn large_batch_with_a_wrong_crc_is_rejected() {
-        let mut builder = Builder::new();
-        builder.push(Timestamp(1), None, Some(&[7; 4_000]), &[]);
-        let decode = |kind, data: &[u8]| {
-            let mut message = message(0);
-            message.raft.entries[0].context = EntryHead { kind, stamp: Timestamp(1), rolls: None }.encode();
-            message.raft.entries[0].data = data.to_vec().into();
-            let frame = Envelope { messages: vec![message], ..Envelope::default() }.encode().concat();
-            Envelope::decode(Bytes::from(frame).slice(4..), FeatureLevel::NEWEST)
-        };
-        let mut data = builder.build().to_vec();
-        assert!(decode(EntryKind::Produce, &data).is_ok());
-        data[3_000] ^= 1;
-        assert!(decode(EntryKind::Produce, &data).unwrap_err().to_string().contains("wrong CRC"));
-        assert!(decode(EntryKind::Groups, &data).is_ok(), "other entries have no CRC of their own");
     }
 
     #[test]

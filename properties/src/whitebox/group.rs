@@ -230,6 +230,7 @@ impl Group {
             | Event::DeliveryLimitReached { .. }
             | Event::Progress(_) => {}
             Event::Appended { index, term, digest, .. } => self.appended(at, id, (*index, *term), *digest, findings),
+            Event::Truncated { last, term, .. } => self.truncated(id, *last, *term, findings),
             Event::Persisted { index, term, .. } => {
                 if !self.replica(id).persist(*index, *term, work) {
                     let message =
@@ -266,6 +267,20 @@ impl Group {
                 self.configured(id, *index, Config::new(voters, outgoing), findings);
             }
             Event::Checkpointed { applied, .. } => self.checkpointed(id, *applied, findings),
+        }
+    }
+
+    /// Checks that a replica drops no entry that it has applied. The checks of commits and elections cover the others.
+    fn truncated(&mut self, id: ReplicaId, last: Index, term: Term, findings: &mut Vec<Finding>) {
+        let replica = self.replica(id);
+        if last < replica.applied {
+            let details = Details::new(format!("a log up to entry {}", replica.applied), format!("one up to {last}"))
+                .about([Subject::Entry(last.next())])
+                .field(ReplicaField::LogEnd);
+            findings.push(("committed-dropped", format!("dropped the applied entries after {last}."), details));
+        } else if last > Index(0) && last <= replica.last() {
+            // Writing the last remaining entry again has the same effect, before and after a crash.
+            replica.append(last, term);
         }
     }
 

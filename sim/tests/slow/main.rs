@@ -22,6 +22,7 @@ macro_rules! sharded_test {
 mod aimed_faults;
 mod backups;
 mod billing_example;
+mod bit_flips;
 mod broker_state;
 mod bulk_files;
 mod command;

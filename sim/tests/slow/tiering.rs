@@ -51,6 +51,11 @@ fn damaged_uploads_replace_no_local_copy() {
 }
 
 #[test]
+fn objects_that_rot_replace_no_local_copy() {
+    assert_passes(1, &json!({"rotten_objects": 300}), &["rotten_object", "upload-repeated", "partition_restored"]);
+}
+
+#[test]
 fn outdated_store_is_noticed_and_used_again() {
     assert_passes(1, &json!({"outdated_stores": SECOND / 2}), &["store-outdated", "partition_restored"]);
 }

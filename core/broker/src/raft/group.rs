@@ -10,6 +10,7 @@ mod disk;
 mod in_sync;
 mod member_state;
 mod members;
+pub(super) mod memory;
 mod messages;
 mod moves;
 mod proposals;
@@ -23,6 +24,7 @@ use raft::{Progress, RawNode, StateRole};
 use self::catch_up::CatchUp;
 use self::disk::{Write, entry_from_journal, entry_to_journal};
 use self::in_sync::Follower;
+use self::memory::OwnEntries;
 use super::adapter;
 use super::conf::Conf;
 use super::types::{Committed, Output, Recovered, Role, Setup, Token};
@@ -81,6 +83,7 @@ pub struct RaftGroup {
     confirmed: Vec<(Index, Vec<Token>)>,
     applied: Index,
     persisted: Index,
+    own: OwnEntries,
     conf: Conf,
     /// The index at which `conf` took effect.
     pub(crate) conf_index: Index,
@@ -212,6 +215,7 @@ impl RaftGroup {
             confirmed: Vec::new(),
             applied: recovered.applied,
             persisted: last,
+            own: OwnEntries::new(last),
             conf,
             conf_index: if recovered_conf { checkpoint.0 } else { Index(0) },
             confirmed_at: Index(0),
@@ -363,7 +367,8 @@ impl RaftGroup {
     pub fn tick(&mut self) {
         self.raw.mut_store().tick();
         self.write_ticks = self.write_ticks.saturating_add(u32::from(!self.writes.is_empty()));
-        if self.frozen || self.stopped {
+        self.own.tick(self.commit(), self.last());
+        if self.frozen || self.stopped || self.own.is_dropping() {
             return;
         }
         let quiet = self.leading() && self.applied == self.last();
@@ -507,6 +512,7 @@ impl RaftGroup {
             self.update_role(events, output);
         }
         self.data_crcs.clear();
+        memory::drop_damaged(self, journal, events, output);
         self.release_reads(output);
     }
 
@@ -595,12 +601,13 @@ impl RaftGroup {
         let first = Index(entries[0].index);
         let truncate = (first <= self.raw.store().last()).then_some(first);
         test_check!(self.checks, check::check_append(self, entries));
+        self.raw.mut_store().append(entries);
         for entry in entries {
             events.event(Event::Appended {
                 group: self.setup.group,
                 index: Index(entry.index),
                 term: Term(entry.term),
-                digest: entry_digest(&entry.context, &entry.data),
+                digest: self.raw.store().digest(Index(entry.index)).expect("the entry was just appended"),
             });
         }
         if truncate.is_some() {
@@ -608,7 +615,6 @@ impl RaftGroup {
             self.persisted = self.persisted.min(Index(first.0 - 1));
         }
         let records = entries.iter().map(entry_to_journal).collect();
-        self.raw.mut_store().append(entries);
         journal.append_with_crcs(self.setup.group, records, truncate, hard, &self.data_crcs)
     }
 

@@ -135,6 +135,8 @@ pub struct Output {
     pub readable: Vec<Token>,
     /// Reads that failed because this replica is not, or no longer, a serving leader.
     pub unreadable: Vec<Token>,
+    /// An entry that was found damaged in memory. Other users of its buffer must not serve it.
+    pub damaged: Option<Index>,
 }
 
 // Deprecated names, kept for compatibility.

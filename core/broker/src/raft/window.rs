@@ -9,6 +9,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
+use super::group::entry_digest;
 use crate::id::{Index, Term};
 
 /// The in-memory log, which implements the `Storage` trait of raft-rs.
@@ -27,6 +28,8 @@ pub(super) struct Window {
     starts: VecDeque<u64>,
     /// The same total for the next entry.
     end: u64,
+    /// The digest that each entry had when it was appended.
+    digests: VecDeque<u64>,
     /// The last entry that [`Self::detach`] has visited.
     detached: Index,
     /// The index, term and configuration of the latest durable checkpoint.
@@ -57,6 +60,7 @@ impl Window {
             entries: VecDeque::with_capacity(entries.len()),
             starts: VecDeque::with_capacity(entries.len()),
             end: 0,
+            digests: VecDeque::with_capacity(entries.len()),
             detached: Index(0),
             checkpoint: None,
             snapshot_requester: Cell::new(0),
@@ -69,6 +73,7 @@ impl Window {
 
     fn push(&mut self, entry: Entry) {
         self.starts.push_back(self.end);
+        self.digests.push_back(entry_digest(&entry.context, &entry.data));
         self.end += bytes_of(&entry);
         self.entries.push_back(entry);
     }
@@ -88,8 +93,22 @@ impl Window {
         self.entry(index).map(|entry| Term(entry.term))
     }
 
+    fn position(&self, index: Index) -> Option<usize> {
+        usize::try_from(index.0.checked_sub(self.base.0.0 + 1)?).ok()
+    }
+
     pub(super) fn entry(&self, index: Index) -> Option<&Entry> {
-        self.entries.get(usize::try_from(index.0.checked_sub(self.base.0.0 + 1)?).ok()?)
+        self.entries.get(self.position(index)?)
+    }
+
+    pub(super) fn entry_mut(&mut self, index: Index) -> Option<&mut Entry> {
+        let position = self.position(index)?;
+        self.entries.get_mut(position)
+    }
+
+    /// Returns the digest that an entry had when it was appended, whatever has happened to its memory since.
+    pub(super) fn digest(&self, index: Index) -> Option<u64> {
+        self.digests.get(self.position(index)?).copied()
     }
 
     pub(super) fn entries_after(&self, after: Index) -> impl Iterator<Item = &Entry> {
@@ -100,16 +119,19 @@ impl Window {
     /// Appends entries, replacing any existing ones from the first new index on.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        assert!(
-            first.index > self.base.0.0 && first.index <= self.last().0 + 1,
-            "appended entries must overlap or directly follow the window"
-        );
-        let keep = first.index - self.base.0.0 - 1;
-        for entry in self.entries.drain(usize::try_from(keep).expect("an in-memory offset fits in a usize")..) {
+        self.truncate(Index(first.index));
+        entries.iter().for_each(|entry| self.push(entry.clone()));
+    }
+
+    /// Removes the entries from `from` on.
+    pub(super) fn truncate(&mut self, from: Index) {
+        assert!(from > self.base.0 && from <= self.last().next(), "the index must be in or directly after the window");
+        let keep = self.position(from).expect("an in-memory offset fits in a usize");
+        for entry in self.entries.drain(keep..) {
             self.end -= bytes_of(&entry);
         }
-        self.starts.truncate(self.entries.len());
-        entries.iter().for_each(|entry| self.push(entry.clone()));
+        self.starts.truncate(keep);
+        self.digests.truncate(keep);
     }
 
     /// Replaces entries by others with the same index and term.
@@ -150,6 +172,7 @@ impl Window {
         while self.base.0 < to && more(self) {
             let Some(entry) = self.entries.pop_front() else { return };
             self.starts.pop_front();
+            self.digests.pop_front();
             self.base = (Index(entry.index), Term(entry.term));
         }
     }
@@ -215,6 +238,7 @@ impl Window {
     pub(super) fn restore(&mut self, index: Index, term: Term, conf: ConfState) {
         self.entries.clear();
         self.starts.clear();
+        self.digests.clear();
         self.base = (index, term);
         self.checkpoint = Some((index, term, conf.clone()));
         self.conf = conf;

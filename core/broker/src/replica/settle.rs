@@ -318,8 +318,20 @@ impl Replicas {
 
     /// Queues the messages and snapshot offers of a Raft output, and returns its tokens.
     pub(super) fn deliver(&mut self, group: RaftGroupId, output: Output, cx: &mut Cx<'_>) -> Tokens {
-        let Output { messages, snapshots, committed, lost, readable, unreadable } = output;
+        let Output { messages, snapshots, committed, lost, readable, unreadable, damaged } = output;
         assert!(committed.is_empty(), "committed entries are applied before the output is delivered");
+        if let Some(index) = damaged {
+            let name = self.name_of(group);
+            cx.out.event(Event::Note(format!(
+                "entry {index} of {name} is damaged in memory, so it is not replicated from there: check the memory of \
+                 this machine"
+            )));
+            if let Some(replica) = self.read(group) {
+                // The log's cache shares its buffers with the entries. Reads from the disk are verified.
+                replica.cache_bytes = 0;
+                replica.machine.log.flush();
+            }
+        }
         let twice = cx.config.mutants.planted(Mutant::SaidTwice);
         for (node, message) in messages {
             if twice {

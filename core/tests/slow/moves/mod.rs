@@ -3,6 +3,8 @@
 mod balancer;
 mod damage;
 mod damaged_journals;
+mod damaged_memory;
+mod damaged_objects;
 mod faults;
 mod forgotten;
 mod formats;

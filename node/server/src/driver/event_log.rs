@@ -130,6 +130,7 @@ impl EventLog {
             | Event::Configured { group, .. }
             | Event::Recovered { group, .. }
             | Event::Checkpointed { group, .. }
+            | Event::Truncated { group, .. }
             | Event::Installing { group, .. }
             | Event::Installed { group, .. }
             | Event::Healed { group, .. } => debug!(?event, "{}", group_name(group, machine)),

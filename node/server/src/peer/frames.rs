@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
+use tidelog_core::peer::Envelope;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::buffer_pool::{BufferPool, LargeFrame};
@@ -32,11 +33,18 @@ impl Frames {
 
     /// Reads more bytes after [`Self::next`] has returned `None`. Returns their number, or 0 if the stream ended.
     pub(super) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        self.large = self.large.take().or_else(|| self.pool.start_frame(&mut self.buffer));
+        if self.large.is_none() && self.start().is_some() {
+            self.large = self.pool.start_frame(&mut self.buffer);
+        }
         match &mut self.large {
             Some(frame) => frame.read(stream).await,
             None => stream.read_buf(self.space()).await,
         }
+    }
+
+    /// Returns the start of the incomplete frame. Each frame's start is available before [`Self::read`] waits for more.
+    pub(super) fn start(&self) -> Option<&[u8; Envelope::START_BYTES]> {
+        self.buffer.first_chunk()
     }
 
     /// Returns the next complete frame without its length prefix, or `None` if more bytes are needed. Does not copy.

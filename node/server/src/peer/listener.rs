@@ -334,6 +334,7 @@ impl PeerListener {
     async fn read(&self, stream: &mut Inbound, from: NodeId, lane: Lane) -> Result<String, Fault> {
         let mut frames = Frames::new(self.pool.clone());
         let mut is_first = true;
+        let mut damaged_batches = 0;
         loop {
             while let Some(frame) = frames.next().map_err(Fault::Frame)? {
                 if frame.is_empty() && lane == Lane::Data {
@@ -350,10 +351,17 @@ impl PeerListener {
                 if std::mem::take(&mut is_first) {
                     self.check_version(&envelope)?;
                 }
+                if envelope.had_damaged_batch {
+                    damaged_batches += 1;
+                    report_damaged_batch(from, damaged_batches);
+                }
                 let message = Message::Input(PreparedInput::new(Input::Peer { from, envelope }), Some(permit));
                 if !self.inbox.send_frame(message, frame_bytes) {
                     return Ok("the node is shutting down".to_owned());
                 }
+            }
+            if let Some(start) = frames.start() {
+                Envelope::check_start(start, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
             }
             match frames.read(stream).await {
                 Ok(0) => return Ok("the peer closed the connection".to_owned()),
@@ -395,6 +403,12 @@ impl PeerListener {
     fn shared(&self) -> std::sync::MutexGuard<'_, Shared> {
         // No code panics while holding the lock.
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn report_damaged_batch(from: NodeId, count: u64) {
+    if should_warn(count) {
+        warn!(count, "dropped a damaged batch from broker {from}: check the network and the memory of both machines");
     }
 }
 

@@ -61,6 +61,7 @@ impl Forced {
                 [commit, applied, last].into_iter().for_each(|index| *index = self.renumber(*index));
             }
             Event::Appended { index, .. }
+            | Event::Truncated { last: index, .. }
             | Event::Persisted { index, .. }
             | Event::Applied { index, .. }
             | Event::Configured { index, .. }

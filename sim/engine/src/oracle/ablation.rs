@@ -17,7 +17,7 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
     address_change metadata_delay disk_replaced broker_lost acquisition_fault perturbation brokers_given_up \
     controllers_lost store_delay store_error store_hold store_damaged_response \
     store_outage own_store lifecycle_deletion damaged_upload outdated_store foreign_count \
-    bad_lookup new_ip stalled_read delayed_verification disk_damage";
+    bad_lookup new_ip stalled_read delayed_verification bad_envelope bad_memory rotten_object disk_damage";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -186,6 +186,7 @@ impl Without {
             ("store_outage", &mut spec.outages),
             ("own_store", &mut spec.own_stores),
             ("lifecycle_deletion", &mut spec.lifecycle_deletions),
+            ("rotten_object", &mut spec.rotten_objects),
             ("damaged_upload", &mut spec.damaged_uploads),
             ("outdated_store", &mut spec.outdated_stores),
             ("foreign_count", &mut spec.foreign_counts),
@@ -211,6 +212,10 @@ impl Without {
         }
         if let Some(spec) = &mut variations.links {
             let faults = [("bad_lookup", &mut spec.bad_lookups), ("new_ip", &mut spec.new_ips)];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
+        if let Some(spec) = &mut variations.bit_flips {
+            let faults = [("bad_envelope", &mut spec.envelopes), ("bad_memory", &mut spec.memory)];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
         if self.0.contains("acquisition_fault") {

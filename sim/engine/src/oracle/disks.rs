@@ -19,7 +19,7 @@ pub(super) struct DisksOracle {
 
 impl Oracle for DisksOracle {
     fn rules() -> &'static str {
-        "damage-made damage-served durable-early checkpoint-unsynced restart went-on full-start"
+        "damage-made damage-served damage-accepted durable-early checkpoint-unsynced restart went-on full-start"
     }
 
     fn new(_: &Scenario) -> Self {

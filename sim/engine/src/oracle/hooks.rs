@@ -198,7 +198,7 @@ pub(crate) enum StoreChange<'a> {
     /// The object goes to a store that only this broker has, or is damaged on its way.
     PutElsewhere(&'a str, &'a Bytes),
     Deleted(&'a str),
-    /// A lifecycle rule deletes the object.
+    /// A lifecycle rule deletes the object, or a bit flips in it.
     Expired(&'a str),
     /// The broker gets an empty store of its own.
     Unmounted,

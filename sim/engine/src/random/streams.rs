@@ -165,6 +165,8 @@ pub(crate) const TIMERS: u64 = 9801;
 pub(crate) const RETENTION: u64 = 168;
 /// The consumer with fetch sessions: `[FETCH_SESSIONS]`.
 pub(crate) const FETCH_SESSIONS: u64 = 227;
+/// Whether bits flip in envelopes and in memory: `[BIT_FLIPS]`. The flips: `[BIT_FLIPS, 1]`.
+pub(crate) const BIT_FLIPS: u64 = 3720;
 /// Whether a run limits its links: `[TRANSPORT]`. Lookups, connection attempts and backoffs: `[TRANSPORT, 1]`.
 pub(crate) const TRANSPORT: u64 = 9192;
 /// Whether a run has backups: `[BACKUPS]`. The operators: `[BACKUPS, 1, operator]`. A restore: `[BACKUPS, 2]`.

@@ -484,7 +484,7 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "A crash could lose acknowledged records.",
     ),
     (
-        "damage-served wrong-bytes misread forgery-believed",
+        "damage-served damage-accepted wrong-bytes misread forgery-believed",
         None,
         "Applications could receive corrupt data without an error.",
     ),

@@ -9,7 +9,7 @@ use crate::disturbances::COUNTERS;
 /// The keys of [`Tally::faults`].
 const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kill clock_glitch clock_jump clock_leap \
     clog delayed_request disk_error disk_full disk_replaced disk_stall duplicate_message full_kill full_start full_start_judged \
-    damaged_read held_operation address_change metadata_delay bad_lookup new_ip \
+    damaged_read held_operation address_change metadata_delay bad_lookup new_ip bad_envelope bad_memory rotten_object \
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
@@ -42,7 +42,7 @@ const SITUATIONS: &str = "inputs_batched \
     tiering_enabled tiering_refused segment_uploaded compacted_segment_uploaded uploaded_after_recovery \
     local_segment_dropped remote_records_fetched remote_read_failed remote_records_discarded cache_overdrawn \
     store_changed_late store_request_held_past_election written_during_store_outage partition_restored \
-    store_taken_over backup_created backups_pruned backup_restored \
+    damaged_entry_dropped store_taken_over backup_created backups_pruned backup_restored \
     place_damaged all_disks_damaged replacement_damaged damaged_partition_recovered damaged_controller_recovered \
     unreadable_records_deleted coordinator_recovered orphan_aborted transaction_lost \
     consumer_redirected consumer_group_described lasting_worker_fault incremental_fetch_checked";

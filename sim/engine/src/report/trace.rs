@@ -286,6 +286,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
         | Event::MembershipChanged(_)
         | Event::Placement(_)
         | Event::DeadLetterWarning { .. }
+        | Event::Truncated { .. }
         | Event::DeliveryLimitReached { .. } => digest.bytes(format!("{event:?}").as_bytes()),
         Event::NoRoom { needed, starting } => hash(&[18, *needed, u64::from(*starting)]),
         Event::Audit(record) => hash(&[30, record.denied.into()]),

@@ -86,7 +86,9 @@ impl Samples {
     /// Collects samples from an envelope that a broker sends. `written` is its encoding.
     pub(crate) fn add_envelope(&mut self, envelope: &Envelope, written: &[Bytes]) {
         if let ([head], true) = (written, envelope.messages.is_empty()) {
-            self.keep(Format::Envelope, &head.slice(ENVELOPE_HEAD..));
+            // The complement of the length precedes the header, and the CRC follows it.
+            let word = if envelope.level >= FeatureLevel::LAST_COPY { 4 } else { 0 };
+            self.keep(Format::Envelope, &head.slice(ENVELOPE_HEAD + word..head.len() - word));
         }
         envelope.commands.iter().for_each(|command| self.keep(Format::Command, command));
         let entries = envelope.messages.iter().flat_map(|message| &message.raft.entries);
@@ -294,6 +296,8 @@ fn restore(state: &Message) -> Option<Log> {
 /// Decodes an envelope with this header and no payload.
 fn decode_header(header: &[u8]) -> Option<Envelope> {
     let version = FeatureLevel::NEWEST.formats().envelope.to_be_bytes();
-    let frame = [&version[..], &(header.len() as u32).to_be_bytes(), header].concat();
+    let length = header.len() as u32;
+    let mut frame = [&version[..], &length.to_be_bytes(), &(!(length + 14)).to_be_bytes(), header].concat();
+    frame.extend(crc32c::crc32c(&frame).to_be_bytes());
     Envelope::decode(frame.into(), FeatureLevel::NEWEST).ok()
 }

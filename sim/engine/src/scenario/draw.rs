@@ -86,6 +86,7 @@ impl Scenario {
         scenario.draw_scaling(shape);
         scenario.draw_perturbations();
         scenario.draw_links();
+        scenario.draw_bit_flips();
         scenario.draw_timers();
         scenario.draw_backups(shape);
         scenario.draw_damage(shape);

@@ -5,6 +5,7 @@
 
 mod aimed_faults;
 mod backups;
+mod bit_flips;
 mod bulk_files;
 mod changes;
 mod connect;

@@ -65,6 +65,9 @@ pub struct TieringSpec {
     pub own_stores: u64,
     /// The share of segments of which a lifecycle rule deletes an object while the replicas still have their copies.
     pub lifecycle_deletions: u64,
+    /// The share of segments in one of whose objects a bit flips while the replicas still have their copies.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub rotten_objects: u64,
     /// The share of uploads that are damaged on their way to a server that ignores checksums.
     pub damaged_uploads: u64,
     /// The interval at which the store returns to an earlier state, until the operator copies the newer objects back.
@@ -73,6 +76,10 @@ pub struct TieringSpec {
     pub foreign_counts: u64,
     /// The interval at which the operator stops and resumes uploads, makes a mistake, or changes its own topics.
     pub changes: u64,
+}
+
+fn is_zero(share: &u64) -> bool {
+    *share == 0
 }
 
 impl Default for TieringSpec {
@@ -100,6 +107,7 @@ impl Default for TieringSpec {
             final_outage: false,
             own_stores: 0,
             lifecycle_deletions: 0,
+            rotten_objects: 0,
             damaged_uploads: 0,
             outdated_stores: 0,
             foreign_counts: 0,
@@ -173,8 +181,11 @@ impl Scenario {
             damaged_uploads: some(400, 10, 100),
             outdated_stores: some(300, pace / 2, pace),
             foreign_counts: some(250, pace, 2 * pace),
+            rotten_objects: 0,
         });
         // Only sealed segments are uploaded.
         self.sizes.segment = self.sizes.segment.min(scale * [2, 4, 8][rng.below(3) as usize] * 1024);
+        let rotten_objects = if rng.per_mille(400) { rng.between(50, 300) } else { 0 };
+        self.variations.tiering.iter_mut().for_each(|spec| spec.rotten_objects = rotten_objects);
     }
 }

@@ -160,6 +160,9 @@ pub struct Variations {
     /// The defaults, clocks and timestamps that tempt a leader to delete records early, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) retention: Option<super::retention::RetentionSpec>,
+    /// The bits that flip between brokers and in their memory, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bit_flips: Option<super::bit_flips::BitFlipSpec>,
     /// The fault that stays during the first liveness check, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasting_fault: Option<super::LastingFault>,

@@ -158,6 +158,7 @@ impl World {
     }
 
     fn handle_events(&mut self, broker_index: u32, clocks: Now, paused: bool, effects: &mut Effects) {
+        self.bit_flips.in_memory(&mut self.cluster.rt, &mut self.cluster.machines[broker_index], effects);
         if !self.disk_faults.holds.is_empty() {
             self.disk_faults.release_after_change(
                 &mut self.cluster.rt,
@@ -241,6 +242,7 @@ impl World {
                 machines.learn_partition_names(rt, broker_index);
                 network.delayed.redeliver(rt, Kind::Command, Some(broker_index));
             }
+            Event::Truncated { .. } => rt.tally.mark("damaged_entry_dropped"),
             Event::Applied { .. } | Event::DeliveryLimitReached { .. } | Event::DeadLetterWarning { .. } => {}
             Event::Configured { group, outgoing, .. } => {
                 network.delayed.on_configured(rt, broker_index, *group, !outgoing.is_empty())

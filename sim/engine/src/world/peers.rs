@@ -11,7 +11,9 @@ use tidelog_core::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind};
 
 use super::World;
 use super::cluster::Cluster;
+use super::faults::bit_flips::is_part_of;
 use super::network::{joined, record_loss};
+use super::runtime::Runtime;
 use crate::network::Delivery;
 use crate::report::trace;
 
@@ -83,8 +85,15 @@ impl World {
             rt.tally.stray_messages += 1;
             rt.tally.fault(if how == Delivery::Late { "late_message" } else { "duplicate_message" });
         }
-        if rt.steps.is_multiple_of(SAMPLE) || envelope.level > host.supported_level || !is_routine(&envelope) {
-            envelope = match round_trip(&envelope, host.supported_level) {
+        let is_supported = envelope.level <= host.supported_level;
+        if is_supported && self.bit_flips.hits(rt, &envelope) {
+            let Some(read) = self.bit_flips.in_envelope(rt, oracles, &envelope) else {
+                record_loss(&network.net, rt, &envelope, "because it is damaged");
+                return network.peer_lost(rt, machines, from, to);
+            };
+            envelope = read;
+        } else if rt.steps.is_multiple_of(SAMPLE) || !is_supported || !is_routine(&envelope) || may_be_damaged(rt) {
+            envelope = match round_trip(&envelope, host.supported_level, may_be_damaged(rt)) {
                 Ok(read) => read,
                 // A broker that was downgraded below the cluster's feature level cannot exchange messages with the
                 // others.
@@ -101,6 +110,11 @@ impl World {
     }
 }
 
+/// Returns whether envelopes can have damaged batches, which only decoding detects.
+fn may_be_damaged(rt: &Runtime) -> bool {
+    rt.scenario.variations.bit_flips.is_some_and(|spec| spec.memory > 0)
+}
+
 fn is_routine(envelope: &Envelope) -> bool {
     use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse};
     let routine = |GroupMessage { raft, .. }: &GroupMessage| {
@@ -113,14 +127,15 @@ fn is_routine(envelope: &Envelope) -> bool {
 }
 
 /// Encodes an envelope and decodes it as a broker that supports feature levels up to `newest`. Panics if the result
-/// differs.
-fn round_trip(envelope: &Envelope, newest: FeatureLevel) -> Result<Envelope, BadEnvelope> {
+/// differs, except by the entries that a receiver drops if they `may_be_damaged`.
+fn round_trip(envelope: &Envelope, newest: FeatureLevel, may_be_damaged: bool) -> Result<Envelope, BadEnvelope> {
     let mut frame = joined(envelope.encode());
     let length = frame.split_to(4);
     assert_eq!(length[..], (frame.len() as u32).to_be_bytes(), "an envelope has a wrong length prefix");
     assert!(frame.len() <= limits::ENVELOPE_BYTES_MAX as usize, "an envelope exceeds the size limit");
     // Several feature levels share one format, so decoding does not recover the level.
     let read = Envelope { level: envelope.level, ..Envelope::decode(frame, newest)? };
-    assert!(read == *envelope, "an envelope changed when it was encoded and decoded");
+    let is_same = read == *envelope || (may_be_damaged && is_part_of(&read, envelope));
+    assert!(is_same, "an envelope changed when it was encoded and decoded");
     Ok(read)
 }

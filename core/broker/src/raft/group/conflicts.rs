@@ -22,15 +22,18 @@ pub(crate) enum Conflict {
 }
 
 /// Fits a digest into an index field.
-fn shortened(context: &[u8], data: &[u8]) -> Index {
-    Index(entry_digest(context, data) >> 32)
+fn shortened(digest: u64) -> Index {
+    Index(digest >> 32)
 }
 
 impl RaftGroup {
     /// Returns the digest of the entry at `index`, or zero if it is a hole or not in memory.
     pub(super) fn digest_at(&self, index: Index) -> Index {
-        let entry = self.raw.store().entry(index).filter(|entry| !is_hole(entry));
-        entry.map_or(Index(0), |entry| shortened(&entry.context, &entry.data))
+        let store = self.raw.store();
+        if store.entry(index).is_some_and(is_hole) {
+            return Index(0);
+        }
+        store.digest(index).map_or(Index(0), shortened)
     }
 
     pub(crate) fn conflict(&self, node: NodeId, message: &GroupMessage) -> Option<Conflict> {
@@ -50,7 +53,8 @@ impl RaftGroup {
             }
             MessageKind::Append if raft.index <= self.last() => {
                 let known = raft.entries.iter().zip((raft.index.0 + 1..=self.last().0).map(Index));
-                let mut known = known.map(|(entry, index)| (index, entry.term, shortened(&entry.context, &entry.data)));
+                let mut known = known
+                    .map(|(entry, index)| (index, entry.term, shortened(entry_digest(&entry.context, &entry.data))));
                 let differs = self.contradicts(raft.index, raft.log_term, raft.reject_hint)
                     || known.any(|(index, term, digest)| self.contradicts(index, term, digest));
                 (differs && validity().is_ok()).then_some(Conflict::Contradicted)

@@ -4,7 +4,7 @@
 
 use raft::eraftpb::{Entry, Message, MessageType};
 
-use super::RaftGroup;
+use super::{RaftGroup, memory};
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, ReplicaId, Term};
@@ -105,6 +105,7 @@ impl RaftGroup {
     /// Notifies raft-rs of the completed writes, and only then sends their messages.
     pub(super) fn persisted_by(&mut self, done: Vec<Write>, events: &mut Effects, output: &mut Output) {
         let Some(newest) = done.last() else { return };
+        memory::verify_before_commit(self);
         self.raw.on_persist_ready(newest.ready);
         self.set_timeout();
         self.write_ticks = 0;

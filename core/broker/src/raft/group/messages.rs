@@ -6,9 +6,9 @@
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
-use super::RaftGroup;
 use super::disk::is_hole;
-use crate::id::{NodeId, RaftGroupId, ReplicaId};
+use super::{RaftGroup, memory};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::mutants::Mutant;
 use crate::peer::{GroupMessage, MessageKind, RaftMessage};
 use crate::raft::adapter::{self, Refused};
@@ -25,6 +25,15 @@ impl RaftGroup {
         self.learn_address(node, from);
         // A snapshot is about to replace the state that a frozen replica's response would describe.
         if self.frozen || self.stopped {
+            return Ok(());
+        }
+        if raft.kind == MessageKind::AppendResponse && !raft.reject {
+            memory::verify_before_commit(self);
+        } else if (raft.kind == MessageKind::Append || raft.commit > self.commit()) && !self.own.is_dropping() {
+            memory::verify_own(self);
+        }
+        // A response could acknowledge an entry that is about to be dropped.
+        if self.own.is_dropping() {
             return Ok(());
         }
         let leading = self.is_elected().then(|| self.term());
@@ -77,9 +86,13 @@ impl RaftGroup {
             self.truncate_after_append(&message);
         }
         let term = message.term;
+        let end = Index(message.index + message.entries.len() as u64);
         // An error means that raft-rs ignored the message.
         let _ = self.raw.step(message);
         self.set_timeout();
+        if kind == MessageKind::Append {
+            self.own.received(end, self.last());
+        }
         if term == self.raw.raft.term {
             self.on_heartbeat(kind, index);
         }
@@ -138,13 +151,12 @@ impl RaftGroup {
 
     pub(super) fn send_messages(&mut self, messages: Vec<Message>, output: &mut Output) {
         for message in messages {
-            let node_of = |to: ReplicaId| self.addresses.get(&to).copied();
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 // Not sent. The owner transfers the checkpoint's files instead.
                 let to = ReplicaId(message.to);
-                output
-                    .snapshots
-                    .extend(node_of(to).filter(|_| message.term == self.raw.raft.term).map(|node| (node, to)));
+                if message.term == self.raw.raft.term {
+                    output.snapshots.extend(self.addresses.get(&to).map(|node| (*node, to)));
+                }
                 continue;
             }
             // A follower would take a hole for the entry. Only a replica that cannot campaign has holes.
@@ -154,13 +166,16 @@ impl RaftGroup {
             let Some((to, mut raft)) = adapter::outbound(message) else {
                 continue;
             };
+            if !raft.entries.is_empty() && !memory::verify_append(self, to, &raft, output) {
+                continue;
+            }
             if raft.kind == MessageKind::Heartbeat {
                 raft.index = self.heartbeat_commit();
             } else if raft.kind == MessageKind::Append && self.raw.store().term_at(raft.index) == Some(raft.log_term) {
                 raft.reject_hint = self.digest_at(raft.index);
             }
             test_check!(self.checks, super::check::check_message(self, &raft));
-            if let Some(node) = node_of(to) {
+            if let Some(&node) = self.addresses.get(&to) {
                 output.messages.push((node, self.addressed(to, raft)));
             }
         }

@@ -13,7 +13,7 @@ pub(super) enum State {
     Present,
     /// A broker has deleted it.
     Deleted,
-    /// A lifecycle rule has deleted it, or it is only in a broker's own store.
+    /// A lifecycle rule has deleted it, it is damaged, or it is only in a broker's own store.
     Lost,
 }
 

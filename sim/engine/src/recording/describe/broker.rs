@@ -21,6 +21,9 @@ impl Describer<'_> {
             Event::Appended { group, index, term, .. } => {
                 (Kind::Write, group, index, format!("appends entry {index} (term {term}) in memory to"))
             }
+            Event::Truncated { group, last, .. } => {
+                (Kind::Write, group, last, format!("drops its entries after {last}, one of which is damaged, from"))
+            }
             Event::Persisted { group, index, term } => {
                 (Kind::Sync, group, index, format!("reports the entries up to {index} (term {term}) as durable in"))
             }

@@ -235,6 +235,7 @@ fn check_tiering(scenario: &Scenario) -> Result<(), String> {
         ("holds (per thousand)", spec.holds, PER_MILLE),
         ("damaged_responses (per thousand)", spec.damaged_responses, PER_MILLE),
         ("lifecycle_deletions (per thousand)", spec.lifecycle_deletions, PER_MILLE),
+        ("rotten_objects (per thousand)", spec.rotten_objects, PER_MILLE),
         ("damaged_uploads (per thousand)", spec.damaged_uploads, PER_MILLE),
         ("outdated_stores (microseconds)", spec.outdated_stores, 0..=DURATION_MAX),
         ("foreign_counts (microseconds)", spec.foreign_counts, 0..=DURATION_MAX),
@@ -243,6 +244,10 @@ fn check_tiering(scenario: &Scenario) -> Result<(), String> {
 }
 
 fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {
+    if let Some(spec) = scenario.variations.bit_flips {
+        within("envelopes (microseconds)", spec.envelopes, 0..=DURATION_MAX)?;
+        within("memory (microseconds)", spec.memory, 0..=DURATION_MAX)?;
+    }
     if let Some(spec) = scenario.variations.disk_faults {
         within("hold_interval (microseconds)", spec.hold_interval, 0..=DURATION_MAX)?;
         within("isolations (per thousand)", spec.isolations, PER_MILLE)?;

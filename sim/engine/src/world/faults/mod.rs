@@ -1,6 +1,7 @@
 //! The fault injectors. Each owns its random streams and its budget.
 
 pub(super) mod acquisitions;
+pub(super) mod bit_flips;
 mod bulk_damage;
 pub(super) mod damage;
 pub(super) mod disks;

@@ -13,6 +13,7 @@ use tidelog_core::rng::Rng;
 use tidelog_core::store::names::Kind;
 use tidelog_core::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
 
+use super::bit_flips::flip;
 use super::diverged_store::Divergence;
 use crate::disturbances::Disturbance;
 use crate::machine::command_host;
@@ -232,7 +233,7 @@ impl Store {
             rt.disturbances.add(Disturbance::StoreFailure(node), rt.now);
             Err(StoreError::Failed("the stored object differs from the upload".to_owned()))
         } else {
-            self.before_shared_command(rt, oracles, broker_index, &command);
+            self.before_shared_command(rt, oracles, &machines[broker_index], &command);
             self.shared.execute(&command, page_len)
         };
         let is_awaited = waiter.is_some_and(|(incarnation, _)| machines[broker_index].alive(incarnation).is_some());
@@ -241,13 +242,14 @@ impl Store {
         }
         let Some((incarnation, op)) = waiter else { return };
         let at = rt.now + self.one_way();
-        if let (StoreCommand::Get { name, range: Some(_) }, Ok(StoreOutput::Read(bytes))) = (&command, &mut result)
+        if let (StoreCommand::Get { name, range }, Ok(StoreOutput::Read(bytes))) = (&command, &mut result)
+            && (range.is_some() || name.ends_with(".chunk"))
             && self.hits(rt, "store_damaged_response", self.spec.damaged_responses)
         {
             *bytes = self.damage(name, bytes);
             rt.disturbances.add(Disturbance::StoreFailure(node), at);
         }
-        if matches!(&command, StoreCommand::Get { name, .. } if name.ends_with(".chunk")) {
+        if matches!(&command, StoreCommand::Get { name, range: Some(_) } if name.ends_with(".chunk")) {
             rt.disturbances.add(Disturbance::Download, at);
         }
         if is_for_own_store {
@@ -260,13 +262,8 @@ impl Store {
     }
 
     /// Reports a command's change to the oracles and the timeline, and lets others change the store first.
-    fn before_shared_command(
-        &mut self,
-        rt: &mut Runtime,
-        oracles: &mut Oracles,
-        broker_index: u32,
-        command: &StoreCommand,
-    ) {
+    fn before_shared_command(&mut self, rt: &mut Runtime, oracles: &mut Oracles, host: &Host, command: &StoreCommand) {
+        let broker_index = host.index;
         let node = NodeId(broker_index + 1);
         let kind = |name: &str| ObjectName::parse(name).map(|parsed| parsed.object.kind);
         match command {
@@ -294,7 +291,7 @@ impl Store {
             }
             // Only a verification or an audit lists the folder of a segment.
             StoreCommand::List { prefix, .. } if kind(&format!("{prefix}start")).is_some() => {
-                self.maybe_expire_object(rt, oracles, broker_index, prefix);
+                self.maybe_lose_object(rt, oracles, host, prefix);
             }
             _ => {}
         }
@@ -307,21 +304,32 @@ impl Store {
         }
     }
 
-    /// Lets a lifecycle rule delete an object of a segment, at the last moment at which the leader must notice it.
-    fn maybe_expire_object(&mut self, rt: &mut Runtime, oracles: &mut Oracles, broker_index: u32, folder: &str) {
+    /// Deletes or damages an object of a segment, at the last moment at which the leader must notice it.
+    fn maybe_lose_object(&mut self, rt: &mut Runtime, oracles: &mut Oracles, host: &Host, folder: &str) {
         if !self.verified.insert(folder.to_owned()) {
             return;
         }
         let later = self.shared.objects.range(folder.to_owned()..).map(|(name, _)| name);
         let names: Vec<String> = later.take_while(|name| name.starts_with(folder)).cloned().collect();
         let Some(name) = self.rng.pick(&names) else { return };
-        if self.hits(rt, "lifecycle_deletion", self.spec.lifecycle_deletions) {
+        // In any other state, the listing is that of an audit, which lets no copy go and reads no chunk.
+        let health = host.process.as_ref().map(|process| process.broker.inspect().store_health());
+        let may_rot = health == Some(StoreHealth::Usable) && self.spec.rotten_objects > 0;
+        let mut bytes = self.shared.objects[name].to_vec();
+        let text = if self.hits(rt, "lifecycle_deletion", self.spec.lifecycle_deletions) {
             self.shared.objects.remove(name);
-            self.divergence.forget(name);
-            let text = format!("fault: a lifecycle rule deletes {}", describe_object(name));
-            rt.add_lasting_fault(broker_index, text, 0);
-            notify(rt, oracles, NodeId(broker_index + 1), StoreChange::Expired(name));
-        }
+            format!("fault: a lifecycle rule deletes {}", describe_object(name))
+        } else if may_rot && !bytes.is_empty() && self.hits(rt, "rotten_object", self.spec.rotten_objects) {
+            flip(&mut self.rng, &mut bytes);
+            self.shared.objects.insert(name.clone(), bytes.into());
+            rt.disturbances.add(Disturbance::StoreFailure(NodeId(host.index + 1)), rt.now);
+            format!("fault: a bit flips in {}", describe_object(name))
+        } else {
+            return;
+        };
+        self.divergence.forget(name);
+        rt.add_lasting_fault(host.index, text, 0);
+        notify(rt, oracles, NodeId(host.index + 1), StoreChange::Expired(name));
     }
 
     fn damage(&mut self, name: &str, bytes: &Bytes) -> Bytes {
