@@ -143,6 +143,7 @@ impl Window {
             all[position] = entry;
         }
         self.starts.clear();
+        self.digests.clear();
         all.into_iter().for_each(|entry| self.push(entry));
     }
 

@@ -52,7 +52,10 @@ fn with_second_cluster() -> TestCluster {
 #[test]
 fn wiped_founder_awaits_admission() {
     let mut cluster = grown(1);
-    assert_eq!(cluster.members().iter().map(|it| it.warnings.concat().contains("--join")).collect::<Vec<_>>(), [true, false, false]);
+    assert_eq!(
+        cluster.members().iter().map(|it| it.warnings.concat().contains("--join")).collect::<Vec<_>>(),
+        [true, false, false]
+    );
     wipe(&mut cluster, 1);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(cluster.nodes[&ONE].broker.status().membership, Membership::Observer);
