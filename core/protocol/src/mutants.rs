@@ -543,6 +543,10 @@ pub enum Mutant {
     UploadedBeforeSummary,
     /// An upload does not compare what it read with the segment's checksum.
     UploadWithoutCrc,
+    /// A leader drops local segments after comparing only the sizes of their chunks.
+    ChunksNotReread,
+    /// A leader keeps sending a batch that is damaged in its memory.
+    DamagedBatchResent,
     /// Replicas drop expired local segments that are not uploaded.
     LocalStartAboveTieredEnd,
     /// A summary omits the aborted transactions whose markers are in later segments.

@@ -131,6 +131,11 @@ mod planted {
     }
 
     #[test]
+    fn a_drop_of_a_segment_with_a_rotten_chunk_is_found() {
+        assert_caught("chunks-not-reread", "dropped-unstored", &json!({"rotten_objects": 400}), &json!({}));
+    }
+
+    #[test]
     fn a_store_error_that_is_reported_as_out_of_range_is_found() {
         assert_caught(
             "store-error-out-of-range",

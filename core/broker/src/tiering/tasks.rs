@@ -226,7 +226,7 @@ impl Tasks {
                 let log = &cx.replicas.get(id.group()?)?.machine.log;
                 upload.resume(part, done, &task.prefix, log, mutants)
             }
-            Work::Verification(verification) => verification.resume(part, done, &task.prefix),
+            Work::Verification(verification) => verification.resume(part, done, &task.prefix, mutants),
             Work::Sweep(sweep) => sweep.resume(part, done, &task.prefix, mutants),
             Work::Proposed => return None,
         };

@@ -11,6 +11,7 @@ use super::chunks::Chunks;
 use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
+use crate::mutants::{Mutant, Mutants};
 use crate::remote::summary::Summary;
 use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError, StoreOutput};
@@ -108,7 +109,7 @@ impl Verification {
         Some((0, Step::Store(command)))
     }
 
-    pub(super) fn resume(&mut self, part: usize, done: Done, prefix: &str) -> Result<Step, Failure> {
+    pub(super) fn resume(&mut self, part: usize, done: Done, prefix: &str, mutants: Mutants) -> Result<Step, Failure> {
         if let Some(chunks) = &mut self.chunks {
             let step = chunks.resume(part, done)?;
             if !chunks.is_finished() {
@@ -144,7 +145,8 @@ impl Verification {
                     Ok(summary) => {
                         let mut chunks = summary.chunks(first.folder()).map(|(chunk, len)| (chunk.under(prefix), len));
                         let missing = chunks.find(|(name, len)| self.listed.get(name) != Some(len));
-                        if missing.is_none() && self.audited.is_none() && !summary.chunks.is_empty() {
+                        let rereads = self.audited.is_none() && !mutants.planted(Mutant::ChunksNotReread);
+                        if missing.is_none() && rereads && !summary.chunks.is_empty() {
                             self.chunks = Some(Chunks::new(&summary, first.folder()));
                             return Ok(Step::Continue);
                         }

@@ -730,6 +730,8 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "upload-without-crc",
         "an upload does not compare what it read with the segment's checksum",
     ),
+    (Mutant::ChunksNotReread, "chunks-not-reread", "a leader compares only the sizes of chunks before a drop"),
+    (Mutant::DamagedBatchResent, "damaged-batch-resent", "a leader keeps sending a batch that is damaged in memory"),
     (
         Mutant::LocalStartAboveTieredEnd,
         "local-start-above-tiered-end",

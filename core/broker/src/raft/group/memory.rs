@@ -23,6 +23,7 @@ use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, ReplicaId};
 use crate::journal::Journal;
+use crate::mutants::Mutant;
 use crate::peer::RaftMessage;
 use crate::raft::types::Output;
 
@@ -60,6 +61,9 @@ impl OwnEntries {
 
 /// Returns whether the start of an entry in memory has changed, or with `reads_batch` any byte of its batch.
 fn is_damaged(group: &RaftGroup, index: Index, reads_batch: bool) -> bool {
+    if group.setup.mutants.planted(Mutant::DamagedBatchResent) {
+        return false;
+    }
     let window = group.raw.store();
     window.entry(index).is_some_and(|entry| {
         window.digest(index) != Some(entry_digest(&entry.context, &entry.data))
