@@ -231,8 +231,9 @@ fn batch_without_an_intact_copy_is_reported_once_and_nothing_is_deleted() {
         let reports = noted(&cluster, node, "t-0: cannot rebuild segment-");
         assert!(reports.len() == 1 && reports[0].contains("intact batch at offset 4"), "{reports:?}");
         assert!(!reports_rebuilding(&mut cluster, node));
-        // Two probes, each of which requests a header and a batch from two replicas.
-        assert!((1..=8).contains(&said(&cluster, node, is_read).len()));
+        // There is an attempt every 200 ticks, which requests a header and a batch from two replicas.
+        let requests = said(&cluster, node, is_read).len();
+        assert!((4..=24).contains(&requests), "{requests}");
     }
     assert!(read_from(&mut cluster, 6) == later);
 
