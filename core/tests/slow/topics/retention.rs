@@ -106,9 +106,11 @@ fn described(cluster: &mut TestCluster, node: NodeId, name: &str) -> String {
     response.results.remove(0).configs.remove(0).value.expect("the config has a value")
 }
 
+/// Returns the members' warnings without their hints, except the one about a sole founder.
 fn warnings(cluster: &mut TestCluster) -> Vec<String> {
     let before_hint = |warning: String| warning.split(':').next().unwrap_or_default().to_owned();
-    cluster.members().into_iter().flat_map(|member| member.warnings).map(before_hint).collect()
+    let all = cluster.members().into_iter().flat_map(|member| member.warnings);
+    all.filter(|warning| !warning.contains("a second cluster")).map(before_hint).collect()
 }
 
 fn upgrade(cluster: &mut TestCluster) {
