@@ -69,6 +69,9 @@ fn copy_of_a_damaged_sole_replica_backs_off_and_names_the_damage() {
         if is_missing {
             let files = &mut fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.files;
             files.retain(|file, _| file.kind() != FileKind::Segment);
+            // A running broker would halt when its next checkpoint fails to sync the file.
+            fixture.cluster.restart(NodeId(1));
+            fixture.pass(1_000);
         }
         fixture.move_to(&[1, 2]);
         assert!(fixture.until_state("the replica on broker 1 is damaged"));
