@@ -143,9 +143,10 @@ pub(crate) fn show_watched_partitions(machines: &Machines, shared: &mut SharedDa
         return;
     }
     let Some(image) = newest_image(&machines.hosts) else { return };
-    let mut statuses: Vec<_> = machines.statuses().into_iter().filter_map(|(_, status)| status).collect();
-    statuses.retain(|status| image.brokers().contains_key(&status.node));
-    shared.brokers = statuses.iter().map(|status| status.node.0.cast_signed()).collect();
+    let statuses: Vec<_> = machines.statuses().into_iter().filter_map(|(_, status)| status).collect();
+    // Clients cannot reach a node that is only a controller.
+    let brokers = statuses.iter().filter(|status| image.accepts_replicas(status.node));
+    shared.brokers = brokers.map(|status| status.node.0.cast_signed()).collect();
     for ((topic, index), leader) in &mut shared.watched {
         let group = image.topic_named(topic).and_then(|topic| topic.partitions.get(*index as usize)).map(|it| it.group);
         let serving =

@@ -57,6 +57,8 @@ pub(crate) struct DamageRun {
     victims: Vec<u32>,
     /// The entry that the current round has damaged last. It prefers the other copies of that entry.
     aim: Option<(RaftGroupId, Index)>,
+    /// Whether the current round tries to destroy every copy of an expendable entry.
+    is_destructive: bool,
     expendable: Expendable,
 }
 
@@ -66,7 +68,7 @@ impl DamageRun {
         let mut rng = Rng::stream(scenario.seed, &[streams::DAMAGE, 3]);
         let due_at = scenario.late + rng.between(scenario.chaos / 5, scenario.chaos / 2);
         let expendable = Expendable::default();
-        Some(Box::new(Self { spec, rng, due_at, victims: Vec::new(), aim: None, expendable }))
+        Some(Box::new(Self { spec, rng, due_at, victims: Vec::new(), aim: None, is_destructive: false, expendable }))
     }
 
     /// Whether the controller may have lost an entry on all its replicas, and has not been recovered since.
@@ -125,8 +127,13 @@ impl DamageRun {
         network: &mut Network,
         oracles: &mut Oracles,
     ) {
-        let share = [1_000, 1_000, 600][self.rng.below(3) as usize];
-        let graceful_share = [0, 500, 1_000][self.rng.below(3) as usize];
+        self.is_destructive = self.spec.expendable_replicas > 0 && self.rng.per_mille(600);
+        let (share, graceful_share) = if self.is_destructive {
+            // After a graceful stop, no replica needs its journal entries.
+            (1_000, 0)
+        } else {
+            ([1_000, 1_000, 600][self.rng.below(3) as usize], [0, 500, 1_000][self.rng.below(3) as usize])
+        };
         for broker_index in 0..rt.scenario.nodes() {
             if !can_be_damaged(&machines[broker_index]) || !self.rng.per_mille(share) {
                 continue;
@@ -148,10 +155,11 @@ impl DamageRun {
     }
 
     fn damage_disks(&mut self, rt: &mut Runtime, machines: &mut Machines, victims: &[u32]) {
-        let parts = match self.rng.below(5) {
-            0 if self.spec.expendable_replicas > 0 && !self.spec.loses_metadata => &[Part::FrameAndOutline],
+        let parts: &[Part] = match self.rng.below(5) {
+            _ if self.is_destructive && self.spec.loses_metadata => &[Part::Frame],
             0 | 1 => &[Part::Frame],
             2 => &[Part::Batch],
+            _ if self.is_destructive => &[Part::FrameAndOutline, Part::Frame],
             _ => ANY_PART,
         };
         for _ in 0..self.rng.between(1, self.spec.places.into()) {
@@ -177,8 +185,10 @@ impl DamageRun {
             if !self.record_losses(machines, broker_index, place) {
                 continue;
             }
-            if !self.is_aimed_at(place) {
-                self.aim = self.expendable_entry(place).or(place.entries().next());
+            if !self.is_destructive && !self.is_aimed_at(place) {
+                self.aim = place.entries().next();
+            } else if self.aim.is_none() {
+                self.aim = self.expendable_entry(place);
             }
             for range in &place.ranges {
                 self.damage_range(rt, machines, broker_index, *range, part);
@@ -201,10 +211,10 @@ impl DamageRun {
 
     fn choose<'a>(&mut self, places: &'a [Place], attempt: usize) -> Option<&'a Place> {
         let mut preferred: Vec<&Place> = Vec::new();
-        if attempt == 0 && self.rng.per_mille(800) {
+        if attempt == 0 && (self.is_destructive || self.rng.per_mille(800)) {
             preferred.extend(places.iter().filter(|place| self.is_aimed_at(place)));
         }
-        if preferred.is_empty() && self.rng.per_mille(700) {
+        if preferred.is_empty() && self.is_destructive && attempt < ATTEMPTS / 2 {
             preferred.extend(places.iter().filter(|place| self.expendable_entry(place).is_some()));
         }
         if preferred.is_empty() && self.rng.per_mille(600) {
