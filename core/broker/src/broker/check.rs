@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Broker, Phase, REGISTER_EVERY};
 use crate::controller::command::Command;
-use crate::controller::retention;
 use crate::disk::{DiskCommand, DiskError};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
@@ -19,6 +18,7 @@ use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutants;
 use crate::peer::{Envelope, SnapshotBody, SnapshotMessage};
 use crate::replica::{BeforeRequest, BeforeTick, FollowersInWindow};
+use crate::retention_settings;
 use crate::time::{Instant, Now};
 
 /// The broker state before a step, which [`Broker::check_after`] compares against.
@@ -370,7 +370,7 @@ impl Broker {
     /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
         let is_registering = self.unregistered_profile().is_some() || self.unregistered_listeners().is_some();
-        let has_settings = |image| retention::is_registered(image, &self.config, &self.options);
+        let has_settings = |image| retention_settings::is_registered(image, &self.config, &self.options);
         if self.registered()
             && self.replicas.image().is_some_and(has_settings)
             && !is_registering

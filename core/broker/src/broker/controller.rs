@@ -4,7 +4,6 @@ use super::{Broker, journal_damage};
 use crate::cluster::commands::Purpose;
 use crate::controller::command::{Command, Origin, RegisterBroker};
 use crate::controller::image::{Applied, Rejection};
-use crate::controller::retention;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
@@ -13,6 +12,7 @@ use crate::level::FeatureLevel;
 use crate::membership::MembershipChange;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
+use crate::retention_settings;
 use crate::time::Duration;
 
 /// A node that cannot register for this long may have been removed.
@@ -78,7 +78,7 @@ impl Broker {
             return;
         }
         // An upgrade makes a registered broker register again, with its settings.
-        let lacks_settings = |image| !retention::is_registered(image, &self.config, &self.options);
+        let lacks_settings = |image| !retention_settings::is_registered(image, &self.config, &self.options);
         if self.registered() && !self.replicas.image().is_some_and(lacks_settings) {
             return self.register_listeners();
         }
@@ -99,7 +99,7 @@ impl Broker {
             rack: self.config.rack.clone(),
             directory: self.config.directory,
             boot: self.boot.counter,
-            retention: has_defaults.then(|| retention::own_settings(&self.config, &self.options)),
+            retention: has_defaults.then(|| retention_settings::own_settings(&self.config, &self.options)),
         };
         self.send_command(Command::RegisterBroker(command).encode());
         self.register_listeners();

@@ -4,7 +4,6 @@ use super::Broker;
 use crate::controller::configs::Overrides;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::controller::move_queries::{Duty, Owner};
-use crate::controller::retention::replica_defaults;
 use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::halt::Halt;
@@ -12,6 +11,7 @@ use crate::id::{Index, ProducerId, RaftGroupId, ReplicaId};
 use crate::limits::REPLICAS_PER_STEP_MAX;
 use crate::mutants::Mutant;
 use crate::replica::Assignment;
+use crate::retention_settings::replica_defaults;
 
 /// A topic's name and a partition number.
 type PartitionName = (String, usize);

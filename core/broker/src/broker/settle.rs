@@ -4,8 +4,8 @@
 use super::shutdown::Shutdown;
 use super::storage::Owner;
 use super::{Broker, JobOwner, Phase, journal_damage};
-use crate::cluster::clock::ClusterTime;
 use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
+use crate::cluster_time::ClusterTime;
 use crate::controller::command::Command;
 use crate::controller::{restore, retention};
 use crate::disk::{DiskCommand, DiskError, DiskResult};
@@ -20,7 +20,7 @@ use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log::{self, BACKUP_READS, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
-use crate::peer::Envelope;
+use crate::peer::{Envelope, SnapshotBody};
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
 use crate::requests::view::View;
 use crate::requests::{self, Requests, Waiter};
@@ -584,7 +584,10 @@ impl Broker {
                 replicas.receive(from, message, cx);
             }
             for message in envelope.copies {
-                replicas.receive_snapshot_message(from, message, cx);
+                match message.body {
+                    SnapshotBody::Repair(_) => replica::rebuild::receive(replicas, from, message, cx),
+                    _ => replicas.receive_snapshot_message(from, message, cx),
+                }
             }
         });
         for mut message in envelope.transactions {

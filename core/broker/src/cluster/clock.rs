@@ -10,27 +10,14 @@
 //! A single node, and every broker at a lower level, has only its own clock.
 
 use super::peers::Peers;
+use crate::cluster_time::{ClusterTime, is_wrong};
 use crate::collections::SharedSort;
 use crate::config::{Config, Options};
-use crate::id::{NodeId, RaftGroupId};
+use crate::id::RaftGroupId;
 use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 use crate::replica::Replicas;
-use crate::time::{Duration, Instant, Now, Timestamp, WallClock, extrapolate};
-
-/// A clock counts as wrong if it is further than this from the median. Statuses can be seconds old when they are read.
-const SKEW_MAX: Duration = Duration::from_secs(60);
-
-/// The cluster's time in one step.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClusterTime {
-    /// The time that a leader writes into entries and records.
-    pub(crate) stamp: Timestamp,
-    /// The time by which data expires, or `None` while nothing may expire by age. It is never after `stamp`.
-    pub(crate) expiry: Option<Timestamp>,
-    /// Whether retention by size and compaction must wait too.
-    pub(crate) is_paused: bool,
-}
+use crate::time::{Instant, Now, Timestamp, WallClock, extrapolate};
 
 /// Whether a broker that has started knows if its clock is right.
 #[derive(Clone, Copy, Debug)]
@@ -164,10 +151,6 @@ impl ClusterClock {
     }
 }
 
-fn is_wrong(clock: Timestamp, median: Timestamp) -> bool {
-    clock.0.abs_diff(median.0) > SKEW_MAX.as_millis()
-}
-
 /// Returns the latest time that more than half of `count` clocks have reached, of which `times` are known.
 fn reached_by_majority(mut times: Vec<Timestamp>, count: usize) -> Option<Timestamp> {
     times.shared_sort();
@@ -180,15 +163,4 @@ fn median(mut times: Vec<Timestamp>, expected: Timestamp) -> Timestamp {
     let lower = times[(times.len() - 1) / 2];
     let upper = times[times.len() / 2];
     if upper.0.abs_diff(expected.0) < lower.0.abs_diff(expected.0) { upper } else { lower }
-}
-
-/// Returns a message for the operator if a member's clock, as of `reading`, is wrong.
-pub(crate) fn warning(node: NodeId, reading: Now, now: Instant, time: ClusterTime) -> Option<String> {
-    let clock = extrapolate(reading, now);
-    if !is_wrong(clock, time.stamp) {
-        return None;
-    }
-    let minutes = clock.0.abs_diff(time.stamp.0) / 60_000;
-    let direction = if clock > time.stamp { "ahead of" } else { "behind" };
-    Some(format!("the clock of node {node} is {minutes} min {direction} the cluster's time: synchronize it"))
 }

@@ -18,7 +18,6 @@ use prost::Message;
 use super::members::{self, MembersCommand};
 use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
-use super::retention::ValuesRecord;
 use super::tiering;
 pub use super::tiering::TieringCommand;
 #[doc(hidden)]
@@ -430,7 +429,7 @@ impl Command {
                 rack: register.rack.clone(),
                 directory: Bytes::copy_from_slice(&register.directory.0),
                 boot: register.boot,
-                retention: register.retention.as_ref().map(ValuesRecord::new),
+                retention: register.retention.as_ref().map(wire::ValuesRecord::new),
             }),
             Self::CreateTopic(create) => wire::Kind::CreateTopic(wire::Create {
                 origin: Some(create.origin.into()),
@@ -533,10 +532,7 @@ impl Command {
                 rack: register.rack,
                 directory: DirectoryId(uuid(&register.directory, "directory")?),
                 boot: register.boot,
-                retention: match register.retention {
-                    Some(record) => Some(record.parse().ok_or(CommandError::Field("retention setting"))?),
-                    None => None,
-                },
+                retention: register.retention.map(|record| record.values),
             }),
             wire::Kind::CreateTopic(create) => Self::CreateTopic(CreateTopic {
                 origin: origin(create.origin)?,

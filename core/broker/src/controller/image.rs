@@ -15,7 +15,7 @@ use super::configs::{Overrides, TopicConfig, validate_all};
 use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
 pub use super::rejection::Rejection;
-use super::retention::RetentionState;
+use super::retention_state::RetentionState;
 use super::tiering::TieringState;
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::collections::{SharedSort, VecMap, sorted_distinct};

@@ -50,6 +50,7 @@ mod rejection;
 pub mod responses;
 pub(crate) mod restore;
 pub(crate) mod retention;
+mod retention_state;
 mod security;
 pub mod snapshot;
 pub(crate) mod survivors;

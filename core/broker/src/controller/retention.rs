@@ -9,48 +9,19 @@
 //! - A stored value changes only when all brokers state the same new one. A broker without a value inherits it.
 //! - No join, removal or restore makes a value keep less. Only a restart with an edited setting does.
 
-use std::collections::BTreeMap;
-
 use super::command::AlterBrokerConfigs;
 use super::configs::dynamic::RESTORE_PAUSED;
 use super::configs::retention::{
-    NAMES, OFFSETS_MS, POLICY, TRANSACTIONAL_IDS_MS, are_equal, are_valid, assignment, broker_name, built_in,
-    keeping_both, keeps_all, limit,
+    NAMES, POLICY, are_equal, are_valid, assignment, broker_name, built_in, keeping_both, keeps_all,
 };
 use super::configs::{Overrides, definition};
 use super::image::{Image, Rejection};
 use super::restore;
-use crate::collections::{CollectTree, sorted_distinct};
-use crate::config::{Config, GroupSettings, Options, TransactionSettings};
+use crate::collections::sorted_distinct;
 use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
-use crate::mutants::Mutant;
-use crate::time::{Duration, Timestamp};
-
-/// The part of the image that decides when data expires, apart from dynamic configs and topic configs.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct RetentionState {
-    /// The values that replace the built-in ones, or `None` until the cluster has adopted them.
-    values: Option<Overrides>,
-    /// The settings that each member was last started with.
-    stated: BTreeMap<NodeId, Overrides>,
-    /// Whether the values were adopted after a restore, and so may not be those of the original cluster.
-    is_guessed: bool,
-    /// When the cluster was last resumed after a restore. Nothing is older than this for retention and expiry.
-    pub(crate) resumed_at: Timestamp,
-}
-
-impl RetentionState {
-    pub(crate) fn values(&self) -> Option<&Overrides> {
-        self.values.as_ref()
-    }
-
-    /// Forgets the settings of the members, for a restore on other nodes.
-    pub(super) fn forget_members(&mut self) {
-        self.stated.clear();
-    }
-}
+use crate::time::Timestamp;
 
 /// Returns the members that lead partitions, including those that have not registered yet.
 fn brokers(image: &Image) -> Vec<NodeId> {
@@ -60,7 +31,8 @@ fn brokers(image: &Image) -> Vec<NodeId> {
 
 /// Applies the settings in a member's registration.
 pub(super) fn register(image: &mut Image, node: NodeId, stated: Overrides) {
-    if image.level < FeatureLevel::LAST_COPY {
+    // A snapshot with invalid values could not be decoded.
+    if image.level < FeatureLevel::LAST_COPY || !are_valid(&stated) {
         return;
     }
     let former = image.retention.stated.get(&node).filter(|_| image.is_broker(node));
@@ -159,52 +131,6 @@ pub(crate) fn is_undecided(image: &Image) -> bool {
     image.level >= FeatureLevel::LAST_COPY && image.retention.values.is_none()
 }
 
-fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Returns the value that this broker was started with for one of the settings that are no topic configs.
-fn own_millis(name: &str, config: &Config, options: &Options) -> Option<i64> {
-    let (value, default) = match name {
-        OFFSETS_MS => (config.settings.groups.offsets_retention, GroupSettings::default().offsets_retention),
-        _ => (options.transactions.id_expiration, TransactionSettings::default().id_expiration),
-    };
-    (value != default || options.startup_settings.contains_key(broker_name(name))).then(|| millis(value))
-}
-
-/// Returns the settings that this broker registers.
-pub(crate) fn own_settings(config: &Config, options: &Options) -> Overrides {
-    let value = |name: &str| match definition(name) {
-        Some(_) => config.settings.topics.get(name).cloned(),
-        None => Some(own_millis(name, config, options)?.to_string()),
-    };
-    NAMES.into_iter().filter_map(|name| Some((name.to_owned(), value(name)?))).collect_map()
-}
-
-/// Returns whether the image has this broker's current settings, or cannot store them.
-pub(crate) fn is_registered(image: &Image, config: &Config, options: &Options) -> bool {
-    image.level < FeatureLevel::LAST_COPY
-        || image.retention.stated.get(&config.node) == Some(&own_settings(config, options))
-}
-
-fn stored_millis(name: &str, image: &Image, config: &Config, options: &Options) -> Option<i64> {
-    match image.retention.values() {
-        Some(values) => values.get(name).map(|value| limit(value)),
-        None => own_millis(name, config, options),
-    }
-}
-
-/// Returns the cluster's `offsets.retention.minutes` in milliseconds, if an operator has set it.
-pub(crate) fn offsets_retention_ms(image: &Image, config: &Config, options: &Options) -> Option<i64> {
-    stored_millis(OFFSETS_MS, image, config, options)
-}
-
-/// Returns the cluster's `transactional.id.expiration.ms`.
-pub(crate) fn id_expiration_ms(image: &Image, config: &Config, options: &Options) -> i64 {
-    let stored = stored_millis(TRANSACTIONAL_IDS_MS, image, config, options);
-    stored.unwrap_or(millis(TransactionSettings::default().id_expiration))
-}
-
 /// Returns the default that all leaders apply for a setting. The dynamic configs of single brokers can make it keep
 /// less only if all brokers have one.
 fn applied<'a>(image: &'a Image, values: &'a Overrides, brokers: &[NodeId], name: &str) -> &'a str {
@@ -213,12 +139,9 @@ fn applied<'a>(image: &'a Image, values: &'a Overrides, brokers: &[NodeId], name
     each.reduce(|left, right| keeping_both(name, left, right)).unwrap_or(stored)
 }
 
-/// Returns the defaults for topic configs with which this broker runs its replicas, keyed by topic config name.
-pub(crate) fn replica_defaults(image: &Image, config: &Config) -> Overrides {
-    let mut defaults = image.topic_defaults(config.node, &config.settings.topics).merged();
-    if config.mutants.planted(Mutant::OwnRetentionDefaults) {
-        defaults.extend(config.settings.topics.clone());
-    } else if let Some(values) = image.retention.values()
+/// Replaces a broker's `defaults` for topic configs by those that all leaders apply.
+pub(crate) fn apply_to_defaults(image: &Image, defaults: &mut Overrides) {
+    if let Some(values) = image.retention.values()
         && image.broker_configs.keys().any(Option::is_some)
     {
         let brokers = brokers(image);
@@ -226,7 +149,6 @@ pub(crate) fn replica_defaults(image: &Image, config: &Config) -> Overrides {
             defaults.insert(name.to_owned(), applied(image, values, &brokers, name).to_owned());
         }
     }
-    defaults
 }
 
 /// Returns a message for the operator about each setting of a member that is not in effect.
@@ -264,61 +186,4 @@ pub(crate) fn warnings(image: &Image, node: NodeId) -> Vec<String> {
         }
     }
     warnings
-}
-
-/// The encoding of a set of values.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct ValuesRecord {
-    #[prost(btree_map = "string, string", tag = "1")]
-    values: Overrides,
-}
-
-impl ValuesRecord {
-    pub(super) fn new(values: &Overrides) -> Self {
-        Self { values: values.clone() }
-    }
-
-    pub(super) fn parse(self) -> Option<Overrides> {
-        are_valid(&self.values).then_some(self.values)
-    }
-}
-
-/// The encoding of a [`RetentionState`] in the image.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct StateRecord {
-    #[prost(message, optional, tag = "1")]
-    values: Option<ValuesRecord>,
-    #[prost(btree_map = "uint32, message", tag = "2")]
-    stated: BTreeMap<u32, ValuesRecord>,
-    #[prost(bool, tag = "3")]
-    is_guessed: bool,
-    #[prost(int64, tag = "4")]
-    resumed_at: i64,
-}
-
-impl StateRecord {
-    /// Returns `None` for the initial state, which is the only one below feature level 17.
-    pub(super) fn new(state: &RetentionState) -> Option<Self> {
-        (*state != RetentionState::default()).then(|| Self {
-            values: state.values().map(ValuesRecord::new),
-            stated: state.stated.iter().map(|(node, stated)| (node.0, ValuesRecord::new(stated))).collect_map(),
-            is_guessed: state.is_guessed,
-            resumed_at: state.resumed_at.0,
-        })
-    }
-
-    pub(super) fn parse(self) -> Option<RetentionState> {
-        let mut state = RetentionState {
-            is_guessed: self.is_guessed,
-            resumed_at: Timestamp(self.resumed_at),
-            ..Default::default()
-        };
-        if let Some(record) = self.values {
-            state.values = Some(record.parse()?);
-        }
-        for (node, record) in self.stated {
-            state.stated.insert(NodeId(node), record.parse()?);
-        }
-        (state != RetentionState::default()).then_some(state)
-    }
 }

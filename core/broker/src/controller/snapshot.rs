@@ -17,7 +17,7 @@ use super::command::{self, CommandError, TopicKind, wire::Origin};
 use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
-use super::{ORIGIN_WINDOW, configs, members, moves, names, retention, tiering};
+use super::{ORIGIN_WINDOW, configs, members, moves, names, retention_state, tiering};
 use crate::collections::CollectTree;
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
@@ -111,7 +111,7 @@ impl Image {
             members: members::wire::StateRecord::new(&self.members),
             moves: moves::wire::StateRecord::new(&self.moves),
             tiering: tiering::wire::StateRecord::new(&self.tiering),
-            retention: retention::StateRecord::new(&self.retention),
+            retention: retention_state::StateRecord::new(&self.retention),
             group_configs: self
                 .group_configs
                 .iter()
@@ -251,11 +251,11 @@ impl Image {
 }
 
 fn decode_retention(
-    record: Option<retention::StateRecord>,
+    record: Option<retention_state::StateRecord>,
     level: FeatureLevel,
-) -> Result<retention::RetentionState, SnapshotError> {
-    match record.map(retention::StateRecord::parse) {
-        None => Ok(retention::RetentionState::default()),
+) -> Result<retention_state::RetentionState, SnapshotError> {
+    match record.map(retention_state::StateRecord::parse) {
+        None => Ok(retention_state::RetentionState::default()),
         Some(Some(state)) if level >= FeatureLevel::LAST_COPY => Ok(state),
         Some(_) => Err(SnapshotError::Field("retention state")),
     }
@@ -503,7 +503,7 @@ struct Snapshot {
     tiering: Option<tiering::wire::StateRecord>,
     /// Since version 12.
     #[prost(message, optional, tag = "40")]
-    retention: Option<retention::StateRecord>,
+    retention: Option<retention_state::StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,8 +8,7 @@
 use bytes::Bytes;
 
 use super::cursor::{Cursor, length};
-use super::deferred::detached;
-use super::frame::{get_entries, put_entries};
+use super::entries::{detached, get_entries, put_entries};
 use super::outline::Outline;
 use super::{Cut, HardState, Mark};
 use crate::id::{FileId, Index, ReplicaId, Term};

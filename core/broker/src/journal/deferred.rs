@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
-
 use super::Entry;
 use super::classify::{FileEnd, Piece, classify};
+use super::entries::detached;
 use super::frame::{Body, Frame, Salt, Stamp};
 use super::table::Table;
 use crate::disk::{DiskCommand, DiskOutput, DiskResult};
@@ -47,16 +46,6 @@ pub(super) fn live_runs<'a>(frame: &'a Frame, table: &'a Table) -> impl Iterator
         let is_contiguous = found.iter().zip(run.first.0..=run.last.0).all(|(entry, index)| entry.index.0 == index);
         (run.append == frame.append && run.sequence == frame.stamp.sequence && is_contiguous).then_some(found)
     })
-}
-
-/// Copies entries, so that they do not keep the buffer of a whole read alive.
-pub(super) fn detached(entries: &[Entry]) -> Vec<Entry> {
-    let detach = |entry: &Entry| Entry {
-        context: Bytes::copy_from_slice(&entry.context),
-        data: Bytes::copy_from_slice(&entry.data),
-        ..*entry
-    };
-    entries.iter().map(detach).collect()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -16,6 +16,7 @@ use bytes::{BufMut, Bytes};
 
 use super::base::{Base, BaseGroup, get_hard, get_mark, put_hard, put_mark};
 use super::cursor::{Cursor, length};
+use super::entries::{get_entries, put_entries};
 use super::gather::{Gather, round_up};
 use super::{DataCrcs, Entry, HardState, Identity, Mark, outline};
 use crate::id::{Index, RaftGroupId, Term};
@@ -26,8 +27,6 @@ pub(super) const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"tlFR");
 pub(super) const FRAME_HEADER_BYTES: u64 = 56;
 /// Frames start at multiples of this offset.
 pub(super) const FRAME_ALIGN: u64 = 8;
-/// Size of the fixed part of an entry, excluding its context and data.
-pub(super) const ENTRY_HEADER_BYTES: u64 = 28;
 
 /// The CRC seed of one data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -127,19 +126,6 @@ fn get_groups(cursor: &mut Cursor<'_>, len: usize) -> Option<Vec<RaftGroupId>> {
     (0..len / 8).map(|_| cursor.u64().map(RaftGroupId)).collect()
 }
 
-pub(super) fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) {
-    meta.reserve(4 + ENTRY_HEADER_BYTES as usize * entries.len());
-    meta.extend_from_slice(&length(entries.len()).to_le_bytes());
-    for entry in entries {
-        meta.extend_from_slice(&entry.index.0.to_le_bytes());
-        meta.extend_from_slice(&entry.term.0.to_le_bytes());
-        meta.extend_from_slice(&[entry.kind, 0, 0, 0]);
-        meta.extend_from_slice(&length(entry.context.len()).to_le_bytes());
-        meta.extend_from_slice(&length(entry.data.len()).to_le_bytes());
-        payload.extend([&entry.context, &entry.data].into_iter().filter(|bytes| !bytes.is_empty()).cloned());
-    }
-}
-
 /// The CRC of the payload of a frame with these entries.
 pub(super) fn payload_crc(entries: &[Entry], known: &DataCrcs) -> u32 {
     entries.iter().fold(0, |crc, Entry { index, term, context, data, .. }| {
@@ -151,23 +137,6 @@ pub(super) fn payload_crc(entries: &[Entry], known: &DataCrcs) -> u32 {
         debug_assert_eq!(data_crc, crc32c::crc32c(data), "the known CRC of an entry is wrong");
         combine(crc, data_crc, data.len())
     })
-}
-
-pub(super) fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
-    let count = cursor.count(ENTRY_HEADER_BYTES as usize)?;
-    let mut entries = Vec::with_capacity(count);
-    let mut lengths = Vec::with_capacity(count);
-    for _ in 0..count {
-        let (index, term, kind) = (Index(cursor.u64()?), Term(cursor.u64()?), cursor.u8()?);
-        let _reserved = (cursor.u8()?, cursor.u8()?, cursor.u8()?);
-        lengths.push((cursor.u32()?, cursor.u32()?));
-        entries.push(Entry { index, term, kind, context: Bytes::new(), data: Bytes::new() });
-    }
-    for (entry, (context, data)) in entries.iter_mut().zip(lengths) {
-        entry.context = cursor.bytes(context)?;
-        entry.data = cursor.bytes(data)?;
-    }
-    Some(entries)
 }
 
 impl Draft {

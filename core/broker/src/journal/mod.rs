@@ -55,6 +55,7 @@ mod block;
 mod classify;
 mod cursor;
 mod deferred;
+mod entries;
 mod frame;
 mod gather;
 mod outline;

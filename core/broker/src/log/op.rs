@@ -5,10 +5,45 @@ use bytes::Bytes;
 use super::Log;
 use super::extent_map::StoredExtents;
 use super::plan::ReadId;
-use super::ranges::RangeRead;
-use super::rebuild::RebuildOp;
-use crate::disk::DiskOutput;
-use crate::id::{FileId, Offset};
+use crate::disk::{DiskOutput, FileRange};
+use crate::id::{FileId, NodeId, Offset, ReplicaId};
+
+/// Another replica of the partition.
+pub(crate) type Peer = (NodeId, ReplicaId);
+
+/// A read for another replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RangeRead {
+    pub(super) peer: Peer,
+    pub(super) id: u64,
+    pub(super) range: FileRange,
+    pub(super) source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Source {
+    /// A file of this log, in which a batch with this offset is expected.
+    Own(Offset),
+    /// A file that no replica claims.
+    Unclaimed,
+    /// The same, but the read only tests it for a search.
+    Candidate,
+}
+
+impl RangeRead {
+    /// Returns the file of the log that must not be removed during this read.
+    pub(super) fn held_file(&self) -> Option<FileId> {
+        matches!(self.source, Source::Own(_)).then_some(self.range.file)
+    }
+}
+
+/// What a disk command of a rebuild does.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RebuildOp {
+    Read(FileId),
+    Allocate,
+    Write,
+}
 
 /// Identifies a read of a pinned snapshot file. The caller chooses the value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

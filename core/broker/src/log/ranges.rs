@@ -7,46 +7,17 @@
 use bytes::Bytes;
 
 use super::Log;
-use super::op::{Op, bytes_of};
+use super::op::{Op, Peer, RangeRead, Source, bytes_of};
 use super::plan::ReadError;
 use super::segment::{Index, encode_index};
 use crate::disk::{DiskCommand, DiskResult, FileRange};
-use crate::id::{FileId, NodeId, Offset, ReplicaId};
+use crate::id::{FileId, Offset};
 use crate::kafka::batch::{Check, Damage, HEADER_BYTES, Header, views};
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::segment_range::SegmentRange;
 
 /// The most reads that one log has in flight for other replicas. Each of them waits for one response at a time.
 const READS_MAX: usize = 16;
-
-/// Another replica of the partition.
-pub(crate) type Peer = (NodeId, ReplicaId);
-
-/// A read for another replica.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RangeRead {
-    peer: Peer,
-    id: u64,
-    range: FileRange,
-    source: Source,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Source {
-    /// A file of this log, in which a batch with this offset is expected.
-    Own(Offset),
-    /// A file that no replica claims.
-    Unclaimed,
-    /// The same, but the read only tests it for the [`Search`].
-    Candidate,
-}
-
-impl RangeRead {
-    /// Returns the file of the log that must not be removed during this read.
-    pub(super) fn held_file(&self) -> Option<FileId> {
-        matches!(self.source, Source::Own(_)).then_some(self.range.file)
-    }
-}
 
 /// The search for the unclaimed files that have the requested batch at the requested position.
 #[derive(Debug)]

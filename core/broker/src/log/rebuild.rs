@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::aborted::{ABORTED_BYTES, AbortedTxn, SEGMENT_ABORTS_MAX};
 use super::checkpoint::Checkpoint;
 use super::op::{Op, bytes_of};
-use super::ranges::Peer;
+use super::op::{Peer, RebuildOp};
 use super::receive::UNSYNCED_BYTES_MAX;
 use super::segment::{ABORTED_FROM, Index, Segment, decode_index, encode_index, peek_aborted};
 use super::{Done, Log};
@@ -54,14 +54,6 @@ enum Step {
     /// The new file is verified, and can replace the old one.
     Complete,
     Failed(Obstacle),
-}
-
-/// What a disk command of a rebuild does.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum RebuildOp {
-    Read(FileId),
-    Allocate,
-    Write,
 }
 
 /// The end of an attempt, as far as it is news to the operator.

@@ -40,7 +40,6 @@ use crate::mutants::Mutant;
 use crate::rng::mix;
 
 pub(crate) use self::conflicts::Conflict;
-pub(super) use self::disk::entry_digest;
 pub(crate) use self::moves::{MoveGoal, MoveStep};
 
 /// One replica of a Raft group.

@@ -60,5 +60,5 @@ pub use types::{Admission, Committed, Output, Recovered, Role, Setup, Token};
 
 /// Returns the digest of a committed entry, as reported in [`crate::event::Event::Appended`].
 pub(crate) fn digest(entry: &Committed) -> u64 {
-    group::entry_digest(&entry.context, &entry.data)
+    window::entry_digest(&entry.context, &entry.data)
 }

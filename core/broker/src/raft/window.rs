@@ -9,8 +9,8 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-use super::group::entry_digest;
 use crate::id::{Index, Term};
+use crate::rng::mix;
 
 /// The in-memory log, which implements the `Storage` trait of raft-rs.
 ///
@@ -49,6 +49,14 @@ const SNAPSHOT_REQUEST_TICKS: u32 = 50;
 
 fn bytes_of(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len()) as u64 + ENTRY_BYTES
+}
+
+/// A cheap digest of an entry. The first 64 bytes of data suffice, because a batch header includes the payload's
+/// checksum.
+pub(super) fn entry_digest(context: &[u8], data: &[u8]) -> u64 {
+    let head = &data[..data.len().min(64)];
+    let sum = crc32c::crc32c_append(crc32c::crc32c(context), head);
+    mix((u64::from(sum) << 32) ^ data.len() as u64)
 }
 
 impl Window {

@@ -374,7 +374,7 @@ impl Replicas {
                 self.check_idle(prior, replica, config);
             }
         }
-        let are_needed = self.keeps_unreferenced_files() || super::rebuild::reads_unclaimed(self);
+        let are_needed = self.keeps_unreferenced_files() || super::kept_files::reads_unclaimed(self);
         assert!(self.listed.is_empty() || are_needed, "unreferenced files are removed");
         let lost =
             self.running.values().any(|it| it.is_state_lost()) || self.recovering.values().any(|it| it.lost.is_some());

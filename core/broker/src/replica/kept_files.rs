@@ -7,6 +7,7 @@
 use super::{ProgressFile, Replica, Replicas};
 use crate::controller::image::Image;
 use crate::id::{FileId, FileKind, NodeId, RaftGroupId};
+use crate::log::RangeReads;
 
 /// The marker files on the disk.
 #[derive(Debug, Default)]
@@ -44,4 +45,10 @@ pub(crate) fn is_rebuilt(replicas: &Replicas, image: &Image, node: NodeId) -> bo
     replicas.suspended.is_empty()
         && image.replicas_on(node).all(|(group, _)| replicas.get(group).is_some())
         && replicas.iter().all(|(group, replica)| is_complete(group, replica))
+}
+
+/// Returns whether a read of an unclaimed file may be in flight, which delays the removal of those files.
+pub(super) fn reads_unclaimed(replicas: &Replicas) -> bool {
+    replicas.iter().any(|(_, replica)| RangeReads::reads_unclaimed(&replica.machine.log))
+        || replicas.retiring().next().is_some()
 }

@@ -22,7 +22,7 @@ pub(crate) mod kept_files;
 mod members;
 mod moves;
 mod quiescence;
-mod rebuild;
+pub(crate) mod rebuild;
 mod reclaim;
 mod recovering;
 mod repair;

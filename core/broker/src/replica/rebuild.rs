@@ -3,10 +3,10 @@
 use super::transfer::{message, replan_download};
 use super::{Cx, Replica, Replicas, verification};
 use crate::event::Event;
-use crate::id::{FileId, FileKind, Index, RaftGroupId};
+use crate::id::{FileId, FileKind, Index, NodeId, RaftGroupId};
 use crate::limits::COPY_PIECE_BYTES_MAX;
 use crate::log::{Obstacle, Peer, RangeReads, RebuildReport, Rebuilder};
-use crate::peer::{RepairMessage, SnapshotBody};
+use crate::peer::{RepairMessage, SnapshotBody, SnapshotMessage};
 
 /// Advances the rebuilds of a damaged replica by one tick. `may_start` is false while too many are running.
 pub(super) fn tick(replicas: &mut Replicas, group: RaftGroupId, may_start: bool, cx: &mut Cx<'_>) {
@@ -74,14 +74,13 @@ fn next_message(replica: &mut Replica) -> Option<(Peer, RepairMessage)> {
 }
 
 /// Handles a message from another replica.
-pub(super) fn receive(
-    replicas: &mut Replicas,
-    group: RaftGroupId,
-    (peer, index): (Peer, Index),
-    message: RepairMessage,
-    cx: &mut Cx<'_>,
-) {
+pub(crate) fn receive(replicas: &mut Replicas, node: NodeId, message: SnapshotMessage, cx: &mut Cx<'_>) {
+    let SnapshotMessage { group, from, to, index, body: SnapshotBody::Repair(message) } = message else { return };
     let Some(replica) = replicas.running.get_mut(&group) else { return };
+    if replica.raft.validate_sender(node, group, from, to).is_err() {
+        return replicas.reject_message(group, node, cx);
+    }
+    let peer = (node, from);
     let has_no_segments = replica.is_state_lost() && replica.machine.log.segment_count() == 0;
     match message {
         RepairMessage::Damaged => {
@@ -109,10 +108,4 @@ fn unclaimed_segments(replicas: &Replicas) -> Vec<FileId> {
     let claimed = replicas.files();
     let segments = replicas.listed.keys().copied().filter(|file| file.kind() == FileKind::Segment);
     segments.filter(|file| !claimed.contains(file)).collect()
-}
-
-/// Returns whether a read of an unclaimed file may be in flight, which delays the removal of those files.
-pub(super) fn reads_unclaimed(replicas: &Replicas) -> bool {
-    replicas.iter().any(|(_, replica)| RangeReads::reads_unclaimed(&replica.machine.log))
-        || replicas.retiring().next().is_some()
 }

@@ -241,7 +241,7 @@ impl Replicas {
     /// checkpoint record was written, or by a lost replica that has since been repaired or removed. Each is returned
     /// once.
     pub(crate) fn take_orphans(&mut self) -> Vec<FileId> {
-        if self.listed.is_empty() || self.keeps_unreferenced_files() || super::rebuild::reads_unclaimed(self) {
+        if self.listed.is_empty() || self.keeps_unreferenced_files() || super::kept_files::reads_unclaimed(self) {
             return Vec::new();
         }
         let named = self.files();

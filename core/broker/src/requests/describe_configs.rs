@@ -17,13 +17,13 @@ use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticCon
 use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
 use crate::controller::loggers::{LevelChanges, Loggers};
-use crate::controller::retention;
 use crate::id::ConnId;
 use crate::kafka::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, ListConfigResourcesRequest,
 };
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::mutants::Mutant;
+use crate::retention_settings;
 use crate::slices::Budget;
 use crate::time::Instant;
 
@@ -271,7 +271,7 @@ fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
 
 /// The settings for committed offsets and their topic.
 fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
-    let offsets_retention = retention::offsets_retention_ms(image, cx.config, cx.options);
+    let offsets_retention = retention_settings::offsets_retention_ms(image, cx.config, cx.options);
     let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
     let replicas = StaticConfig::new(
         "offsets.topic.replication.factor",
@@ -323,8 +323,9 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
 
 /// The settings of the transaction coordinator and its topic.
 fn transactions(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 5] {
-    let id_expiration =
-        crate::time::Duration::from_millis(retention::id_expiration_ms(image, cx.config, cx.options).unsigned_abs());
+    let id_expiration = crate::time::Duration::from_millis(
+        retention_settings::id_expiration_ms(image, cx.config, cx.options).unsigned_abs(),
+    );
     let set = &TransactionSettings { id_expiration, ..cx.options.transactions };
     let default = TransactionSettings::default();
     let config = |name, value: &dyn Fn(&TransactionSettings) -> String, doc| {

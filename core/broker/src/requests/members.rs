@@ -8,7 +8,7 @@ use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, takeover};
-use crate::cluster::clock;
+use crate::cluster_time;
 use crate::controller::command::{Command, CounterCommand, TieringCommand};
 use crate::controller::image::{Image, Rejection};
 use crate::controller::members::{DrainAction, MembersCommand, MembersRequest};
@@ -288,7 +288,7 @@ pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember>
             it.problem = cx.view.problem(node).unwrap_or_default();
             it.warnings = retention::warnings(image, node);
             let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
-            it.warnings.extend(reading.and_then(|reading| clock::warning(node, reading, cx.now.mono, cx.time)));
+            it.warnings.extend(reading.and_then(|reading| cluster_time::warning(node, reading, cx.now.mono, cx.time)));
             if cx.view.founds_alone(node) && image.controllers().len() > 1 {
                 it.warnings.push(format!(
                     "node {node} would found a second cluster if it lost its data directory while no other node can \

@@ -70,7 +70,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::backup_protocol::Pin;
-use crate::cluster::clock::ClusterTime;
+use crate::cluster_time::ClusterTime;
 use crate::compute::{Job, Output};
 use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin, TopicKind};

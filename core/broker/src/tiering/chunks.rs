@@ -1,10 +1,12 @@
 //! Reads the chunks of one segment back from the store, several at a time, and compares each with the hash in its name.
 
 use super::step::{Done, Failure, Step};
-use super::verify::FAILED_READS_MAX;
 use crate::remote::summary::Summary;
 use crate::store::names::{Folder, Kind, Object};
 use crate::store::{StoreError, StoreOutput};
+
+/// How often a read is repeated that returns damaged bytes, or that fails in an audit.
+pub(super) const FAILED_READS_MAX: u32 = 3;
 
 #[derive(Debug)]
 struct Chunk {

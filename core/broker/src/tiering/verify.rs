@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use super::chunks::Chunks;
+use super::chunks::{Chunks, FAILED_READS_MAX};
 use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
@@ -15,9 +15,6 @@ use crate::mutants::{Mutant, Mutants};
 use crate::remote::summary::Summary;
 use crate::store::names::Object;
 use crate::store::{StoreCommand, StoreError, StoreOutput};
-
-/// How often a read is repeated that returns damaged bytes, or that fails in an audit.
-pub(super) const FAILED_READS_MAX: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct Verification {

@@ -24,6 +24,7 @@ use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
 use crate::random::distribution::{self, Latency};
 use crate::random::streams;
+use crate::scenario::retention::{topic_defaults, wrong_clock_ms};
 use crate::scenario::{LastingFaultKind, Scenario};
 
 /// How many times slower an overloaded machine is.
@@ -290,7 +291,7 @@ impl Host {
                 auto_create: scenario.auto_create,
                 settings: Settings {
                     segment_bytes_max: segment_bytes(scenario, index),
-                    topics: scenario.topic_defaults(node),
+                    topics: topic_defaults(scenario, node),
                     ..scenario.settings()
                 },
                 newest_level: scenario.versions().0,
@@ -343,7 +344,7 @@ impl Host {
             is_rebuilding: false,
             is_given_up: false,
             paused_until: 0,
-            wall_offset_ms: stream(streams::CLOCK).below(401) as i64 - 200 + scenario.wrong_clock_ms(node),
+            wall_offset_ms: stream(streams::CLOCK).below(401) as i64 - 200 + wrong_clock_ms(scenario, node),
             epoch_shift_ms: 0,
             step_rng: stream(streams::PROCESS),
             disk_rng: stream(streams::DISK),

@@ -8,6 +8,7 @@ use tidelog_core::time::Timestamp;
 use super::hooks::Context;
 use crate::machine::host::Host;
 use crate::scenario::Scenario;
+use crate::scenario::retention::outvotes_one_clock;
 
 /// Covers the drift of a clock between two readings, in milliseconds.
 const DRIFT_MS: i64 = 5;
@@ -26,7 +27,7 @@ fn virtual_ms(now: u64) -> i64 {
 
 impl TrueTime {
     pub(super) fn new(scenario: &Scenario) -> Self {
-        Self { outvoted: scenario.outvotes_one_clock().into(), ahead: BTreeMap::new() }
+        Self { outvoted: outvotes_one_clock(scenario).into(), ahead: BTreeMap::new() }
     }
 
     pub(super) fn observe(&mut self, cx: &Context<'_>, wall: Timestamp) {

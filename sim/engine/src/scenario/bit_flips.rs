@@ -16,12 +16,10 @@ pub(crate) struct BitFlipSpec {
     pub(crate) memory: u64,
 }
 
-impl Scenario {
-    pub(super) fn draw_bit_flips(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::BIT_FLIPS]);
-        let pace = self.paced(9 * SECOND);
-        let mut some = || if rng.per_mille(700) { rng.between(pace / 8, pace) } else { 0 };
-        let spec = BitFlipSpec { envelopes: some(), memory: some() };
-        self.variations.bit_flips = (self.brokers > 1 && rng.per_mille(200)).then_some(spec);
-    }
+pub(super) fn draw_bit_flips(scenario: &mut Scenario) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::BIT_FLIPS]);
+    let pace = scenario.paced(9 * SECOND);
+    let mut some = || if rng.per_mille(700) { rng.between(pace / 8, pace) } else { 0 };
+    let spec = BitFlipSpec { envelopes: some(), memory: some() };
+    scenario.variations.bit_flips = (scenario.brokers > 1 && rng.per_mille(200)).then_some(spec);
 }

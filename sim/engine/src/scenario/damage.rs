@@ -28,32 +28,6 @@ pub(crate) struct DamageSpec {
 }
 
 impl Scenario {
-    /// Adds the damage to some runs, after everything else.
-    pub(super) fn draw_damage(&mut self, shape: &Shape) {
-        let mut rng = Rng::stream(self.seed, &[streams::DAMAGE, 2]);
-        if !shape.has(Feature::Damage, rng.per_mille(DAMAGE_PER_MILLE) && !self.is_focused()) {
-            return;
-        }
-        let mut spec = DamageSpec {
-            interval: self.paced(rng.between(8 * SECOND, 24 * SECOND)) as u32,
-            places: rng.between(1, 6) as u8,
-            expendable_replicas: 0,
-            loses_metadata: false,
-        };
-        if rng.per_mille(500) && self.may_lose_records() && !self.variations.focus.contains(Feature::Corruption) {
-            spec.expendable_replicas = [1, 2, 3, 3, 3][rng.below(5) as usize].min(self.brokers) as u8;
-            // These faults would take the majority of that topic, or wait in vain until it is intact.
-            (self.rates.wipe, self.rates.rot) = (0, 0);
-            self.variations.disk_faults.iter_mut().for_each(|faults| faults.damaged_reads = 0);
-            // The other workloads rely on more metadata than their topics.
-            spec.loses_metadata = self.focus() == [Feature::Damage] && rng.per_mille(300);
-        }
-        if spec.loses_metadata {
-            self.topics.iter_mut().for_each(|topic| topic.deletions = 0);
-        }
-        self.variations.damage = Some(spec);
-    }
-
     /// Whether the run can have an expendable topic. The other operators would move, tier or back it up too.
     pub(crate) fn may_lose_records(&self) -> bool {
         let variations = &self.variations;
@@ -64,4 +38,30 @@ impl Scenario {
     pub(crate) fn expendable_replicas(&self) -> Option<u8> {
         self.variations.damage.map(|spec| spec.expendable_replicas).filter(|replicas| *replicas > 0)
     }
+}
+
+/// Adds the damage to some runs, after everything else.
+pub(super) fn draw_damage(scenario: &mut Scenario, shape: &Shape) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::DAMAGE, 2]);
+    if !shape.has(Feature::Damage, rng.per_mille(DAMAGE_PER_MILLE) && !scenario.is_focused()) {
+        return;
+    }
+    let mut spec = DamageSpec {
+        interval: scenario.paced(rng.between(8 * SECOND, 24 * SECOND)) as u32,
+        places: rng.between(1, 6) as u8,
+        expendable_replicas: 0,
+        loses_metadata: false,
+    };
+    if rng.per_mille(500) && scenario.may_lose_records() && !scenario.variations.focus.contains(Feature::Corruption) {
+        spec.expendable_replicas = [1, 2, 3, 3, 3][rng.below(5) as usize].min(scenario.brokers) as u8;
+        // These faults would take the majority of that topic, or wait in vain until it is intact.
+        (scenario.rates.wipe, scenario.rates.rot) = (0, 0);
+        scenario.variations.disk_faults.iter_mut().for_each(|faults| faults.damaged_reads = 0);
+        // The other workloads rely on more metadata than their topics.
+        spec.loses_metadata = scenario.focus() == [Feature::Damage] && rng.per_mille(300);
+    }
+    if spec.loses_metadata {
+        scenario.topics.iter_mut().for_each(|topic| topic.deletions = 0);
+    }
+    scenario.variations.damage = Some(spec);
 }

@@ -86,11 +86,11 @@ impl Scenario {
         scenario.draw_scaling(shape);
         scenario.draw_perturbations();
         scenario.draw_links();
-        scenario.draw_bit_flips();
+        super::bit_flips::draw_bit_flips(&mut scenario);
         scenario.draw_timers();
         scenario.draw_backups(shape);
-        scenario.draw_damage(shape);
-        scenario.draw_retention();
+        super::damage::draw_damage(&mut scenario, shape);
+        super::retention::draw_retention(&mut scenario);
         scenario
     }
 

@@ -25,7 +25,7 @@ pub(crate) mod plan;
 mod proxy;
 mod raw;
 mod registry;
-mod retention;
+pub(crate) mod retention;
 mod rotation;
 mod scaling;
 pub(crate) mod security;

@@ -32,52 +32,50 @@ pub(crate) struct RetentionSpec {
     pub(crate) backdated_ms: u64,
 }
 
-impl Scenario {
-    /// Whether the other voters always outvote one wrong clock.
-    pub(crate) fn outvotes_one_clock(&self) -> bool {
-        self.starts_with(FeatureLevel::LAST_COPY) && self.voters >= 3 && self.variations.scaling.is_none()
-    }
+/// Whether the other voters always outvote one wrong clock.
+pub(crate) fn outvotes_one_clock(scenario: &Scenario) -> bool {
+    scenario.starts_with(FeatureLevel::LAST_COPY) && scenario.voters >= 3 && scenario.variations.scaling.is_none()
+}
 
-    /// Returns the defaults for topic configs with which a broker is started. The first broker has none, so the
-    /// cluster's defaults are the built-in ones.
-    pub(crate) fn topic_defaults(&self, node: u32) -> Overrides {
-        let mut defaults = Overrides::new();
-        let Some(spec) = self.variations.retention.filter(|_| node > 1) else { return defaults };
-        let mut rng = Rng::stream(self.seed, &[streams::RETENTION, node.into()]);
-        for (name, value) in SHORT_DEFAULTS {
-            if rng.per_mille(spec.short_defaults) {
-                defaults.insert(name.to_owned(), value.to_owned());
-            }
+/// Returns the defaults for topic configs with which a broker is started. The first broker has none, so the
+/// cluster's defaults are the built-in ones.
+pub(crate) fn topic_defaults(scenario: &Scenario, node: u32) -> Overrides {
+    let mut defaults = Overrides::new();
+    let Some(spec) = scenario.variations.retention.filter(|_| node > 1) else { return defaults };
+    let mut rng = Rng::stream(scenario.seed, &[streams::RETENTION, node.into()]);
+    for (name, value) in SHORT_DEFAULTS {
+        if rng.per_mille(spec.short_defaults) {
+            defaults.insert(name.to_owned(), value.to_owned());
         }
-        defaults
     }
+    defaults
+}
 
-    /// Returns how far a broker's clock is ahead at its first start, in milliseconds.
-    pub(crate) fn wrong_clock_ms(&self, node: u32) -> i64 {
-        let spec = self.variations.retention.filter(|_| node == self.voters);
-        spec.map_or(0, |spec| spec.wrong_clock_ms.cast_signed())
-    }
+/// Returns how far a broker's clock is ahead at its first start, in milliseconds.
+pub(crate) fn wrong_clock_ms(scenario: &Scenario, node: u32) -> i64 {
+    let spec = scenario.variations.retention.filter(|_| node == scenario.voters);
+    spec.map_or(0, |spec| spec.wrong_clock_ms.cast_signed())
+}
 
-    /// Adds the differences to some runs. The members and the feature levels must have been drawn before.
-    pub(super) fn draw_retention(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::RETENTION]);
-        let mut some = |per_mille, low, high| if rng.per_mille(per_mille) { rng.between(low, high) } else { 0 };
-        let mut spec = RetentionSpec {
-            short_defaults: some(250, 300, 900),
-            wrong_clock_ms: some(150, 2 * HOUR_MS, 7 * HOUR_MS),
-            backdated_ms: some(150, HOUR_MS, 12 * HOUR_MS),
-        };
-        // Older levels have no replicated defaults. Without a broker among the founders, the first to join sets them.
-        if !self.starts_with(FeatureLevel::LAST_COPY) || self.has_founding_controllers() {
-            spec.short_defaults = 0;
-        }
-        if !self.outvotes_one_clock() {
-            spec.wrong_clock_ms = 0;
-        }
-        // The `timers` oracle infers that a producer is idle from the record timestamp in DescribeProducers.
-        if self.sizes.producer_silence != raw::default_producer_expiry() {
-            spec.backdated_ms = 0;
-        }
-        self.variations.retention = (spec != RetentionSpec::default()).then_some(spec);
+/// Adds the differences to some runs. The members and the feature levels must have been drawn before.
+pub(super) fn draw_retention(scenario: &mut Scenario) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::RETENTION]);
+    let mut some = |per_mille, low, high| if rng.per_mille(per_mille) { rng.between(low, high) } else { 0 };
+    let mut spec = RetentionSpec {
+        short_defaults: some(250, 300, 900),
+        wrong_clock_ms: some(150, 2 * HOUR_MS, 7 * HOUR_MS),
+        backdated_ms: some(150, HOUR_MS, 12 * HOUR_MS),
+    };
+    // Older levels have no replicated defaults. Without a broker among the founders, the first to join sets them.
+    if !scenario.starts_with(FeatureLevel::LAST_COPY) || scenario.has_founding_controllers() {
+        spec.short_defaults = 0;
     }
+    if !outvotes_one_clock(scenario) {
+        spec.wrong_clock_ms = 0;
+    }
+    // The `timers` oracle infers that a producer is idle from the record timestamp in DescribeProducers.
+    if scenario.sizes.producer_silence != raw::default_producer_expiry() {
+        spec.backdated_ms = 0;
+    }
+    scenario.variations.retention = (spec != RetentionSpec::default()).then_some(spec);
 }

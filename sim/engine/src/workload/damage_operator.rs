@@ -27,19 +27,6 @@ const READINGS: u32 = 3;
 
 type Partition = (String, i32);
 
-/// The state that the operator shares with the simulator and with the writer of [`RECOVERED_TOPIC`].
-#[derive(Debug, Default)]
-pub(crate) struct SharedDamage {
-    /// The partitions that may need the operator, each with its leader. The operator removes those that do not.
-    pub(crate) watched: BTreeMap<Partition, Option<i32>>,
-    /// The ids of the running brokers, in ascending order.
-    pub(crate) brokers: Vec<i32>,
-    /// Whether the operator has just decided to recover the expendable partition.
-    pub(crate) accepts_loss: bool,
-    /// The offset below which the operator has deleted the records of [`RECOVERED_TOPIC`].
-    pub(super) deleted_below: i64,
-}
-
 pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     let is_expendable = scenario.expendable_replicas().is_some();
     if !is_expendable && scenario.variations.scaling.is_none_or(|spec| spec.given_up_brokers == 0) {

@@ -239,7 +239,7 @@ pub(crate) struct SharedState {
     pub(crate) lasting_fault: SharedLastingFault,
     pub(crate) scaling: super::cluster_view::SharedScaling,
     pub(crate) backups: super::backup_store::SharedBackups,
-    pub(crate) damage: super::damage_operator::SharedDamage,
+    pub(crate) damage: SharedDamage,
     /// Whether a broker reports that its object store is ahead.
     pub(crate) is_store_ahead: bool,
     /// The defensive branches that clients and Connect workers have reached.
@@ -376,4 +376,17 @@ impl SharedState {
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.iter().find(|topic| topic.name == name)
     }
+}
+
+/// The state that the [operator](super::damage_operator) of damaged partitions shares with the simulator and with the writer of the recovered topic.
+#[derive(Debug, Default)]
+pub(crate) struct SharedDamage {
+    /// The partitions that may need the operator, each with its leader. The operator removes those that do not.
+    pub(crate) watched: BTreeMap<(String, i32), Option<i32>>,
+    /// The ids of the running brokers, in ascending order.
+    pub(crate) brokers: Vec<i32>,
+    /// Whether the operator has just decided to recover the expendable partition.
+    pub(crate) accepts_loss: bool,
+    /// The offset below which the operator has deleted the records of the recovered topic.
+    pub(super) deleted_below: i64,
 }

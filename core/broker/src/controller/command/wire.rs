@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 pub(in crate::controller) use crate::controller::origin::OriginRecord as Origin;
-use crate::controller::{members, moves, retention, tiering};
+use crate::controller::{members, moves, tiering};
 use crate::security::wire::{ChangeRecord, ListenersRecord};
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -164,7 +164,7 @@ pub(in crate::controller) struct Register {
     pub(in crate::controller) boot: u64,
     /// Since version 13.
     #[prost(message, optional, tag = "40")]
-    pub(in crate::controller) retention: Option<retention::ValuesRecord>,
+    pub(in crate::controller) retention: Option<ValuesRecord>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -257,4 +257,17 @@ pub(in crate::controller) struct Raise {
 pub(in crate::controller) struct Allocate {
     #[prost(message, optional, tag = "1")]
     pub(in crate::controller) origin: Option<Origin>,
+}
+
+/// Settings by name.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct ValuesRecord {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub(in crate::controller) values: BTreeMap<String, String>,
+}
+
+impl ValuesRecord {
+    pub(in crate::controller) fn new(values: &BTreeMap<String, String>) -> Self {
+        Self { values: values.clone() }
+    }
 }

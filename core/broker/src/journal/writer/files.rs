@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Writer, erasure, kept};
+use super::{Writer, erasure};
 use crate::collections::CollectTree;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, RaftGroupId, ReplicaId};
@@ -257,7 +257,9 @@ impl Writer {
     /// for quiet to free a file.
     pub(super) fn reclaim_files(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(current) = self.current else { return };
-        kept::remove_discarded(self, out);
+        for slot in std::mem::take(&mut self.discarded) {
+            self.remove(slot, out);
+        }
         // This does not wait for quiet, or each start after damage would leave a busy journal with more files.
         for _ in 0..std::mem::take(&mut self.replaced_files) {
             let Some(slot) = self.free_non_spares().min_by_key(|slot| slot.len) else { break };
@@ -334,8 +336,7 @@ impl Writer {
                 self.free.insert(slot);
             }
         }
-        let discarded: Vec<Slot> = self.pinned.iter().copied().filter(|slot| self.kept.covers(slot.file)).collect();
-        self.kept.discarded.extend(discarded);
+        self.discarded.extend(self.pinned.iter().filter(|slot| self.kept.covers(slot.file)));
         self.pinned.retain(|slot| !self.kept.covers(slot.file));
         if !self.full {
             self.replaced_files += self.pinned.len().min(1 + SPARES);

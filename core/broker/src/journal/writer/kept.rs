@@ -4,8 +4,6 @@
 //! verified replacement, the journal therefore neither recycles nor erases a file that is older than the damage.
 
 use super::Writer;
-use super::files::Slot;
-use crate::disk::DiskCommand;
 use crate::id::{FileId, FileKind};
 
 #[derive(Debug, Default)]
@@ -14,20 +12,12 @@ pub(in crate::journal) struct Kept {
     pub(in crate::journal) boot: u64,
     /// The older files that are no longer in use.
     pub(in crate::journal) files: Vec<FileId>,
-    /// The older files that were free. They are removed, because a later start could not tell them from the others.
-    pub(super) discarded: Vec<Slot>,
 }
 
 impl Kept {
     /// Whether a recycled file was created before the damage was found.
     pub(in crate::journal) fn covers(&self, file: FileId) -> bool {
         file < FileId::new(FileKind::Journal, self.boot, 0)
-    }
-}
-
-pub(super) fn remove_discarded(writer: &mut Writer, out: &mut Vec<(u64, DiskCommand)>) {
-    for slot in std::mem::take(&mut writer.kept.discarded) {
-        writer.remove(slot, out);
     }
 }
 

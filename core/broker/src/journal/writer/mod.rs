@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::base::UsedFile;
 use super::block::{BlockDraft, FileHeader, block_bytes_bound};
-use super::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES, Salt, Stamp, payload_crc};
+use super::entries::ENTRY_HEADER_BYTES;
+use super::frame::{Body, Draft, FRAME_ALIGN, FRAME_HEADER_BYTES, Salt, Stamp, payload_crc};
 use super::gather::{Gather, round_up};
 use super::table::Table;
 use super::{Cut, DataCrcs, Done, Entry, HardState, Identity, Location, Mark, Settings, Ticket};
@@ -104,6 +105,9 @@ pub(super) struct Writer {
     space: Space,
     erasure: Erasure,
     kept: Kept,
+    /// The files that were free when damage was found. They are removed, because a later start could not tell them from
+    /// the kept ones.
+    discarded: Vec<Slot>,
     /// Whether the feature level allows outlines.
     pub(super) is_outlined: bool,
     /// The outline of the last block, which the next block of the same file carries.
@@ -209,6 +213,7 @@ impl Writer {
             space: Space::default(),
             erasure,
             kept,
+            discarded: Vec::new(),
             is_outlined: start.is_outlined,
             outline: None,
             closing: None,

@@ -17,7 +17,8 @@ use crate::disk::DiskCommand;
 use crate::id::{FileIds, FileKind, RaftGroupId};
 use crate::journal::Entry;
 use crate::journal::block::block_bytes_bound;
-use crate::journal::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES};
+use crate::journal::entries::ENTRY_HEADER_BYTES;
+use crate::journal::frame::{Body, Draft, FRAME_ALIGN, FRAME_HEADER_BYTES};
 use crate::mutants::Mutant;
 
 /// Spares are sized in multiples of `file_bytes` divided by this number.

@@ -4,11 +4,12 @@
 //! elect a second leader in a term, so an append also carries a digest of the entry that it follows. The digest travels
 //! in `reject_hint`, which appends do not use otherwise. Zero means that it is unknown.
 
+use super::RaftGroup;
 use super::disk::is_hole;
-use super::{RaftGroup, entry_digest};
 use crate::id::{Index, NodeId, Term};
 use crate::peer::{GroupMessage, MessageKind};
 use crate::raft::adapter::{Refused, validate_message};
+use crate::raft::window::entry_digest;
 
 /// What a message proves about this replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -12,7 +12,6 @@ use crate::journal::{self, Ticket};
 use crate::mutants::Mutant;
 use crate::raft::adapter;
 use crate::raft::types::Output;
-use crate::rng::mix;
 
 /// How long a follower responds to heartbeats while none of its writes completes, in maximum election timeouts.
 const STALLED_WRITE_ELECTIONS: u32 = 3;
@@ -180,14 +179,6 @@ impl RaftGroup {
         );
         self.window_bytes() <= keep_bytes || to == self.applied || needed.is_some()
     }
-}
-
-/// A cheap digest of an entry. The first 64 bytes of data suffice, because a batch header includes the payload's
-/// checksum.
-pub(in crate::raft) fn entry_digest(context: &[u8], data: &[u8]) -> u64 {
-    let head = &data[..data.len().min(64)];
-    let sum = crc32c::crc32c_append(crc32c::crc32c(context), head);
-    mix((u64::from(sum) << 32) ^ data.len() as u64)
 }
 
 pub(super) fn is_hole(entry: &Entry) -> bool {

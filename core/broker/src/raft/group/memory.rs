@@ -17,7 +17,7 @@
 use bytes::Bytes;
 use raft::ProgressState;
 
-use super::{RaftGroup, entry_digest};
+use super::RaftGroup;
 use crate::batch_entry::{has_damaged_batch, is_batch};
 use crate::effect::Effects;
 use crate::event::Event;
@@ -26,6 +26,7 @@ use crate::journal::Journal;
 use crate::mutants::Mutant;
 use crate::peer::RaftMessage;
 use crate::raft::types::Output;
+use crate::raft::window::entry_digest;
 
 /// What a replica needs to know to drop its own entries.
 #[derive(Debug)]

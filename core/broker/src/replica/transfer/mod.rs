@@ -20,7 +20,7 @@ pub(crate) use throttle::Bucket;
 
 use std::collections::BTreeSet;
 
-use super::{Cx, Replica, Replicas, rebuild};
+use super::{Cx, Replica, Replicas};
 use crate::collections::{CollectTree, SharedSort, VecMap};
 use crate::config::Config;
 use crate::disk::DiskCommand;
@@ -198,17 +198,15 @@ impl Replicas {
                 }
                 true
             }
-            SnapshotBody::Repair(message) => {
-                rebuild::receive(self, group, ((node, from), index), message, cx);
-                true
-            }
+            // The broker passes these to the rebuild.
+            SnapshotBody::Repair(_) => false,
         };
         if !valid {
             self.reject_message(group, node, cx);
         }
     }
 
-    fn reject_message(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
+    pub(super) fn reject_message(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
         self.pulls.refused += 1;
         let name = self.name_of(group);
         cx.out.event(Event::Note(format!("rejected an invalid snapshot message for {name} from broker {node}")));

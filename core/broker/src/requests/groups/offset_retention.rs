@@ -11,8 +11,8 @@ use crate::collections::{CollectTree, SharedSort};
 use crate::config::{Config, GroupSettings, Options};
 use crate::controller::configs::Overrides;
 use crate::controller::image::Image;
-use crate::controller::retention;
 use crate::id::TopicId;
+use crate::retention_settings;
 use crate::time::Timestamp;
 
 /// The most idle groups that keep their offsets without a time limit. Each partition of `__consumer_offsets` has an
@@ -43,7 +43,7 @@ pub(super) struct OffsetRetention<'a> {
 
 impl<'a> OffsetRetention<'a> {
     pub(super) fn new(image: &'a Image, config: &'a Config, options: &Options, now: Timestamp) -> Self {
-        let configured_ms = retention::offsets_retention_ms(image, config, options);
+        let configured_ms = retention_settings::offsets_retention_ms(image, config, options);
         Self { image, config, now, configured_ms, topic_defaults: OnceCell::new() }
     }
 
@@ -64,8 +64,8 @@ impl<'a> OffsetRetention<'a> {
             return Age::Recent;
         }
         let (None, Some(topic)) = (self.configured_ms, self.image.topic(topic)) else { return Age::Expired };
-        let config =
-            topic.config(self.topic_defaults.get_or_init(|| retention::replica_defaults(self.image, self.config)));
+        let config = topic
+            .config(self.topic_defaults.get_or_init(|| retention_settings::replica_defaults(self.image, self.config)));
         if config.compacts || !config.deletes || config.retention_ms < 0 {
             Age::Unlimited
         } else if self.has_passed(config.retention_ms, since) {

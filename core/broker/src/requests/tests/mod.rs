@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::fake_view::FakeView;
-use crate::cluster::clock::ClusterTime;
+use crate::cluster_time::ClusterTime;
 use crate::config::{Config, Options, Settings};
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
 use crate::controller::configs::TopicConfig;

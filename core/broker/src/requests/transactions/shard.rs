@@ -12,7 +12,6 @@ use super::markers::PendingMarkers;
 use super::validate_id;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
-use crate::controller::retention;
 use crate::coordinator::TransactionMetrics;
 use crate::coordinator::transactions::draft::{Conditions, Draft, NewProducerId, Refusal};
 use crate::coordinator::transactions::metadata::{Partitions, ProducerIdAndEpoch, State};
@@ -30,6 +29,7 @@ use crate::requests::coordinator::partition_of;
 use crate::requests::coordinator::stale_connections::NewestConnections;
 use crate::requests::producer_ids::IdBlock;
 use crate::requests::{Action, Cx, Key, Kind, Outcome, Waiter};
+use crate::retention_settings;
 use crate::time::{Duration, Instant, Timestamp};
 
 /// How long an operation may be queued before it fails with CONCURRENT_TRANSACTIONS. Waiting for the previous
@@ -353,7 +353,7 @@ impl Shard {
     fn schedule_expiries(&mut self, cx: &Cx<'_>) {
         let (Some(now), Some(table)) = (cx.time.expiry, cx.view.transactions(self.partition)) else { return };
         let Some(image) = cx.view.image() else { return };
-        let since = Timestamp(now.0.saturating_sub(retention::id_expiration_ms(image, cx.config, cx.options)));
+        let since = Timestamp(now.0.saturating_sub(retention_settings::id_expiration_ms(image, cx.config, cx.options)));
         // No producer could use its id between a backup and the restore.
         if since < image.retention.resumed_at {
             return;

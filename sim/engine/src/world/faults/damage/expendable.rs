@@ -12,7 +12,7 @@ use tidelog_properties::{Details, Fact};
 use crate::machine::damage::Loss;
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;
-use crate::workload::damage_operator::SharedDamage;
+use crate::workload::shared_state::SharedDamage;
 use crate::workload::topic_names::RECOVERED_TOPIC;
 use crate::world::clients::Clients;
 use crate::world::cluster::controller_recovery::recover_controller;
