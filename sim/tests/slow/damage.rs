@@ -17,6 +17,10 @@ fn run_until(situation: &str, brokers: u32, expendable_replicas: u32, loses_meta
         scenario.topics[0].replication = brokers;
         scenario.sizes.segment = 4 * 1024;
         scenario.trials = 1;
+        if loses_metadata {
+            // Otherwise the controller soon checkpoints the entries that the damage aims at.
+            scenario.sizes.journal_file = 512 * 1024;
+        }
         let damage = json!({
             "interval": 2 * SECOND, "places": 6,
             "expendable_replicas": expendable_replicas, "loses_metadata": loses_metadata,
