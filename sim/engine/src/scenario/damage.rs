@@ -63,8 +63,8 @@ pub(super) fn draw_damage(scenario: &mut Scenario, shape: &Shape) {
     if spec.loses_metadata {
         scenario.topics.iter_mut().for_each(|topic| topic.deletions = 0);
         // Each reuse of a journal file makes the controller checkpoint the few entries that could be lost.
-        if self.variations.volume.is_none() {
-            self.sizes.journal_file = 512 * 1024;
+        if scenario.variations.volume.is_none() {
+            scenario.sizes.journal_file = 512 * 1024;
         }
     }
     scenario.variations.damage = Some(spec);
