@@ -48,10 +48,7 @@ impl Leaders {
             };
             Some(Route { node, term, lost: false })
         });
-        // Likewise for a suspended partition that cannot be recovered.
-        let unrecoverable =
-            replicas.suspended.is_unrecoverable(group).then_some(Route { node: here, term: Term(0), lost: false });
-        newest(announced, own).or(unrecoverable)
+        newest(announced, own)
     }
 
     /// Returns the newest leader that another broker has announced, even if it has been lost since.

@@ -53,14 +53,9 @@ impl Suspended {
         self.groups.contains(&group)
     }
 
-    /// Returns whether the Raft group is suspended and the other replicas cannot restore it.
-    pub(crate) fn is_unrecoverable(&self, group: RaftGroupId) -> bool {
-        self.unrecoverable.contains(&group)
-    }
-
     /// Returns the error for clients of a partition that has no running replica on this broker.
     pub(crate) fn missing_replica_error(&self, group: RaftGroupId) -> ErrorCode {
-        if self.is_unrecoverable(group) { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower }
+        if self.unrecoverable.contains(&group) { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower }
     }
 
     /// Returns whether the broker has yet to learn which Raft groups it had.
