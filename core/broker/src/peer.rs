@@ -451,7 +451,7 @@ impl Envelope {
             .as_ref()
             .try_into()
             .map_err(|_| BadEnvelope::Header("the cluster id is not 16 bytes long".into()))?;
-        if header.leading.len() % 2 != 0 || header.quiescent.len() % 2 != 0 {
+        if !header.leading.len().is_multiple_of(2) || !header.quiescent.len().is_multiple_of(2) {
             return Err(BadEnvelope::Header("a list of Raft groups and terms has an odd length".into()));
         }
         let mut messages = Vec::with_capacity(header.messages.len());

@@ -86,13 +86,7 @@ impl Broker {
                 self.reconcile(out);
             }
             self.scrub_tick(out);
-            // Until the image has this incarnation's registration, it may lack a retention that was raised meanwhile.
-            let is_stale = self.replicas.level() >= FeatureLevel::LAST_COPY && !self.registered();
-            let is_paused = |image| restore::is_paused(image) || retention::is_undecided(image);
-            self.clock.is_paused = is_stale || self.replicas.image().is_some_and(is_paused);
-            let time = ClusterTime { stamp: self.stamp(), ..self.clock.time() };
-            let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
-            self.with_replicas(out, |replicas, cx| replicas.retention_tick(time, is_urgent, cx));
+            self.retention_tick(out);
             let store = self.store_settings();
             self.with_tiering(out, |tiering, cx| tiering.tick(&store, cx));
             self.cluster.peers.own_store_rank = self.tiering.rank();
@@ -137,6 +131,16 @@ impl Broker {
         while self.requests.first_deadline().is_some_and(|deadline| deadline <= now) {
             self.with_requests(out, Requests::expire_next);
         }
+    }
+
+    fn retention_tick(&mut self, out: &mut Effects) {
+        // Until the image has this incarnation's registration, it may lack a retention that was raised meanwhile.
+        let is_stale = self.replicas.level() >= FeatureLevel::LAST_COPY && !self.registered();
+        let is_paused = |image| restore::is_paused(image) || retention::is_undecided(image);
+        self.clock.is_paused = is_stale || self.replicas.image().is_some_and(is_paused);
+        let time = ClusterTime { stamp: self.stamp(), ..self.clock.time() };
+        let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
+        self.with_replicas(out, |replicas, cx| replicas.retention_tick(time, is_urgent, cx));
     }
 
     /// Forgets the leaders of the Raft groups whose local replica is campaigning.

@@ -142,8 +142,7 @@ impl Image {
             return Err(SnapshotError::Field("former deletion"));
         }
         let mut image = Self::new(ClusterId(command::uuid(&snapshot.cluster, "cluster id")?));
-        image.applied = Index(snapshot.applied);
-        image.digest = snapshot.digest;
+        (image.applied, image.digest) = (Index(snapshot.applied), snapshot.digest);
         image.level = FeatureLevel(snapshot.level);
         if snapshot.version > 2 && snapshot.version != image.version() {
             return Err(SnapshotError::Field("feature level"));

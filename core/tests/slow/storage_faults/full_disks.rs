@@ -19,7 +19,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 fn filled(nodes: u32) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     // As many starts fit a spare as on a node.
-    cluster.settings.journal_file_bytes = 512 * 1024;
+    cluster.settings.journal_file_bytes = 768 * 1024;
     // And a few starts leave half of a first file: beyond that another is asked for, which has no room.
     cluster.settings.journal_file_bytes_first = 96 * 1024;
     for node in 1..=nodes {
