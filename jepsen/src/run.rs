@@ -98,17 +98,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
-    if options.mistakes || options.damage {
-        stuck.extend(faults.inject_in_rounds(
-            (options, seed, &binary),
-            &mut cluster,
-            &mut disks,
-            &check_abort,
-            &log,
-        )?);
-    } else {
-        faults.inject((seed, options.time), &mut cluster, &mut disks, &check_abort, &log)?;
-    }
+    stuck.extend(faults.run((options, seed, &binary), &mut cluster, &mut disks, &check_abort, &log)?);
     stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
     if let Some(operator) = &mut faults.operator {
         stuck.extend(operator.finish(&mut cluster, &check_abort, &log)?);
@@ -279,8 +269,8 @@ impl Faults {
         })
     }
 
-    /// Alternates between faults and a round of mistakes or of damage. Returns a message if a round times out.
-    fn inject_in_rounds(
+    /// Injects the faults, with rounds of mistakes or of damage between them. Returns a message if a round times out.
+    fn run(
         &mut self,
         (options, seed, binary): (&Options, u64, &Path),
         cluster: &mut Cluster,
@@ -288,6 +278,10 @@ impl Faults {
         check_abort: &dyn Fn() -> Result<(), Stopped>,
         log: &dyn Fn(String),
     ) -> Result<Option<String>, Stopped> {
+        if !options.mistakes && !options.damage {
+            self.inject((seed, options.time), cluster, disks, check_abort, log)?;
+            return Ok(None);
+        }
         let (started, mut rng) = (Instant::now(), Rng::new(seed, "mistakes"));
         let between = if options.damage { BETWEEN_DAMAGE } else { BETWEEN_MISTAKES };
         while started.elapsed() < options.time {

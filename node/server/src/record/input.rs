@@ -26,6 +26,10 @@ const LOGINS: [Login; 3] = [Login::None, Login::Stored, Login::External];
 pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Bytes>) {
     out.put_u64_le(now.mono.0);
     out.put_i64_le(now.wall.0);
+    put_input(out, input, frame);
+}
+
+fn put_input(out: &mut Vec<u8>, input: &Input, frame: Option<&Bytes>) {
     match input {
         Input::Wake => out.put_u8(0),
         Input::Opened { conn, peer } => {

@@ -271,32 +271,37 @@ fn node_options(scenario: &Scenario, node: u32) -> Options {
     options
 }
 
+fn node_config(scenario: &Scenario, index: u32, mutants: Mutants) -> Config {
+    let node = index + 1;
+    let racks = scenario.variations.scaling.map_or(0, |spec| spec.racks);
+    Config {
+        node: NodeId(node),
+        directory: directory(scenario.seed, node, 0),
+        voters: scenario.founders(),
+        host: format!("broker-{node}"),
+        port: 9092,
+        rack: (racks > 0).then(|| rack_of(node, racks)),
+        log_dir: "/data".to_owned(),
+        auto_create: scenario.auto_create,
+        settings: Settings {
+            segment_bytes_max: segment_bytes(scenario, index),
+            topics: topic_defaults(scenario, node),
+            ..scenario.settings()
+        },
+        newest_level: scenario.versions().0,
+        mutants,
+    }
+}
+
 impl Host {
     /// Creates the host with the given broker index. Its process is not started.
     pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
         let node = index + 1;
         let seed = scenario.seed;
         let stream = |kind| Rng::stream(seed, &[kind, u64::from(index)]);
-        let racks = scenario.variations.scaling.map_or(0, |spec| spec.racks);
         Self {
             index,
-            config: Config {
-                node: NodeId(node),
-                directory: directory(seed, node, 0),
-                voters: scenario.founders(),
-                host: format!("broker-{node}"),
-                port: 9092,
-                rack: (racks > 0).then(|| rack_of(node, racks)),
-                log_dir: "/data".to_owned(),
-                auto_create: scenario.auto_create,
-                settings: Settings {
-                    segment_bytes_max: segment_bytes(scenario, index),
-                    topics: topic_defaults(scenario, node),
-                    ..scenario.settings()
-                },
-                newest_level: scenario.versions().0,
-                mutants,
-            },
+            config: node_config(scenario, index, mutants),
             options: node_options(scenario, node),
             disk: Disk::default(),
             volume: scenario.variations.volume.map(Volume::new),

@@ -17,7 +17,7 @@ use crate::machine::host::Host;
 use crate::oracle::Oracles;
 use crate::random::streams;
 use crate::scenario::{DamageSpec, SECOND, Scenario};
-use crate::world::clients::Clients;
+use crate::world::cluster::Cluster;
 use crate::world::cluster::brokers::end_process;
 use crate::world::machines::Machines;
 use crate::world::machines::quorums::Outlook;
@@ -76,14 +76,8 @@ impl DamageRun {
         self.expendable.controller_may_wait()
     }
 
-    pub(crate) fn poll(
-        &mut self,
-        rt: &mut Runtime,
-        machines: &mut Machines,
-        network: &mut Network,
-        clients: &mut Clients,
-        oracles: &mut Oracles,
-    ) {
+    pub(crate) fn poll(&mut self, cluster: &mut Cluster) {
+        let Cluster { rt, machines, network, clients, oracles } = cluster;
         if self.spec.expendable_replicas > 0 {
             self.expendable.observe(rt, machines);
             self.expendable.recover_controller(rt, machines, network, oracles, &mut self.rng);
