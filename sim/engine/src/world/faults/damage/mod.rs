@@ -17,7 +17,7 @@ use crate::machine::host::Host;
 use crate::oracle::Oracles;
 use crate::random::streams;
 use crate::scenario::{DamageSpec, SECOND, Scenario};
-use crate::world::cluster::Cluster;
+use crate::world::clients::Clients;
 use crate::world::cluster::brokers::end_process;
 use crate::world::machines::Machines;
 use crate::world::machines::quorums::Outlook;
@@ -71,13 +71,23 @@ impl DamageRun {
         Some(Box::new(Self { spec, rng, due_at, victims: Vec::new(), aim: None, is_destructive: false, expendable }))
     }
 
+    pub(crate) fn of(run: &mut Option<Box<Self>>) -> &mut Self {
+        run.as_mut().expect("only a run with damage schedules its events")
+    }
+
     /// Whether the controller may have lost an entry on all its replicas, and has not been recovered since.
     pub(crate) fn controller_may_wait(&self) -> bool {
         self.expendable.controller_may_wait()
     }
 
-    pub(crate) fn poll(&mut self, cluster: &mut Cluster) {
-        let Cluster { rt, machines, network, clients, oracles } = cluster;
+    pub(crate) fn poll(
+        &mut self,
+        rt: &mut Runtime,
+        machines: &mut Machines,
+        network: &mut Network,
+        clients: &mut Clients,
+        oracles: &mut Oracles,
+    ) {
         if self.spec.expendable_replicas > 0 {
             self.expendable.observe(rt, machines);
             self.expendable.recover_controller(rt, machines, network, oracles, &mut self.rng);
