@@ -1,7 +1,7 @@
 //! Recognizes the Raft entries whose data is a producer's batch, which has a CRC of its own.
 
-use crate::kafka::batch::Header;
 use crate::kafka::batch::crc::append_batch;
+use crate::kafka::batch::{HEADER_BYTES, Header};
 
 /// The kind of an entry with a batch.
 pub(crate) const PRODUCE: u32 = 1;
@@ -20,6 +20,13 @@ pub(crate) fn is_batch(context: &[u8]) -> bool {
 /// Returns the CRC-32C that an entry's data has according to its batch header, if it is a large batch.
 pub(crate) fn stated_crc(context: &[u8], data: &[u8]) -> Option<u32> {
     if is_batch(context) { append_batch(0, data, data.len()) } else { None }
+}
+
+/// Returns how well a batch fits a header that may be damaged: 2 if its CRC does, 1 if the fields after that do, else 0.
+pub(crate) fn likeness(batch: &[u8], header: &[u8]) -> u8 {
+    let is_equal =
+        |part: std::ops::Range<usize>| batch.get(part.clone()).is_some_and(|it| header.get(part) == Some(it));
+    if is_equal(CRC_FROM - 4..CRC_FROM) { 2 } else { u8::from(is_equal(CRC_FROM..HEADER_BYTES)) }
 }
 
 /// Returns whether an entry has a batch that has changed since its leader validated it.

@@ -1,5 +1,7 @@
 //! How one replica names a part of a segment to another, which has its own files and may have other segment boundaries.
 
+use bytes::Bytes;
+
 use crate::id::Offset;
 
 /// The most entries in [`SegmentRange::starts`].
@@ -22,4 +24,7 @@ pub struct SegmentRange {
     pub len: u32,
     /// The number of earlier attempts. It selects one of several files that could hold the batches.
     pub attempt: u32,
+    /// The header of the first batch as the requester has it, possibly damaged, or nothing. It identifies the batch to
+    /// a replica that has not applied it, and so knows no offset for it.
+    pub header: Bytes,
 }

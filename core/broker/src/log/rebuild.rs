@@ -85,6 +85,8 @@ struct Rebuild {
     chunk_bytes: u64,
     /// The length to read, once it is known that a chunk of the usual size yields no batch.
     exact_len: Option<u64>,
+    /// The local header of the batch at the cursor, once that batch has failed its check.
+    header: Bytes,
     /// The bytes taken from peers: in all, and since the last local batch.
     copied: u64,
     copied_run: u64,
@@ -188,6 +190,7 @@ impl Rebuilder {
             is_partial: false,
             chunk_bytes: chunk_bytes.into(),
             exact_len: None,
+            header: Bytes::new(),
             copied: 0,
             copied_run: 0,
             step: Step::Read,
@@ -297,6 +300,7 @@ impl Rebuild {
             compacted_crc: self.old.sparse.then_some(self.old.crc),
             len: u32::try_from(self.len()).unwrap_or(u32::MAX),
             attempt: self.attempt.number,
+            header: self.header.clone(),
         }
     }
 
@@ -338,14 +342,18 @@ impl Rebuild {
             return self.read_next(log);
         }
         let intact = self.intact_len(bytes, log);
+        let source = self.sources[self.current];
         if intact == 0 {
+            if let (Source::Local, Some(header)) = (source, bytes.get(..HEADER_BYTES)) {
+                self.header = Bytes::copy_from_slice(header);
+            }
             self.exact_len = self.shortfall(bytes);
             self.current += usize::from(self.exact_len.is_none());
             return self.read_next(log);
         }
-        let source = self.sources[self.current];
         self.current = 0;
         self.exact_len = None;
+        self.header.clear();
         if let Source::Peer(peer) = source {
             log.rebuilder.helpful = Some(peer);
         }

@@ -61,6 +61,8 @@ pub(super) struct Wire {
     attempt: u32,
     #[prost(bool, tag = "10")]
     rereads: bool,
+    #[prost(bytes = "bytes", tag = "11")]
+    header: Bytes,
 }
 
 impl RepairMessage {
@@ -81,6 +83,7 @@ impl RepairMessage {
                 distances: range.starts.iter().map(|(_, distance)| *distance).collect(),
                 compacted_crc: range.compacted_crc,
                 attempt: range.attempt,
+                header: range.header.clone(),
                 ..plain(2)
             },
             Self::Data { id, bytes } => Wire { id: *id, length: length(bytes), ..plain(3) },
@@ -90,13 +93,14 @@ impl RepairMessage {
     }
 
     pub(super) fn from_wire(wire: Wire, payloads: &mut Payloads) -> Result<Self, BadEnvelope> {
-        let Wire { kind, id, length, is_index, offset, bases, distances, compacted_crc, attempt, rereads } = wire;
+        let Wire { kind, id, length, is_index, offset, bases, distances, compacted_crc, attempt, rereads, header } =
+            wire;
         Ok(match kind {
             1 => Self::Damaged,
             2 if bases.len() == distances.len() && bases.len() <= STARTS_MAX => {
                 let starts = bases.into_iter().map(Offset).zip(distances).collect();
                 let offset = Offset(offset);
-                let range = SegmentRange { is_index, offset, starts, compacted_crc, len: length, attempt };
+                let range = SegmentRange { is_index, offset, starts, compacted_crc, len: length, attempt, header };
                 Self::Read { id, range: Box::new(range) }
             }
             3 => Self::Data { id, bytes: payloads.take(length)? },

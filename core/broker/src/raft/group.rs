@@ -6,7 +6,7 @@
 mod catch_up;
 mod check;
 mod conflicts;
-mod disk;
+pub(super) mod disk;
 mod in_sync;
 mod member_state;
 mod members;

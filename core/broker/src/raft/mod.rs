@@ -47,6 +47,7 @@ mod types;
 mod window;
 
 pub(crate) use adapter::is_change;
+pub(crate) use group::disk::unapplied_batch;
 pub(crate) use group::memory::damage_batch;
 pub(crate) use group::{CONTROLLER_TERMS_SKIPPED, Conflict, MoveGoal, MoveStep};
 

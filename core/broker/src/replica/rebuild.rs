@@ -1,12 +1,17 @@
 //! Connects a log's [`Rebuilder`] and [`RangeReads`] to the other replicas of its partition, and to the operator.
 
+use bytes::Bytes;
+
 use super::transfer::{message, replan_download};
 use super::{Cx, Replica, Replicas, verification};
 use crate::event::Event;
 use crate::id::{FileId, FileKind, Index, NodeId, RaftGroupId};
+use crate::kafka::batch::{HEADER_BYTES, Header};
 use crate::limits::COPY_PIECE_BYTES_MAX;
 use crate::log::{Obstacle, Peer, RangeReads, RebuildReport, Rebuilder};
 use crate::peer::{RepairMessage, SnapshotBody, SnapshotMessage};
+use crate::raft::unapplied_batch;
+use crate::segment_range::SegmentRange;
 
 /// Advances the rebuilds of a damaged replica by one tick. `may_start` is false while too many are running.
 pub(super) fn tick(replicas: &mut Replicas, group: RaftGroupId, may_start: bool, cx: &mut Cx<'_>) {
@@ -96,11 +101,28 @@ pub(crate) fn receive(replicas: &mut Replicas, node: NodeId, message: SnapshotMe
             let Some(log) = replicas.log_mut(group) else { return };
             RangeReads::serve_unclaimed(log, peer, id, *range, unclaimed);
         }
-        RepairMessage::Read { id, range } => RangeReads::serve(&mut replica.machine.log, peer, id, &range),
+        RepairMessage::Read { id, range } => match read_unapplied(replica, &range) {
+            Some(bytes) => replica.machine.log.ranges.responses.push((peer, id, bytes)),
+            None => RangeReads::serve(&mut replica.machine.log, peer, id, &range),
+        },
         RepairMessage::Data { id, bytes } => Rebuilder::receive(&mut replica.machine.log, peer, id, &bytes),
     }
     replicas.disk_pending.insert(group);
     send(replicas, group);
+}
+
+/// Reads a range from an entry that the replica has not applied. It may be unable to apply it, because an earlier entry
+/// is a hole that only the requester's snapshot can replace.
+fn read_unapplied(replica: &Replica, range: &SegmentRange) -> Option<Bytes> {
+    if range.offset < replica.machine.log.next_offset() {
+        return None;
+    }
+    let (batch, term) = unapplied_batch(&replica.raft, &range.header)?;
+    let mut header = Header::read(batch).ok()?;
+    header.base_offset = range.offset.0;
+    header.leader_epoch = i32::try_from(term.0).ok()?;
+    let end = batch.len().min(range.len as usize);
+    Some([&header.write(), batch.get(HEADER_BYTES..end)?].concat().into())
 }
 
 /// Returns the segment files that no replica claimed at the start, and that are kept for that reason.

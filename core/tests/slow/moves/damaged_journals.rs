@@ -127,6 +127,25 @@ fn damaged_majority_with_the_longest_log_hands_over_to_the_replica_whose_segment
     assert_eq!(count(&fixture, coverage::HEALED), 2);
 }
 
+#[test]
+fn damaged_segment_is_rebuilt_from_an_entry_behind_a_hole() {
+    // The flipped byte is in the value, in the CRC, or in the length.
+    for in_header in [None, Some(18), Some(10)] {
+        let mut fixture = fixture(3, &[1, 2]);
+        let [(_, mut holed)] = fixture.stop([2]);
+        let mut checkpointed = stop_gracefully(&mut fixture, 1);
+        flip(&mut holed.disk, &fixture.written[2]);
+        for (_, bytes) in checkpointed.disk.files.iter_mut().filter(|(file, _)| file.kind() == FileKind::Segment) {
+            let Some(value) = position(bytes, &fixture.written[6]) else { continue };
+            let batch = bytes.windows(8).position(|it| it == 6_i64.to_be_bytes()).unwrap();
+            bytes.flip(in_header.map_or(value, |at| batch + at));
+        }
+        fixture.start([(1, checkpointed), (2, holed)]);
+        fixture.until("the hole is replaced", |it| count(it, coverage::HEALED) == 2);
+        fixture.assert_ends_on(&[1, 2]);
+    }
+}
+
 fn freeze_followers(envelope: &mut Envelope) {
     freeze_replica::<2>(envelope);
     freeze_replica::<3>(envelope);

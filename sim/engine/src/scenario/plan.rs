@@ -350,7 +350,9 @@ fn draw_early(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
 /// then restarts broker 1, which collects the votes.
 fn draw_bootstrap_faults(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, BOOTSTRAP]);
-    if scenario.held == 0 || scenario.late < LATE || scenario.voters < 3 || !rng.per_mille(800) {
+    // An expendable topic may have its only replica on the wiped disk.
+    let may_wipe = scenario.variations.damage.is_none_or(|damage| damage.expendable_replicas == 0);
+    if scenario.held == 0 || scenario.late < LATE || scenario.voters < 3 || !may_wipe || !rng.per_mille(800) {
         return;
     }
     if rng.per_mille(300) {
