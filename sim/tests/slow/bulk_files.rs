@@ -181,7 +181,7 @@ fn directed_runs_pass_and_reach_their_situations() {
 fn planted_bugs_are_found() {
     let cases = [
         ("extent-epoch-lost", retention_and_crashes(), "wrong-extent-map"),
-        ("mapped-batch-skips-sync", retention_and_crashes(), "damage-made wrong-extent-map"),
+        ("mapped-batch-skips-sync", retention_and_crashes(), "damage-made wrong-extent-map last-copy-destroyed"),
         ("receiver-keeps-map", retention_and_crashes(), "wrong-extent-map"),
         ("discard-in-use", retention_and_crashes(), "live-range-freed"),
         ("discard-rounds-outward", retention_and_crashes(), "live-range-freed"),

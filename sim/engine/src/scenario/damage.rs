@@ -52,7 +52,7 @@ pub(super) fn draw_damage(scenario: &mut Scenario, shape: &Shape) {
         expendable_replicas: 0,
         loses_metadata: false,
     };
-    if rng.per_mille(500) && scenario.may_lose_records() && !scenario.variations.focus.contains(Feature::Corruption) {
+    if rng.per_mille(500) && scenario.may_lose_records() && !shape.has(Feature::Corruption, false) {
         spec.expendable_replicas = [1, 2, 3, 3, 3][rng.below(5) as usize].min(scenario.brokers) as u8;
         // These faults would take the majority of that topic, or wait in vain until it is intact.
         (scenario.rates.wipe, scenario.rates.rot) = (0, 0);
