@@ -166,7 +166,8 @@ mod planted {
     /// A partition moves away from a broker and back while that broker is down.
     #[test]
     fn a_new_replica_with_the_state_of_an_old_one_is_found() {
-        let kill = || plan([(1, Fault::Kill { target: Target::Node(3), down: 3 * SECOND })]);
-        assert_caught("replica-id-ignored", &["no-panic", "durable-lost"], |seed| (moves(seed), kill()));
+        let kill = || plan([(1, Fault::Kill { target: Target::Node(3), down: 7 * SECOND })]);
+        let inputs = |seed| (scenario(seed, 9, &json!({"moves": 150_000})), kill());
+        assert_caught("replica-id-ignored", &["no-panic", "durable-lost"], inputs);
     }
 }
