@@ -111,6 +111,9 @@ impl Whitebox {
                 | PlacementEvent::Restarted { group, .. },
             ) => *group,
             Event::Started => return self.start(now, node),
+            Event::Sometimes(tidelog_core::coverage::SUSPENDED) => {
+                return self.groups.values_mut().for_each(|group| group.suspend(node));
+            }
             Event::Chartered { cluster, directory, replica, members, .. } => {
                 let disk = (*cluster, *directory);
                 return self.identities.bootstrapped(At { now, node }, disk, *replica, members, &mut self.violations);

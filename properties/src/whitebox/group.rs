@@ -135,6 +135,10 @@ impl Group {
         self.forced.accepts_loss = true;
     }
 
+    pub(super) fn suspend(&mut self, node: NodeId) {
+        self.forced.suspended.insert(node);
+    }
+
     pub(super) fn crashed(&mut self, node: NodeId) {
         if let Some(replica) = self.current.remove(&node).and_then(|id| self.replicas.get_mut(&id)) {
             // A leadership whose term never became durable leaves no trace, because no message was sent in it

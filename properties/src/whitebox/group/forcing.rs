@@ -5,7 +5,7 @@
 //! loss. The checker then starts a new history at that checkpoint, and ignores what replicas still do with the old one.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::event::{Event, PlacementEvent};
 use tidelog_core::id::{Index, NodeId, Offset, ReplicaId, Term};
@@ -23,6 +23,8 @@ pub(super) struct Forced {
     /// The index of each recovery's checkpoint, and the index that the checker gives it.
     checkpoints: BTreeMap<Index, Index>,
     pub(super) accepts_loss: bool,
+    /// The brokers that have suspended replicas, and have not opened this one since.
+    pub(super) suspended: BTreeSet<NodeId>,
     /// The index and term at which the history starts, if a recovery has replaced an earlier one.
     pub(super) base: Option<(Index, Term)>,
     /// Whether no replica has reported the state at `base` yet.

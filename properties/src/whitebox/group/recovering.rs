@@ -44,12 +44,16 @@ impl Group {
             *work += terms.len() as u64;
             self.replica(id).install(&terms);
         }
+        // Damage has taken a part of a suspended replica's journal, and the operator recovers from the rest.
+        let may_have_lost = self.forced.suspended.remove(&at.node) && self.forced.accepts_loss;
         let replica = self.replica(id);
 
-        check_hard_state(replica, id, (term, vote), findings);
+        if !may_have_lost {
+            check_hard_state(replica, id, (term, vote), findings);
+        }
         replica.recover_hard(term, vote);
         let durable = replica.durable_last();
-        if !replica.recover(last, work) {
+        if !replica.recover(last, work) && !may_have_lost {
             let message =
                 format!("recovered a log that ends at entry {last}, but the durable log ended at entry {durable}.");
             let details = Details::new(format!("a log up to entry {durable}"), format!("a log up to entry {last}"))
