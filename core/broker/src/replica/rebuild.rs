@@ -96,13 +96,13 @@ pub(crate) fn receive(replicas: &mut Replicas, node: NodeId, message: SnapshotMe
         }
         RepairMessage::Verify { rereads } => return verification::request(replicas, group, peer, index, rereads, cx),
         RepairMessage::Intact => return replica.verification.note_intact(peer.1, index, cx.now.mono),
-        RepairMessage::Read { id, range } if has_no_segments => {
-            let unclaimed = unclaimed_segments(replicas);
-            let Some(log) = replicas.log_mut(group) else { return };
-            RangeReads::serve_unclaimed(log, peer, id, *range, unclaimed);
-        }
         RepairMessage::Read { id, range } => match read_unapplied(replica, &range) {
             Some(bytes) => replica.machine.log.ranges.responses.push((peer, id, bytes)),
+            None if has_no_segments => {
+                let unclaimed = unclaimed_segments(replicas);
+                let Some(log) = replicas.log_mut(group) else { return };
+                RangeReads::serve_unclaimed(log, peer, id, *range, unclaimed);
+            }
             None => RangeReads::serve(&mut replica.machine.log, peer, id, &range),
         },
         RepairMessage::Data { id, bytes } => Rebuilder::receive(&mut replica.machine.log, peer, id, &bytes),

@@ -135,6 +135,8 @@ fn damaged_segment_is_rebuilt_from_an_entry_behind_a_hole() {
         let [(_, mut holed)] = fixture.stop([2]);
         let mut checkpointed = stop_gracefully(&mut fixture, 1);
         flip(&mut holed.disk, &fixture.written[2]);
+        // No checkpoint has synced these files.
+        holed.disk.files.retain(|file, _| file.kind() != FileKind::Segment);
         for (_, bytes) in checkpointed.disk.files.iter_mut().filter(|(file, _)| file.kind() == FileKind::Segment) {
             let Some(value) = position(bytes, &fixture.written[6]) else { continue };
             let batch = bytes.windows(8).position(|it| it == 6_i64.to_be_bytes()).unwrap();

@@ -48,7 +48,9 @@ impl Group {
         let may_have_lost = self.forced.suspended.remove(&at.node) && self.forced.accepts_loss;
         let replica = self.replica(id);
 
-        if !may_have_lost {
+        if may_have_lost {
+            replica.checkpointed = replica.checkpointed.min(applied);
+        } else {
             check_hard_state(replica, id, (term, vote), findings);
         }
         replica.recover_hard(term, vote);
