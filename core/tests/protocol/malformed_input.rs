@@ -15,7 +15,11 @@ fn request(seed: u64, api_key: ApiKey, version: i16) -> Vec<u8> {
 }
 
 fn answer(seed: u64, api_key: ApiKey, version: i16) -> Vec<u8> {
-    let body = draw_response(api_key, &mut Drawer::new(seed, version));
+    let mut body = draw_response(api_key, &mut Drawer::new(seed, version));
+    // With UNSUPPORTED_VERSION, a client reads this response as version 0.
+    if let ResponseBody::ApiVersions(response) = &mut body {
+        response.error_code = 0;
+    }
     frame(&Response::to(&header(api_key, version), body).encode()).to_vec()
 }
 
