@@ -180,10 +180,10 @@ def forgotten(cluster):
     victim = cluster.nodes[2]
     victim.process.terminate()
     expect_equal(0, victim.process.wait(timeout=20))
-    journals = [*data(victim).glob("journal-*"), *data(victim).glob("bulk-*")]
-    newest = max(journals, key=lambda path: path.stat().st_mtime)
-    with open(newest, "r+b") as file:
-        file.truncate(newest.stat().st_size // 2)
+    # A graceful stop leaves only a base record at the start of a file, so the cut must be close to the header.
+    for journal in data(victim).glob("journal-*"):
+        with open(journal, "r+b") as file:
+            file.truncate(4200)
     victim.start()
     assert "under new replica ids" in victim.log(), victim.log()[-2000:]
     for other in (1, 3):
