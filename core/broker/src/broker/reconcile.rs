@@ -172,7 +172,7 @@ impl Broker {
                 return None;
             }
             let Duty::Run { replica, owner, stopped_below } = self.duty(image, info) else { return None };
-            // What is left of a suspended replica starts only as the survivor of a forced recovery, which never votes.
+            // A suspended replica starts only as the survivor of a forced recovery, which never votes.
             let is_survivor =
                 image.recovery_of(group).is_some_and(|it| it.survivor == Some(replica)) && replicas.knows(group);
             if replicas.suspended.contains(group) && !is_survivor {

@@ -63,7 +63,7 @@ pub(super) fn review(image: &mut Image, edited: &[&str]) {
         let stored = values.get(name).map_or(built_in(name), String::as_str);
         let is_edited = edited.contains(&name);
         if let Some(value) = unanimous(&all, name) {
-            // A broker that joins or is restored with a stock settings file shows no wish to keep less.
+            // A join or a restore with a default settings file must not shorten the retention.
             if is_edited || keeps_all(name, value, stored) {
                 values.insert(name.to_owned(), value.to_owned());
             }

@@ -238,7 +238,7 @@ pub struct Recovered {
     pub groups: BTreeMap<RaftGroupId, RecoveredGroup>,
     /// Those of `groups` that have holes. [`Journal::rewrite`] fills a hole.
     pub holes: BTreeSet<RaftGroupId>,
-    /// What is left of the suspended groups. Their holes may have wrong terms, and their hard states may be outdated.
+    /// The readable state of the suspended groups. Holes may have wrong terms, and hard states may be outdated.
     pub remains: BTreeMap<RaftGroupId, RecoveredGroup>,
     /// The incarnation whose predecessors' files the journal keeps because of damage, or zero. The owner must store it,
     /// and pass it to [`Journal::keep_files_before`] at each start.

@@ -7,7 +7,7 @@
 //! copies the data from the leader. It accepts only ids issued for a request of the *current* incarnation, because an
 //! earlier incarnation may have used any other id and lost that state too.
 //!
-//! What is left of the old replica may be the last copy. The broker therefore requests an id only while the other
+//! The files of the old replica may be the last copy. The broker therefore requests an id only while the other
 //! replicas run the partition without it, and [keeps the old files](super::kept_files) until the new replica votes.
 //! Until then, a [forced recovery](super::forced) can continue from the old replica.
 //!
