@@ -22,11 +22,14 @@ pub(crate) fn stated_crc(context: &[u8], data: &[u8]) -> Option<u32> {
     if is_batch(context) { append_batch(0, data, data.len()) } else { None }
 }
 
-/// Returns how well a batch fits a header that may be damaged: 2 if its CRC does, 1 if the fields after that do, else 0.
-pub(crate) fn likeness(batch: &[u8], header: &[u8]) -> u8 {
-    let is_equal =
-        |part: std::ops::Range<usize>| batch.get(part.clone()).is_some_and(|it| header.get(part) == Some(it));
-    if is_equal(CRC_FROM - 4..CRC_FROM) { 2 } else { u8::from(is_equal(CRC_FROM..HEADER_BYTES)) }
+/// Returns whether a header that may be damaged is that of this batch.
+///
+/// The CRC identifies the batch. The fields after it do not, because batches without a producer id can have the same
+/// ones. So if the CRC itself is damaged, its other three bytes must match as well.
+pub(crate) fn has_header(batch: &[u8], header: &[u8]) -> bool {
+    let compared = CRC_FROM - 4..HEADER_BYTES;
+    let Some((own, given)) = batch.get(compared.clone()).zip(header.get(compared)) else { return false };
+    own[..4] == given[..4] || own.iter().zip(given).filter(|(own, given)| own != given).count() == 1
 }
 
 /// Returns whether an entry has a batch that has changed since its leader validated it.

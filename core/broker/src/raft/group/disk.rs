@@ -2,12 +2,10 @@
 //!
 //! raft-rs is notified that a write is durable before the messages that depend on that write are sent.
 
-use std::cmp::Reverse;
-
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::{RaftGroup, memory};
-use crate::batch_entry::{is_batch, likeness};
+use crate::batch_entry::{has_header, is_batch};
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, ReplicaId, Term};
@@ -211,9 +209,9 @@ pub(super) fn entry_from_journal(entry: journal::Entry) -> Entry {
     raft
 }
 
-/// Returns the unapplied batch that fits a possibly damaged `header` best, and the term of its entry.
+/// Returns the unapplied batch with this possibly damaged `header`, and the term of its entry.
 pub(crate) fn unapplied_batch<'a>(group: &'a RaftGroup, header: &[u8]) -> Option<(&'a [u8], Term)> {
-    let batches = group.raw.store().entries_after(group.applied).filter(|entry| is_batch(&entry.context));
-    let best = batches.min_by_key(|entry| Reverse(likeness(&entry.data, header)))?;
-    (likeness(&best.data, header) > 0).then_some((&best.data[..], Term(best.term)))
+    let mut entries = group.raw.store().entries_after(group.applied);
+    let entry = entries.find(|entry| is_batch(&entry.context) && has_header(&entry.data, header))?;
+    Some((&entry.data[..], Term(entry.term)))
 }
