@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Broker;
 use crate::id::{Index, RaftGroupId};
 use crate::raft::damage_batch;
+use crate::replica::raft_between_steps;
 
 /// The Raft log that a leader with other voters has in memory.
 #[doc(hidden)]
@@ -31,6 +32,6 @@ impl<'a> LeaderMemory<'a> {
 
     /// Changes the batch at `index`, and returns its new bytes. Returns `None` for any other entry.
     pub fn damage(&mut self, index: Index, damage: &mut dyn FnMut(&mut [u8])) -> Option<Bytes> {
-        damage_batch(&mut self.broker.replicas.read(self.group)?.raft, index, damage)
+        damage_batch(raft_between_steps(&mut self.broker.replicas, self.group)?, index, damage)
     }
 }

@@ -71,7 +71,7 @@ pub(crate) use follower_lag::FollowersInWindow;
 pub(crate) use forced::suspended_report;
 pub(crate) use moves::BrokerHealth;
 pub(crate) use scrub::ProgressFile;
-pub(crate) use set::{Message, Part, Replicas};
+pub(crate) use set::{Message, Part, Replicas, raft_between_steps};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};
 pub(crate) use start::Assignment;
 pub(crate) use transfer::{Bucket, Installed};

@@ -42,6 +42,7 @@ use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{ReplicatedState, Unknown};
 use crate::peer::{GroupMessage, SnapshotMessage};
+use crate::raft::RaftGroup;
 use crate::time::Instant;
 
 /// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
@@ -180,6 +181,11 @@ pub(crate) struct Replicas {
     pub(crate) placer: Placer,
     /// Planted bug: the producer tables of deleted topics, by topic name and partition. Otherwise empty.
     by_name: BTreeMap<(String, usize), Producers>,
+}
+
+/// For simulations: returns a replica's Raft state without marking the replica, because no step would do the work.
+pub(crate) fn raft_between_steps(replicas: &mut Replicas, group: RaftGroupId) -> Option<&mut RaftGroup> {
+    Some(&mut replicas.running.get_mut(&group)?.raft)
 }
 
 impl Replicas {
