@@ -1,4 +1,4 @@
-//! The formats of feature levels 9, 14 and 15 stay readable. Add files for a new version instead of changing these.
+//! The formats of feature levels 9 and later stay readable. Add files for a new version instead of changing these.
 
 use bytes::Bytes;
 use tidelog_core::controller::command::{Command, CommandError, CreateTopic};
@@ -185,4 +185,38 @@ fn envelope_of_version_18_is_written_and_read() {
     assert_eq!(envelope.encode().concat()[4..], frame);
     let text = format!("{envelope:?}");
     assert!(text.contains("call: (2, 9), batch: b\"batch\"") && text.contains("Err(MESSAGE_TOO_LARGE)"), "{text}");
+}
+
+#[test]
+fn commands_of_version_13_and_snapshot_of_version_12_are_written_and_read() {
+    let level = FeatureLevel::LAST_COPY;
+    let mut cluster = founders(level);
+    for bytes in samples(include_str!("../../golden/controller_commands_v13.hex")) {
+        assert_eq!(Command::decode(bytes.clone(), FeatureLevel::DEAD_LETTERS), Err(CommandError::Version(13)));
+        let command = Command::decode(bytes.clone(), level).unwrap();
+        assert_eq!(command.encode(), bytes);
+        cluster.apply(command).unwrap();
+    }
+    let mut create = cluster.topic("t", 1, -1);
+    create.defaults.replication_factor = 5;
+    cluster.apply_create(create).unwrap();
+    // The fields are private.
+    let text = format!("{:?}", cluster.image);
+    assert!(text.contains(r#"values: Some({"retention.ms": "-1"})"#), "{text}");
+    assert!(text.contains(&format!("wanted_factors: {{{:?}: 5}}", RaftGroupId(7 << 20))), "{text}");
+
+    let golden = samples(include_str!("../../golden/controller_snapshot_v12.hex")).remove(0);
+    assert_eq!(format!("{:x}", cluster.image.encode()), format!("{golden:x}"));
+    assert_eq!(Image::decode(golden.clone(), level), Ok(cluster.image));
+    assert_eq!(Image::decode(golden, FeatureLevel::DEAD_LETTERS), Err(SnapshotError::Version(12)));
+}
+
+#[test]
+fn envelope_of_version_19_is_written_and_read() {
+    let frame = samples(include_str!("../../golden/envelopes_v19.hex")).remove(0);
+    assert_eq!(Envelope::decode(frame.clone(), FeatureLevel::DEAD_LETTERS), Err(BadEnvelope::Version(19)));
+    let envelope = Envelope::decode(frame.clone(), FeatureLevel::LAST_COPY).unwrap();
+    assert_eq!(envelope.encode().concat()[4..], frame);
+    let text = format!("{envelope:?}");
+    assert!(text.contains("Data { id: 7, bytes: b\"batch\" }"), "{text}");
 }

@@ -116,6 +116,26 @@ fn grown_cluster_adds_replicas_and_its_wiped_founder_awaits_admission() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
+fn admission_over_a_sole_replica_needs_consent() {
+    let nodes = Nodes::new("127.0.0.147");
+    let _founder = nodes.found(1, "");
+    let [_second, mut third] = [2, 3].map(|id| nodes.join(id, 1, "")).map(|node| node.ready().unwrap());
+    nodes.expect_status(1, "  voter", 3);
+    nodes.run(1, "topic create sole --partitions 3 --replication-factor 1").unwrap();
+
+    third.stop();
+    let [client, peer, _] = nodes.addresses[3];
+    let flags = format!("--node-id 3 --listen {client} --peer-listen {peer} --join {}", nodes.addresses[1][1]);
+    let empty = nodes.fixture.spawn("empty", &flags, "");
+    nodes.expect_status(1, "waiting for admission", 1);
+    let refusal = nodes.run(1, "cluster admit 3").unwrap_err();
+    assert!(refusal.contains("has the only replica of partitions of sole"), "{refusal}");
+    nodes.run(1, "cluster admit 3 --accept-data-loss").unwrap();
+    empty.ready().unwrap();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses")]
 fn second_cluster_refuses_clients_once_a_member_of_the_first_calls() {
     let nodes = Nodes::new("127.0.0.146");
     let mut founder = nodes.found(1, "");
