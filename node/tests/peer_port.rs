@@ -232,7 +232,8 @@ fn lengths_that_lie_end_the_connection_or_wait_without_memory() {
 
 #[test]
 fn flipped_bit_ends_the_connection_at_once() {
-    let (scratch, other) = (Scratch::new(), Other::new());
+    let scratch = Scratch::new();
+    let other = Other::new();
     let (node, hearing) = node(&scratch, &other);
     let address = node.peer_address().expect("it listens");
     let frame = to_one("retention.ms=86400000").encode().concat();

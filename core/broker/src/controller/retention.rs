@@ -35,7 +35,7 @@ pub(super) fn register(image: &mut Image, node: NodeId, stated: Overrides) {
     if image.level < FeatureLevel::LAST_COPY || !are_valid(&stated) {
         return;
     }
-    let former = image.retention.stated.get(&node).filter(|_| image.is_broker(node));
+    let former = if image.is_broker(node) { image.retention.stated.get(&node) } else { None };
     let is_edited = |name: &&str| former.is_some_and(|former| former.get(*name) != stated.get(*name));
     let edited: Vec<&str> = NAMES.into_iter().filter(is_edited).collect();
     image.retention.stated.insert(node, stated);
@@ -168,7 +168,7 @@ pub(crate) fn warnings(image: &Image, node: NodeId) -> Vec<String> {
     let brokers = brokers(image);
     for name in NAMES {
         let dynamic = |scope: Option<NodeId>| image.broker_configs.get(&scope)?.get(broker_name(name));
-        let startup = stated.and_then(|stated| stated.get(name)).filter(|_| dynamic(None).is_none());
+        let startup = if dynamic(None).is_none() { stated.and_then(|stated| stated.get(name)) } else { None };
         let applied = applied(image, values, &brokers, name);
         let wanted = match dynamic(Some(node)).or(startup) {
             Some(value) => value.as_str(),

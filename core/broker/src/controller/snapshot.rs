@@ -130,19 +130,10 @@ impl Image {
     /// # Errors
     /// If the bytes are malformed or use a newer format.
     pub fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, SnapshotError> {
-        let snapshot = Snapshot::decode(bytes.clone()).map_err(|error| SnapshotError::Malformed(error.to_string()))?;
-        if snapshot.version == 0 || snapshot.version > newest.formats().image {
-            return Err(SnapshotError::Version(snapshot.version));
-        }
-        // Protobuf skips unknown fields silently, so detect them by length.
-        if snapshot.encoded_len() < bytes.len() || snapshot.level > newest.0 {
-            return Err(SnapshotError::UNKNOWN_FIELD);
-        }
-        if snapshot.version < 2 && snapshot.topics.iter().any(|topic| topic.former_deleted.is_some()) {
-            return Err(SnapshotError::Field("former deletion"));
-        }
+        let snapshot = decode_record(&bytes, newest)?;
         let mut image = Self::new(ClusterId(command::uuid(&snapshot.cluster, "cluster id")?));
-        (image.applied, image.digest) = (Index(snapshot.applied), snapshot.digest);
+        image.applied = Index(snapshot.applied);
+        image.digest = snapshot.digest;
         image.level = FeatureLevel(snapshot.level);
         if snapshot.version > 2 && snapshot.version != image.version() {
             return Err(SnapshotError::Field("feature level"));
@@ -247,6 +238,22 @@ impl Image {
         }
         Ok(self)
     }
+}
+
+/// Decodes a snapshot's record, unless it has a version or a field that the level `newest` does not know.
+fn decode_record(bytes: &Bytes, newest: FeatureLevel) -> Result<Snapshot, SnapshotError> {
+    let snapshot = Snapshot::decode(bytes.clone()).map_err(|error| SnapshotError::Malformed(error.to_string()))?;
+    if snapshot.version == 0 || snapshot.version > newest.formats().image {
+        return Err(SnapshotError::Version(snapshot.version));
+    }
+    // Protobuf skips unknown fields silently, so detect them by length.
+    if snapshot.encoded_len() < bytes.len() || snapshot.level > newest.0 {
+        return Err(SnapshotError::UNKNOWN_FIELD);
+    }
+    if snapshot.version < 2 && snapshot.topics.iter().any(|topic| topic.former_deleted.is_some()) {
+        return Err(SnapshotError::Field("former deletion"));
+    }
+    Ok(snapshot)
 }
 
 fn decode_retention(

@@ -208,7 +208,8 @@ impl Formation {
             return Some(format!("admission, which the cluster refuses: {reason}"));
         }
         if !self.joining.joins {
-            return self.joining.hold.filter(|_| self.record.is_none() && self.is_bootstrap_node()).map(Hold::describe);
+            let would_found = self.record.is_none() && self.is_bootstrap_node();
+            return if would_found { self.joining.hold.map(Hold::describe) } else { None };
         }
         let node = self.setup.node;
         Some(match (&self.record, self.recipients().first()) {

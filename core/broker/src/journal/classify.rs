@@ -70,7 +70,8 @@ fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<R
 
 /// Passes the corrupt blocks of `damage` to `visit`. `found` holds everything valid from their start on.
 fn visit_damage(damage: Damage, found: &[Found], visit: &mut impl FnMut(Piece)) {
-    let (first, last) = (damage.first_block, damage.last_block);
+    let first = damage.first_block;
+    let last = damage.last_block;
     let valid = found.iter().filter(|item| item.stamp.block <= last).filter_map(|item| item.frame.clone());
     visit(Piece::Damage(damage, valid.collect()));
     let mut next = first;
@@ -164,7 +165,8 @@ pub(super) fn classify(
                 }
                 // The file must not end before the valid frames of the corrupt blocks, whose entries are still needed.
                 if let Some(item) = found.iter().rfind(|item| item.stamp.block <= last) {
-                    (result.end, result.last_block) = (item.end, last);
+                    result.end = item.end;
+                    result.last_block = last;
                 }
                 break;
             }

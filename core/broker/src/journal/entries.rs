@@ -27,7 +27,9 @@ pub(super) fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
     let mut entries = Vec::with_capacity(count);
     let mut lengths = Vec::with_capacity(count);
     for _ in 0..count {
-        let (index, term, kind) = (Index(cursor.u64()?), Term(cursor.u64()?), cursor.u8()?);
+        let index = Index(cursor.u64()?);
+        let term = Term(cursor.u64()?);
+        let kind = cursor.u8()?;
         let _reserved = (cursor.u8()?, cursor.u8()?, cursor.u8()?);
         lengths.push((cursor.u32()?, cursor.u32()?));
         entries.push(Entry { index, term, kind, context: Bytes::new(), data: Bytes::new() });

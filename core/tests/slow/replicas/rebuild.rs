@@ -65,7 +65,8 @@ fn restart_all(cluster: &mut TestCluster, harm: impl Fn(usize, &mut MemoryDisk))
 fn read_from(cluster: &mut TestCluster, from: i64) -> Vec<u8> {
     let leader = cluster.leader();
     let conn = open(cluster, leader);
-    let (mut next, mut bytes) = (from, Vec::new());
+    let mut next = from;
+    let mut bytes = Vec::new();
     while next < status(cluster, leader, "t").next_offset.0 {
         let fetched = cluster.fetch(leader, conn, "t", next, 0);
         assert_eq!(fetched.error_code, 0, "at {next}: {:#?}", cluster.notes);

@@ -55,7 +55,8 @@ pub(super) fn draw_damage(scenario: &mut Scenario, shape: &Shape) {
     if rng.per_mille(500) && scenario.may_lose_records() && !shape.has(Feature::Corruption, false) {
         spec.expendable_replicas = [1, 2, 3, 3, 3][rng.below(5) as usize].min(scenario.brokers) as u8;
         // These faults would take the majority of that topic, or wait in vain until it is intact.
-        (scenario.rates.wipe, scenario.rates.rot) = (0, 0);
+        scenario.rates.wipe = 0;
+        scenario.rates.rot = 0;
         scenario.variations.disk_faults.iter_mut().for_each(|faults| faults.damaged_reads = 0);
         // The other workloads rely on more metadata than their topics.
         spec.loses_metadata = scenario.focus() == [Feature::Damage] && rng.per_mille(300);

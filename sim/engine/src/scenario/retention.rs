@@ -41,7 +41,10 @@ pub(crate) fn outvotes_one_clock(scenario: &Scenario) -> bool {
 /// cluster's defaults are the built-in ones.
 pub(crate) fn topic_defaults(scenario: &Scenario, node: u32) -> Overrides {
     let mut defaults = Overrides::new();
-    let Some(spec) = scenario.variations.retention.filter(|_| node > 1) else { return defaults };
+    let Some(spec) = scenario.variations.retention else { return defaults };
+    if node <= 1 {
+        return defaults;
+    }
     let mut rng = Rng::stream(scenario.seed, &[streams::RETENTION, node.into()]);
     for (name, value) in SHORT_DEFAULTS {
         if rng.per_mille(spec.short_defaults) {
@@ -53,8 +56,10 @@ pub(crate) fn topic_defaults(scenario: &Scenario, node: u32) -> Overrides {
 
 /// Returns how far a broker's clock is ahead at its first start, in milliseconds.
 pub(crate) fn wrong_clock_ms(scenario: &Scenario, node: u32) -> i64 {
-    let spec = scenario.variations.retention.filter(|_| node == scenario.voters);
-    spec.map_or(0, |spec| spec.wrong_clock_ms.cast_signed())
+    match scenario.variations.retention {
+        Some(spec) if node == scenario.voters => spec.wrong_clock_ms.cast_signed(),
+        Some(_) | None => 0,
+    }
 }
 
 /// Adds the differences to some runs. The members and the feature levels must have been drawn before.

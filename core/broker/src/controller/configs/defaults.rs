@@ -45,7 +45,9 @@ pub(crate) struct TopicDefaults<'a> {
 impl<'a> TopicDefaults<'a> {
     /// Returns the value of a topic config that applies unless a dynamic config overrides it.
     fn static_value(self, name: &str) -> Option<&'a String> {
-        if let Some(stored) = self.stored.filter(|_| retention::NAMES.contains(&name)) {
+        if let Some(stored) = self.stored
+            && retention::NAMES.contains(&name)
+        {
             return stored.get(name);
         }
         // A value that keeps less than the built-in one applies only if all brokers turn out to have such a value.

@@ -102,8 +102,10 @@ impl GroupCoordinator {
         let idle_since = retention.as_ref().and_then(|retention| usage.idle_since(cx, retention, table, name));
         let is_excess = idle_since.is_some_and(|since| shard.idle.exceeds_limit(name, since));
         let is_obsolete = |topic: &str, offset: &CommittedOffset| {
-            let deleted = image.is_some_and(|image| image.has_deleted(offset.topic));
-            let Some(retention) = retention.as_ref().filter(|_| !deleted) else { return deleted };
+            if image.is_some_and(|image| image.has_deleted(offset.topic)) {
+                return true;
+            }
+            let Some(retention) = &retention else { return false };
             if let Some(expires_at) = offset.expires_at {
                 return usage.is_empty && expires_at <= retention.now;
             }

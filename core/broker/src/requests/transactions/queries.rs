@@ -141,7 +141,8 @@ fn list(
     let tables = leadership.confirmed().filter_map(|partition| cx.view.transactions(partition));
     let mut response = ListTransactionsResponse::default();
     for (id, Transaction { metadata, .. }) in tables.flat_map(|table| table.iter()) {
-        let (producer, age) = (metadata.owner().id.0, cx.time.stamp.0.saturating_sub(metadata.started.0));
+        let producer = metadata.owner().id.0;
+        let age = cx.time.stamp.0.saturating_sub(metadata.started.0);
         let is_listed = states[metadata.state as usize]
             && (producers.is_empty() || producers.binary_search(&producer).is_ok())
             && (request.duration_filter < 0 || age > request.duration_filter)

@@ -88,7 +88,9 @@ impl Completeness {
         let mut lacking = Vec::new();
         for (name, tiers) in &cluster.tiers {
             // A replica that is damaged as a whole reports no tiers.
-            if let Some(message) = cluster.damaged.get(name).filter(|_| tiers.is_some() || is_stored(&name.0)) {
+            if let Some(message) = cluster.damaged.get(name)
+                && (tiers.is_some() || is_stored(&name.0))
+            {
                 failures.report(Err(message.clone().into()))?;
             }
             let Some(tiers) = tiers else { continue };

@@ -116,7 +116,10 @@ impl Expendable {
         clients: &mut Clients,
         oracles: &mut Oracles,
     ) {
-        let Some(group) = self.partition.filter(|_| self.partition_may_wait) else { return };
+        if !self.partition_may_wait {
+            return;
+        }
+        let Some(group) = self.partition else { return };
         let shared = &mut clients.shared;
         let partition = (RECOVERED_TOPIC.to_owned(), 0);
         if rt.now < rt.scenario.chaos + SECOND {

@@ -238,7 +238,8 @@ impl DamageRun {
         if !host.is_corrupt() {
             host.known_damage = None;
         }
-        (host.corrupted, host.repaired) = (true, false);
+        host.corrupted = true;
+        host.repaired = false;
         let damage = host.known_damage.get_or_insert_default();
         for (group, loss) in &place.losses {
             damage.entry(*group).or_default().add(*loss);

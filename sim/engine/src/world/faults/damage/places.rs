@@ -58,7 +58,7 @@ fn frames(scenario: &Scenario, machines: &Machines, host: &Host, part: Part) -> 
         if window.iter().any(|block| block.is_damaged) {
             continue;
         }
-        let outline = next.outline.filter(|_| next.file == block.file);
+        let outline = if next.file == block.file { next.outline } else { None };
         let keeps_outline = part == Part::Frame && (must_have_outlines || outline.is_some());
         // The losses would not be limited to the known Raft groups.
         if !keeps_outline && block.concerns_all_groups {
