@@ -140,9 +140,9 @@ impl RaftGroup {
         self.raw.mut_store().detach(applied);
     }
 
-    /// Releases the first entry of the log if it is applied, so that a member without entries needs a snapshot.
-    pub(crate) fn release_first(&mut self) {
-        let to = self.applied.min(Index(1));
+    /// Releases the applied entries up to `last`, so that a member that lacks them needs a snapshot.
+    pub(crate) fn release_up_to(&mut self, last: Index) {
+        let to = self.applied.min(last);
         self.raw.mut_store().release(to);
     }
 

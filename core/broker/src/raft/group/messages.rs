@@ -159,8 +159,8 @@ impl RaftGroup {
                 }
                 continue;
             }
-            // A follower would take a hole for the entry. Only a replica that cannot campaign has holes.
-            if self.campaign_disabled && message.entries.iter().any(is_hole) {
+            // A follower would take a hole for the entry.
+            if message.entries.iter().any(is_hole) {
                 continue;
             }
             let Some((to, mut raft)) = adapter::outbound(message) else {

@@ -361,10 +361,15 @@ impl Replicas {
             "the goal and the log of a snapshot are captured at the same index"
         );
         replica.reset_to_snapshot(offered.conf.clone());
+        let had_holes = replica.first_hole().is_some();
         let mut output = Output { lost: replica.repaired(index), ..Output::default() };
         if repairs_files {
             replica.raft.checkpointed(index, index_term, &offered.conf);
             replica.applied(cx.out, &mut output);
+            // The Raft log still has the holes. As a leader, this replica could bring no follower past them.
+            if had_holes {
+                replica.raft.release_up_to(index);
+            }
         } else {
             replica.raft.install(from, &offered, cx.journal, &mut output);
         }

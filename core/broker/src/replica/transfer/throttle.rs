@@ -122,7 +122,7 @@ impl Replicas {
         let bytes = replica.raft.window_bytes();
         // The first piece of a snapshot would not wait either.
         if is_throttled && replica.raft.leading() && bytes > u64::from(cx.config.settings.copy_piece_bytes) {
-            replica.raft.release_first();
+            replica.raft.release_up_to(Index(1));
             self.window_bytes -= bytes - replica.raft.window_bytes();
         }
     }
