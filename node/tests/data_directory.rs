@@ -98,6 +98,19 @@ fn a_damaged_identity_is_refused_and_left_alone() {
 }
 
 #[test]
+fn damaged_identity_is_restored_from_its_spare_without_repeating_a_boot_counter() {
+    for starts in 1..4 {
+        let scratch = Scratch::new();
+        let open = || DataDir::open(scratch.path(), NODE).map(|it| (it.directory(), it.boot().counter)).unwrap();
+        let (directory, counter) = (0..starts).map(|_| open()).max().unwrap();
+        fs::write(scratch.join("meta.json"), "").unwrap();
+        let restored = open();
+        assert!(restored.0 == directory && restored.1 > counter, "{restored:?} after {counter}");
+        assert_eq!(open(), (directory, restored.1 + 1));
+    }
+}
+
+#[test]
 fn a_directory_with_other_files_is_not_formatted() {
     let scratch = Scratch::new();
     fs::write(scratch.join("holiday.jpg"), b"").expect("a file");

@@ -5,7 +5,7 @@
 //! it. An advisory lock on the file `lock` keeps other processes out.
 //!
 //! Restarting needs no free disk space. The new counter overwrites `meta.json.new`, which was preallocated during
-//! formatting, and then the two files are swapped.
+//! formatting, and then the two files are swapped. The spare file also replaces a damaged `meta.json`.
 //!
 //! [`crate::disk`] manages all other files in the directory. Except for the ballast, their contents belong to the core,
 //! including the cluster id.
@@ -97,7 +97,7 @@ impl DataDir {
     pub fn open(path: &Path, node: NodeId) -> Result<Self, StartError> {
         create(path)?;
         let lock = lock(path)?;
-        let existing = read(path)?;
+        let existing = read_with_spare(path)?;
         let formatted = existing.is_none();
         let mut meta = match existing {
             Some(meta) => meta,
@@ -283,9 +283,21 @@ fn lock(path: &Path) -> Result<Lock, StartError> {
     }
 }
 
-/// Reads `meta.json`. Returns `None` if it does not exist.
-fn read(path: &Path) -> Result<Option<Meta>, StartError> {
-    let file = path.join(META);
+/// Reads `meta.json`, or its spare file if it is damaged. Returns `None` if it does not exist.
+fn read_with_spare(path: &Path) -> Result<Option<Meta>, StartError> {
+    let result = read(path, META);
+    if let Err(error @ StartError::BadIdentity { .. }) = &result
+        && let Ok(Some(spare)) = read(path, META_NEW)
+    {
+        warn!("{error}, so it is restored from {META_NEW}; check this node's disk");
+        // The spare may be from the start before the last, and no boot counter may be used twice.
+        return Ok(Some(Meta { boots: spare.boots.saturating_add(1), ..spare }));
+    }
+    result
+}
+
+fn read(path: &Path, name: &str) -> Result<Option<Meta>, StartError> {
+    let file = path.join(name);
     let mut bytes = Vec::new();
     match File::open(&file).and_then(|open| open.take(META_BYTES_MAX).read_to_end(&mut bytes)) {
         Ok(_) => {}
