@@ -165,10 +165,14 @@ impl TestCluster {
 
     /// Returns the members according to the controller leader.
     pub(crate) fn members(&mut self) -> Vec<DescribeClusterMember> {
+        let leader = self.controller_leader();
+        self.members_known_to(leader)
+    }
+
+    pub(crate) fn members_known_to(&mut self, node: NodeId) -> Vec<DescribeClusterMember> {
         let mut request = DescribeClusterV2Request::default();
         request.include_members = true;
-        let leader = self.controller_leader();
-        match self.request(leader, 2, request) {
+        match self.request(node, 2, request) {
             ResponseBody::DescribeClusterV2(response) => response.members,
             other => panic!("unexpected response: {other:?}"),
         }

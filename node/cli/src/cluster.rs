@@ -180,7 +180,7 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
 }
 
 async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
-    let state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
+    let mut state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
     state.map_err(|(action, failure)| operation_error(action, &failure))
 }
 
@@ -226,7 +226,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let is_paused = fetch_pause(driver).await?;
     reach::add_links_of_silent_brokers(driver, &mut state).await;
     reach::warn_of_wrong_addresses(driver, &state.brokers);
-    let damage = Damage::fetch(driver, &state).await;
+    let damage = Damage::fetch(driver, &mut state).await;
     let mut out = output::stdout();
     if json {
         print_json(&mut out, &status_json(&state, &damage, is_paused))?;

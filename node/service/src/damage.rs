@@ -33,6 +33,11 @@ impl DamagedPartition {
         self.remedy == Remedy::Repair
     }
 
+    /// Returns whether the partition serves nothing, even if a damaged replica leads it.
+    pub fn is_unavailable(&self) -> bool {
+        self.remedy == Remedy::Recover
+    }
+
     /// Returns the command that gives up the damaged data, if one is needed.
     pub fn command(&self) -> Option<String> {
         let Self { topic, partition, .. } = self;
@@ -54,11 +59,11 @@ impl DamagedPartition {
             Remedy::Repair => "it will be repaired from another replica; check the disk".to_owned(),
             Remedy::DeleteRecords { before } => format!(
                 "some records before offset {before} are unreadable, and no replica is intact; restore a backup, or \
-                 delete all records before that offset with `{command}`"
+                 delete all records before that offset, even the readable ones, with `{command}`"
             ),
             Remedy::Recover => format!(
                 "it is unavailable, because too few replicas have an intact journal and checkpoint; if that lasts for a \
-                 minute, restore a backup, or continue from the readable records with `{command}`"
+                 minute, restore a backup, or see which records you can keep with `{command}`"
             ),
         };
         format!("{}-{} is damaged on broker{plural} {brokers}: {advice}", self.topic, self.partition)

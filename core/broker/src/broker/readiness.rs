@@ -5,10 +5,12 @@ use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::RaftGroupId;
 use crate::raft::RaftGroup;
+use crate::replica::Replica;
 
 /// The number of partitions that a warning names.
 const NAMED_PARTITIONS_MAX: usize = 10;
-const RECOVERY_HINT: &str = "if all nodes are running and this lasts, stop them and run `tidelog cluster recover`";
+pub(super) const RECOVERY_HINT: &str =
+    "if all nodes are running and this lasts, stop them and run `tidelog cluster recover`";
 
 impl Broker {
     /// Returns why the broker is not ready, as a phrase that follows "waiting for", or an empty string if it is.
@@ -31,6 +33,9 @@ impl Broker {
         }
         if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|controller| controller.first_hole().is_some()) {
             return format!("a broker that has the damaged entries of the controller; {RECOVERY_HINT}");
+        }
+        if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(Replica::is_state_lost) {
+            return "a copy of the controller's state, whose file is damaged; if no node has an intact one, restore a backup".into();
         }
         if self.replicas.image().is_none() {
             return "the controller".into();

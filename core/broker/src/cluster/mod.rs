@@ -157,6 +157,12 @@ impl Cluster {
         observers.map(|(node, applicant)| (*node, applicant.directory)).collect()
     }
 
+    /// Returns whether a member has requested a new replica id in the controller since the incarnation `renewed`.
+    pub(crate) fn awaits_renewal(&self, node: NodeId, renewed: u64) -> bool {
+        let applicant = self.formation.as_ref().and_then(|formation| formation.applicants().get(&node));
+        applicant.is_some_and(|applicant| applicant.renews > renewed)
+    }
+
     /// Records the bootstrap record and this broker's role, which are now durable.
     pub(crate) fn bootstrapped(&mut self, bootstrap: BootstrapRecord, role: Role) {
         self.bootstrap = Some((bootstrap, role));

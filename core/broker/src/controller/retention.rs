@@ -177,12 +177,23 @@ pub(crate) fn warnings(image: &Image, node: NodeId) -> Vec<String> {
             None => continue,
         };
         if !are_equal(name, wanted, applied) {
+            let is_unanimous = brokers.iter().all(|other| {
+                image
+                    .retention
+                    .stated
+                    .get(other)
+                    .and_then(|it| it.get(name))
+                    .is_some_and(|it| are_equal(name, it, wanted))
+            });
+            let remedy = if is_unanimous {
+                "no join, removal or restore shortens it, so restart a broker without the setting and again with it"
+            } else {
+                "give all brokers the same value"
+            };
             let wanted = assignment(name, wanted);
             let applied = assignment(name, applied);
             let command = if definition(name).is_some() { ", or use `tidelog cluster config set`" } else { "" };
-            warnings.push(format!(
-                "broker {node} has {wanted}, but the cluster uses {applied}: give all brokers the same value{command}"
-            ));
+            warnings.push(format!("broker {node} has {wanted}, but the cluster uses {applied}: {remedy}{command}"));
         }
     }
     warnings

@@ -260,7 +260,7 @@ impl Replica {
         } else if can_rebuild && !self.is_state_lost() {
             "repairing it from the other replicas; check this broker's disk"
         } else {
-            "repairing it with a snapshot from the leader; check this broker's disk"
+            "repairing it with a snapshot from an undamaged leader; check this broker's disk"
         };
         Some(format!("{detail}: {remedy}"))
     }

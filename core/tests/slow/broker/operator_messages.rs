@@ -303,7 +303,7 @@ fn a_broker_whose_image_is_lost_waits_for_the_controller_and_hears_the_brokers_o
     cluster.cut_off.insert(node);
     cluster.start_again(node, test_node);
     let status = cluster.nodes[&node].broker.status();
-    assert_eq!((status.waiting_for.as_str(), status.topics), ("the controller", 0));
+    assert!(status.waiting_for.starts_with("a copy of the controller's state") && status.topics == 0, "{status:?}");
     cluster.cut_off.clear();
     cluster.ready();
     assert_eq!(cluster.nodes[&node].broker.status().strays, 0);

@@ -235,7 +235,7 @@ fn a_broker_whose_image_is_lost_keeps_its_partitions_until_it_knows_which_were_d
     cluster.restart(TWO);
     ticks(&mut cluster, 20);
     assert!(noted(&cluster, TWO, "damaged")[0].starts_with("broker 2, the controller: the state file is damaged"));
-    assert_eq!(cluster.nodes[&TWO].broker.status().waiting_for, "the controller");
+    assert!(cluster.nodes[&TWO].broker.status().waiting_for.starts_with("a copy of the controller's state"));
     delete(&mut cluster, "t");
     assert_eq!(files(&cluster, TWO, FileKind::Segment), segments);
     cluster.spoils = |_| {};

@@ -1,5 +1,6 @@
 //! The part of `tidelog cluster status` that shows damaged partitions.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
@@ -18,7 +19,8 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    pub(super) async fn fetch(driver: &mut Driver, state: &ClusterState) -> Self {
+    /// Also removes the leaders that cannot serve from `state`, so that their partitions count as offline.
+    pub(super) async fn fetch(driver: &mut Driver, state: &mut ClusterState) -> Self {
         let up = state.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
         let results = driver.request_all(up.clone().map(call::describe_damage), UNREACHABLE_MAX).await;
         let mut reports = Vec::new();
@@ -29,7 +31,17 @@ impl Damage {
                 Some(Err(_)) | None => unchecked.push(broker),
             }
         }
-        Self { partitions: damaged_partitions(&state.topics, reports), unchecked }
+        let partitions = damaged_partitions(&state.topics, reports);
+        let unavailable = partitions.iter().filter(|it| it.is_unavailable());
+        let unavailable: BTreeSet<_> = unavailable.map(|it| (it.topic.as_str(), it.partition)).collect();
+        for topic in &mut state.topics {
+            for partition in &mut topic.partitions {
+                if unavailable.contains(&(topic.name.as_str(), partition.partition)) {
+                    partition.leader = None;
+                }
+            }
+        }
+        Self { partitions, unchecked }
     }
 
     pub(super) fn to_json(&self) -> Value {

@@ -65,10 +65,11 @@ pub(super) fn run(client: &ClientArgs, wait: bool) -> Result<(), CommandError> {
 fn check(client: &ClientArgs) -> Result<Health, CommandError> {
     let mut health = None;
     client.run(client.config(), async |mut driver| {
-        let state = fetch_state(&mut driver).await?;
+        let mut state = fetch_state(&mut driver).await?;
         let is_paused = fetch_pause(&mut driver).await?;
+        let damage = Damage::fetch(&mut driver, &mut state).await;
         let mut problems = problems(&state);
-        problems.extend(Damage::fetch(&mut driver, &state).await.messages());
+        problems.extend(damage.messages());
         health = Some(Health { state, is_paused, problems });
         Ok(())
     })?;

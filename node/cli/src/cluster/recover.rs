@@ -24,8 +24,9 @@ use tidelog_server::error::StartError;
 use tidelog_server::options::Options;
 use tidelog_server::server::{self, Ended, Server};
 
-const WARNING: &str = "Every change of the metadata after that entry is lost: topics, configs, users and ACLs. Access \
-                       that was revoked may be valid again. Partitions that were moved return to their former brokers.";
+const WARNING: &str = "Every change of the metadata after that entry is lost: topics, configs, users and ACLs. The \
+                       records of all topics that are not listed are deleted. Access that was revoked may be valid \
+                       again. Partitions that were moved return to their former brokers.";
 
 /// A broker whose report outlives it.
 struct Recovery {
@@ -79,7 +80,8 @@ fn perform(data_dir: &Path, step: ControllerRecovery) -> Result<(NodeId, Recover
     match (started.map_err(|error| error.to_string())?.wait(), report.get()) {
         (Ended::Halted(Halt::Stopped), Some(report)) => Ok((options.node, report.clone())),
         (Ended::Halted(Halt::Foreign(reason) | Halt::Corrupt(reason)), _) => {
-            Err(format!("cannot recover the controller from {}: {reason}", data_dir.display()).into())
+            let next_step = "try another node, or restore a backup";
+            Err(format!("cannot recover the controller from {}: {reason}; {next_step}", data_dir.display()).into())
         }
         (ended, _) => {
             Err(ended.failure().unwrap_or_else(|| "the recovery was interrupted: repeat it".to_owned()).into())

@@ -87,7 +87,7 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
     out.flush()?;
     if is_dry_run && !done.is_empty() {
         return Err(CommandError::Failed(
-            "nothing was changed: start the missing brokers if you can, and otherwise repeat the command with \
+            "nothing was changed: start any broker that is down if you can, and otherwise repeat the command with \
              --accept-data-loss"
                 .to_owned(),
         ));
@@ -110,7 +110,10 @@ fn confirm_loss(plan: &[PartitionResult], json: bool) -> Result<(), CommandError
     if losses.is_empty() {
         return Ok(());
     }
-    confirm(&format!("this gives up any records that only the missing brokers have: {}", losses.join(", ")), json)
+    confirm(
+        &format!("this deletes the records that are damaged, or that only a missing broker has: {}", losses.join(", ")),
+        json,
+    )
 }
 
 fn survivor(result: &PartitionResult) -> Option<&Candidate> {
@@ -173,7 +176,10 @@ fn write_result(
     let verb = if is_dry_run { "would be recovered" } else { "recovered" };
     let place = new_leader.map(|broker| format!(" on broker {broker}")).unwrap_or_default();
     let is_empty = !candidates.is_empty() && candidates.iter().all(|candidate| candidate.end.is_none());
-    let success = format!("{verb}{place}{}", if is_empty { ", without any records" } else { "" });
+    let success = format!(
+        "{verb}{place}{}",
+        if is_empty { ", without any records; its remaining files are deleted" } else { "" }
+    );
     writeln!(out, "{topic}-{partition}  {}", failure.unwrap_or(&success))?;
     for Candidate { broker, is_running, end, is_damaged, .. } in candidates {
         let state = match end {
