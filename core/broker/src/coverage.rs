@@ -56,6 +56,8 @@ pub const SUSPENDED: &str = "suspended";
 pub const HOLES_FOUND: &str = "holes-found";
 /// A peer sent an entry that the journal had lost.
 pub const HOLE_FILLED: &str = "hole-filled";
+/// A replica corrected its damaged state blob.
+pub const STATE_CORRECTED: &str = "state-corrected";
 /// A broker with a damaged journal received new replica ids for its partitions.
 pub const REPLICAS_RENEWED: &str = "replicas-renewed";
 /// A broker with a damaged journal received a new replica id for the controller.
@@ -114,6 +116,7 @@ pub const ALL: &[&str] = &[
     SUSPENDED,
     HOLES_FOUND,
     HOLE_FILLED,
+    STATE_CORRECTED,
     REPLICAS_RENEWED,
     CONTROLLER_RENEWED,
     DAMAGE_FOUND,

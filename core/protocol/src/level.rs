@@ -190,9 +190,14 @@ impl FeatureLevel {
             }
             15 => Formats { envelope: 17, image: 11, command: 12, formation: 17, ..Self::LINKS.define_formats() },
             16 => Formats { envelope: 18, formation: 18, ..Self::STORE_COUNTER.define_formats() },
-            17 => {
-                Formats { envelope: 19, image: 12, command: 13, formation: 19, ..Self::DEAD_LETTERS.define_formats() }
-            }
+            17 => Formats {
+                envelope: 19,
+                image: 12,
+                command: 13,
+                formation: 19,
+                log: 7,
+                ..Self::DEAD_LETTERS.define_formats()
+            },
             _ => panic!("unsupported feature level"),
         }
     }

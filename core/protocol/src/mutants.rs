@@ -25,6 +25,8 @@ pub enum Mutant {
     SuspendedKeepsIdentity,
     /// A broker drops its suspended replicas without proof that another copy exists.
     RenewedWithoutProof,
+    /// A flipped bit in a state blob is not corrected by its parity.
+    StateNotCorrected,
     /// The Raft hard state is persisted without the vote.
     VoteForgotten,
     /// A completed write marks the entries that have since replaced it as durable.

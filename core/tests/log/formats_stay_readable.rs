@@ -20,6 +20,8 @@ const GOLDEN: &str = include_str!("golden_v1.txt");
 const FITTED: &str = include_str!("golden_v1_fitted.txt");
 /// The same, with a state blob of version 2.
 const SECOND: &str = include_str!("golden_v2.txt");
+/// The same, with a state blob of version 7, which has parity bytes.
+const SEVENTH: &str = include_str!("golden_v7.txt");
 /// A log with an aborted transaction in a sealed segment and one in the active segment.
 const ABORTED: &str = include_str!("golden_v4.txt");
 
@@ -79,6 +81,7 @@ fn golden(lines: &'static str) -> BTreeMap<&'static str, Vec<u8>> {
 fn versions_are_written() {
     assert_eq!(files(&written(1)), FITTED);
     assert_eq!(files(&written(2)), SECOND);
+    assert_eq!(files(&written(7)), SEVENTH);
 }
 
 fn files(world: &World) -> String {
@@ -95,7 +98,7 @@ fn listing(manifest: &[u8], disk: &MemoryDisk) -> String {
 
 #[test]
 fn versions_are_read() {
-    [GOLDEN, FITTED, SECOND].into_iter().for_each(is_read);
+    [GOLDEN, FITTED, SECOND, SEVENTH].into_iter().for_each(is_read);
 }
 
 fn is_read(lines: &'static str) {
@@ -109,7 +112,7 @@ fn is_read(lines: &'static str) {
     world.log = Log::restore(LAYOUT, manifest);
     world.drain();
     world.pump_all();
-    assert_eq!(world.dones.last(), Some(&Done::Restored { extra: "after 4 entries".into() }));
+    assert_eq!(world.dones.last(), Some(&Done::Restored { extra: "after 4 entries".into(), corrected: None }));
     assert_eq!((world.log.log_start(), world.log.next_offset()), (Offset(1), Offset(5)));
     assert_eq!(world.log.epoch_end(3), Some((3, Offset(3))));
     world.read_everything();

@@ -122,6 +122,6 @@ fn a_log_is_restoring_until_its_state_is_read_once() {
     assert!(!replica.log.is_usable() && replica.log.pin_snapshot().is_none());
     let read = replica.hold(|_| true);
     assert_eq!((replica.commands(), replica.log.is_usable()), (Vec::new(), false));
-    assert_eq!(replica.end(read), [Done::Restored { extra: "extra".into() }]);
+    assert_eq!(replica.end(read), [Done::Restored { extra: "extra".into(), corrected: None }]);
     assert!(replica.log.is_usable() && replica.log.is_idle());
 }

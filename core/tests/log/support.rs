@@ -319,7 +319,7 @@ impl World {
                 let (entries, extra) = self.begun.take().expect("a checkpoint was begun");
                 self.ready = Some(Mark { manifest: manifest.encode(), entries, extra });
             }
-            Done::Restored { extra } => self.restored = Some(extra.clone()),
+            Done::Restored { extra, .. } => self.restored = Some(extra.clone()),
             Done::ReadCommitted(..) | Done::Copied(..) | Done::Corrupt(_) | Done::Full | Done::Failed(_) => {}
         }
         self.dones.push(done);

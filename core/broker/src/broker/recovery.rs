@@ -206,7 +206,18 @@ impl Broker {
         }
     }
 
-    pub(super) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes, out: &mut Effects) {
+    pub(super) fn restored(
+        &mut self,
+        group: RaftGroupId,
+        state: bytes::Bytes,
+        corrected: Option<FileId>,
+        out: &mut Effects,
+    ) {
+        if let Some(file) = corrected {
+            out.event(Event::Sometimes(coverage::STATE_CORRECTED));
+            let node = self.config.node;
+            out.event(Event::Note(format!("broker {node} has corrected damage in {file}; check this broker's disk")));
+        }
         match self.replicas.restored(group, state) {
             Ok(()) => self.start_if_restored(out),
             Err(reason) => self.halt(reason, out),

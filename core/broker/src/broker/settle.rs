@@ -414,7 +414,7 @@ impl Broker {
                     self.replicas.piece_read(copy, bytes);
                     self.take_messages();
                 }
-                log::Done::Restored { extra } => self.restored(group, extra, out),
+                log::Done::Restored { extra, corrected } => self.restored(group, extra, corrected, out),
                 log::Done::Failed(error) => return self.replica_disk_failed(group, &error, out),
                 log::Done::Corrupt(detail) => self.state_lost(group, detail, out),
                 // A full log does not block the start. The running broker reports it.

@@ -11,6 +11,7 @@ use prost::Message;
 use super::aborted::{SegmentAborts, decode_aborted, encode_aborted};
 use super::epochs::Epochs;
 use super::extent_map::{ExtentMap, Extents, MapContent, StoredExtents};
+use super::parity;
 use super::remote::{RemoteLog, WireLog};
 use super::segment::{Appended, Companion, Entry, Index, Segment};
 use crate::disk::FileRange;
@@ -20,10 +21,12 @@ use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
 /// The newest state blob version. Version 2 added append times, the `sparse` flag and the list of companion files.
-/// Version 3 added the compaction progress, version 4 the aborted transactions, version 5 the extent maps, and version 6
-/// the remote segments.
-const STATE_VERSION: u32 = 6;
-/// The newest version that is written for a log that was never tiered.
+/// Version 3 added the compaction progress, version 4 the aborted transactions, version 5 the extent maps, version 6
+/// the remote segments, and version 7 the [`parity`].
+const STATE_VERSION: u32 = 7;
+/// The newest version that is written below feature level 17.
+const STATE_VERSION_WITHOUT_PARITY: u32 = 6;
+/// The newest version that is written there for a log that was never tiered.
 const STATE_VERSION_WITHOUT_REMOTE: u32 = 5;
 /// The newest version that is written for a log without extent maps either.
 const STATE_VERSION_WITHOUT_MAPS: u32 = 4;
@@ -149,6 +152,9 @@ struct StateRecord {
     active_aborted: Bytes,
     #[prost(message, optional, tag = "11")]
     remote: Option<WireLog>,
+    /// It must end the blob, so it has the highest tag that takes one byte.
+    #[prost(bytes = "vec", tag = "15")]
+    parity: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -301,8 +307,10 @@ impl State {
         // A list, a map or an abort marker proves that the cluster supports its version, even if this broker's metadata
         // is behind.
         let remote = WireLog::of(&self.remote);
-        let version = if remote.is_some() {
+        let version = if self.version == STATE_VERSION {
             STATE_VERSION
+        } else if remote.is_some() {
+            STATE_VERSION_WITHOUT_PARITY
         } else if self.segments.iter().any(|segment| segment.map.is_some()) {
             STATE_VERSION_WITHOUT_REMOTE
         } else if self.segments.iter().any(|segment| segment.aborts.count > 0) {
@@ -314,7 +322,8 @@ impl State {
         if let Some(active) = self.segments.back().filter(|last| !last.sealed) {
             encode_aborted(&active.aborts.entries, &mut active_aborted);
         }
-        let record = StateRecord {
+        let mut record = StateRecord {
+            parity: Vec::new(),
             remote,
             active_aborted: active_aborted.freeze(),
             compacted_to: compacted.to.0,
@@ -334,7 +343,13 @@ impl State {
                 .collect(),
             extra: self.extra.clone(),
         };
-        record.encode_to_vec().into()
+        if version <= STATE_VERSION_WITHOUT_PARITY {
+            return record.encode_to_vec().into();
+        }
+        record.parity = vec![0; parity::len_for(record.encoded_len())];
+        let mut blob = record.encode_to_vec();
+        parity::fill(&mut blob);
+        blob.into()
     }
 
     /// Returns the manifest for `blob`, which is this state's encoding, in `file`.
@@ -381,7 +396,8 @@ impl State {
         let remote = record.remote.as_ref().map_or(Some(RemoteLog::default()), WireLog::parse);
         let is_valid = |remote: &RemoteLog| {
             remote.is_valid(manifest.log_start, manifest.next_offset)
-                && record.remote.is_some() == (record.version > STATE_VERSION_WITHOUT_REMOTE)
+                && (record.version == STATE_VERSION
+                    || record.remote.is_some() == (record.version > STATE_VERSION_WITHOUT_REMOTE))
         };
         let mut state = Self {
             remote: remote.filter(is_valid).ok_or("the state blob has an invalid list of remote segments")?,

@@ -55,6 +55,7 @@ mod manifest;
 mod mapped_reads;
 mod memory_snapshot;
 mod op;
+mod parity;
 mod pins;
 mod plan;
 mod portable;
@@ -173,6 +174,8 @@ pub enum Done {
     Restored {
         /// The owner's state, as passed to [`Log::checkpoint`].
         extra: Bytes,
+        /// The file of the state blob, if it is damaged and its parity has corrected it.
+        corrected: Option<FileId>,
     },
     /// The log cannot be restored, because its state blob is missing or damaged.
     Corrupt(String),

@@ -29,6 +29,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "renewed-without-proof",
         "a broker drops its suspended replicas without proof that another copy exists",
     ),
+    (Mutant::StateNotCorrected, "state-not-corrected", "a flipped bit in a state blob is not corrected by its parity"),
     (Mutant::VoteForgotten, "vote-forgotten", "the Raft hard state is persisted without the vote"),
     (
         Mutant::PersistedIgnoresTerm,

@@ -6,7 +6,7 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{FileKind, NodeId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::membership::ControllerRecovery;
-use tidelog_core::peer::Envelope;
+use tidelog_core::peer::{Envelope, MessageKind};
 
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};
@@ -148,6 +148,26 @@ fn damaged_segment_is_rebuilt_from_an_entry_behind_a_hole() {
     }
 }
 
+#[test]
+fn hole_that_a_snapshot_has_replaced_is_never_sent_to_a_follower() {
+    let mut fixture = fixture(3, &[1, 2, 3]);
+    let [(_, lagging)] = fixture.stop([3]);
+    fixture.write(4);
+    fixture.pass(2_000);
+    let mut holed = fixture.cluster.stop(NodeId(2));
+    flip(&mut holed.disk, &fixture.written[RECORDS + 1]);
+    fixture.cluster.spoils = |envelope| envelope.messages.retain(|it| it.raft.kind != MessageKind::Entries);
+    fixture.cluster.start_again(NodeId(2), holed);
+    fixture.until("a snapshot replaces the hole", |it| count(it, coverage::HEALED) == 1);
+
+    let former_leader = fixture.cluster.stop(NodeId(1));
+    fixture.cluster.start_again(NodeId(3), lagging);
+    fixture.until("the repaired replica leads", |it| it.leads(2));
+    fixture.pass(2_000);
+    fixture.start([(1, former_leader)]);
+    fixture.assert_ends_on(&[1, 2, 3]);
+}
+
 fn freeze_followers(envelope: &mut Envelope) {
     freeze_replica::<2>(envelope);
     freeze_replica::<3>(envelope);
@@ -179,6 +199,41 @@ fn after_a_graceful_stop_no_record_depends_on_the_journal() {
     fixture.cluster.start_again(NodeId(1), stopped);
     fixture.cluster.ready();
     fixture.assert_ends_on(&[1]);
+}
+
+#[test]
+fn flipped_bit_in_every_state_blob_is_corrected() {
+    for brokers in [&[1][..], &[1, 2, 3]] {
+        let nodes: Vec<u32> = (1..=brokers.len() as u32).collect();
+        let mut fixture = fixture(nodes.len() as u32, brokers);
+        // The second round would be too much for a file that the first has left in place.
+        for at in [9, 60] {
+            let stopped: Vec<_> = nodes.iter().map(|node| (*node, stop_gracefully(&mut fixture, *node))).collect();
+            for (node, mut state) in stopped {
+                let blobs = state.disk.files.iter_mut().filter(|(file, _)| file.kind() == FileKind::State);
+                blobs.filter(|(_, bytes)| bytes.len() > at).for_each(|(_, bytes)| bytes.flip(at));
+                fixture.cluster.start_again(NodeId(node), state);
+            }
+            fixture.cluster.ready();
+            fixture.assert_ends_on(&nodes);
+        }
+        assert!(count(&fixture, coverage::STATE_CORRECTED) as usize >= 2 * nodes.len());
+        assert_eq!(count(&fixture, coverage::DAMAGE_FOUND), 0);
+    }
+}
+
+#[test]
+fn intact_member_names_the_damaged_journals_of_a_majority() {
+    let mut fixture = fixture(3, &[1, 2, 3]);
+    crash(&mut fixture, |node, disk| {
+        if node != 3 {
+            disk.files.retain(|file, _| file.kind() != FileKind::Journal);
+        }
+    });
+    fixture.pass(10_000);
+    let members = fixture.cluster.members_known_to(NodeId(3));
+    let is_named: Vec<bool> = members.iter().map(|it| it.problem.contains("has a damaged journal")).collect();
+    assert_eq!(is_named, [true, true, false], "{members:?}");
 }
 
 #[test]

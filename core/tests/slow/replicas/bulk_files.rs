@@ -439,9 +439,11 @@ fn unreadable_state_or_map_keeps_its_batches() {
         bulk_bytes_when_idle(&mut cluster);
         let found = files(&cluster, ONE, kind).into_iter();
         let file = found.max_by_key(|file| cluster.nodes[&ONE].disk.files[file].len()).unwrap();
-        // The second flip undoes the first.
+        // The second round undoes the first.
         for is_damaged in [true, false] {
             let content = disk(&mut cluster, ONE).files.get_mut(&file).unwrap();
+            // The parity of a state blob would correct one of these.
+            content.flip(content.len() / 2);
             content.flip(content.len() - 1);
             cluster.restart(ONE);
             bulk_bytes_when_idle(&mut cluster);

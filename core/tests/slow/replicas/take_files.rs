@@ -170,11 +170,14 @@ fn a_state_that_cannot_be_read_is_never_installed() {
         fall_behind(&mut cluster, &["t"], loses_copies);
         let (index, offer) = offer(&cluster, "t");
         let manifest = Manifest::decode(offer.manifest.clone()).expect("it can be read");
-        // The state of the machine is the last field of the blob, and begins with its version.
+        // The state of the machine is the last field of the blob before the parity, and begins with its version.
         let blob = disk(&mut cluster, ONE).files.get_mut(&manifest.state).expect("it is lent");
         let len = manifest.state_len as usize;
-        let begins = |at: &usize| blob[*at] == (7 << 3) + 2 && at + 2 + usize::from(blob[at + 1]) == len;
-        let at = (0..len - 1).find(begins).expect("it is there");
+        let field_before = |tag: u8, end: usize| {
+            let begins = |at: &usize| blob[*at] == (tag << 3) + 2 && at + 2 + usize::from(blob[at + 1]) == end;
+            (0..end - 1).find(begins).expect("it is there")
+        };
+        let at = field_before(7, field_before(15, len));
         blob[at + 2..at + 4].copy_from_slice(&begins_with);
         let manifest = Manifest { state_crc: crc32c::crc32c(&blob[..len]), ..manifest }.encode();
         let before: BTreeSet<FileId> = cluster.nodes[&TWO].disk.files.keys().copied().collect();

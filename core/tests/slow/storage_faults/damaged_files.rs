@@ -59,14 +59,14 @@ fn fetch(cluster: &mut TestCluster, node: NodeId, at: i64) -> PartitionData {
     cluster.fetch(node, conn, "t", at, 100)
 }
 
-/// Flips a bit of the state of a checkpoint: of the partition, which says more, or else of the controller.
+/// Destroys the state of a checkpoint: of the partition, which says more, or else of the controller.
 fn spoil_state(disk: &mut MemoryDisk, partition: bool) {
     let states = files(disk, FileKind::State);
     let most = *states.iter().max_by_key(|file| disk.files[file].len()).expect("there are some");
     let spoilt: Vec<FileId> = states.into_iter().filter(|file| (*file == most) == partition).collect();
     assert!(!spoilt.is_empty());
     for state in spoilt {
-        disk.files.get_mut(&state).expect("it is there")[9] ^= 1;
+        disk.files.get_mut(&state).expect("it is there").fill(1);
     }
 }
 
@@ -309,7 +309,7 @@ fn a_single_node_whose_controller_is_damaged_stops() {
     produce(&mut cluster, 50);
     let mut node = cluster.stop(ONE);
     for state in files(&node.disk, FileKind::State) {
-        node.disk.files.get_mut(&state).expect("it is there")[9] ^= 1;
+        node.disk.files.get_mut(&state).expect("it is there").fill(1);
     }
     cluster.start_again(ONE, node);
     cluster.pass(Duration::from_secs(2));

@@ -7,8 +7,10 @@
 pub(super) mod expendable;
 mod places;
 
+use std::collections::BTreeSet;
+
 use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileKind, Index, RaftGroupId};
+use tidelog_core::id::{FileId, FileKind, Index, RaftGroupId};
 use tidelog_core::rng::Rng;
 
 use super::repair_restarts::schedule_repair_restarts;
@@ -60,6 +62,8 @@ pub(crate) struct DamageRun {
     /// Whether the current round tries to destroy every copy of an expendable entry.
     is_destructive: bool,
     expendable: Expendable,
+    /// The state blobs that have a flipped bit, with their broker indexes. Their parity would not correct a second.
+    flipped_blobs: BTreeSet<(u32, FileId)>,
 }
 
 impl DamageRun {
@@ -68,7 +72,16 @@ impl DamageRun {
         let mut rng = Rng::stream(scenario.seed, &[streams::DAMAGE, 3]);
         let due_at = scenario.late + rng.between(scenario.chaos / 5, scenario.chaos / 2);
         let expendable = Expendable::default();
-        Some(Box::new(Self { spec, rng, due_at, victims: Vec::new(), aim: None, is_destructive: false, expendable }))
+        Some(Box::new(Self {
+            spec,
+            rng,
+            due_at,
+            victims: Vec::new(),
+            aim: None,
+            is_destructive: false,
+            expendable,
+            flipped_blobs: BTreeSet::new(),
+        }))
     }
 
     pub(crate) fn of(run: &mut Option<Box<Self>>) -> &mut Self {
@@ -164,6 +177,7 @@ impl DamageRun {
             0 | 1 => &[Part::Frame],
             2 => &[Part::Batch],
             _ if self.is_destructive => &[Part::FrameAndOutline, Part::Frame],
+            3 => &[Part::StateBits, Part::StateBits, Part::StateBits, Part::Frame],
             _ => ANY_PART,
         };
         for _ in 0..self.rng.between(1, self.spec.places.into()) {
@@ -195,6 +209,9 @@ impl DamageRun {
                 self.aim = self.expendable_entry(place);
             }
             for range in &place.ranges {
+                if part == Part::StateBits && !self.flipped_blobs.insert((broker_index, range.file)) {
+                    continue;
+                }
                 self.damage_range(rt, machines, broker_index, *range, part);
             }
             return;

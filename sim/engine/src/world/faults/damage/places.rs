@@ -20,6 +20,8 @@ pub(super) enum Part {
     Batch,
     /// Any part of a file, which may also be truncated or removed.
     File(FileKind),
+    /// One bit in each state blob, which its parity corrects.
+    StateBits,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,12 @@ pub(super) fn places(scenario: &Scenario, machines: &Machines, host: &Host, part
         Part::Frame | Part::FrameAndOutline => frames(scenario, machines, host, part),
         Part::Batch => batches(machines, host),
         Part::File(kind) => files(host, kind),
+        // A blob of an older feature level has no parity.
+        Part::StateBits if scenario.older => Vec::new(),
+        Part::StateBits => {
+            let ranges = files(host, FileKind::State).into_iter().flat_map(|place| place.ranges).collect();
+            vec![Place { ranges, losses: Vec::new() }]
+        }
     }
 }
 
