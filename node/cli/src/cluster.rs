@@ -180,7 +180,7 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
 }
 
 async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
-    let mut state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
+    let state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
     state.map_err(|(action, failure)| operation_error(action, &failure))
 }
 

@@ -153,11 +153,7 @@ impl Replicas {
         let SnapshotMessage { group, from, to, index, body } = message;
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.raft.validate_sender(node, group, from, to).is_err() {
-            // Followers learn of a new member at different times.
-            if !matches!(body, SnapshotBody::Repair(_)) {
-                self.reject_message(group, node, cx);
-            }
-            return;
+            return self.reject_message(group, node, cx);
         }
         let valid = match body {
             SnapshotBody::Offer(offer) => self.handle_offer(group, (node, from, to), index, &offer, cx),
