@@ -56,6 +56,7 @@ struct Session {
     muted_until: Instant,
     /// The index that the broker had applied when the mute began.
     muted_at: Index,
+    last_writes: Option<LastWrites>,
     /// The partitions whose latest write has timed out. The batches that were pipelined behind it may get that error at
     /// once.
     timed_out: BTreeSet<(String, i32)>,
@@ -212,6 +213,15 @@ fn contains_secret(request: &Request) -> bool {
         || matches!(&request.body, RequestBody::SaslAuthenticate(it) if !it.auth_bytes.expose().is_empty())
 }
 
+/// The writes that a connection's quota was last charged for, all in one step.
+#[derive(Debug)]
+struct LastWrites {
+    at: Instant,
+    rate: u64,
+    /// The size of all but the first.
+    later_bytes: u64,
+}
+
 impl BrokerState {
     fn charge(
         &mut self,
@@ -226,10 +236,26 @@ impl BrokerState {
         let earned_at = self.earned_at.entry((session.user.clone(), quota, rate)).or_default();
         let mute_max = if quota == PRODUCE_QUOTA { PRODUCE_MUTE_MAX } else { FETCH_MUTE_MAX };
         *earned_at = (now.0.max(*earned_at) + bytes * SECOND / rate).min(now.0 + mute_max);
+        if quota == PRODUCE_QUOTA {
+            match &mut session.last_writes {
+                Some(writes) if writes.at == now => writes.later_bytes += bytes,
+                writes => *writes = Some(LastWrites { at: now, rate, later_bytes: 0 }),
+            }
+        }
         if session.muted_until <= now {
             session.muted_at = applied;
         }
         session.muted_until = session.muted_until.max(Instant(earned_at.saturating_sub(BURST)));
+    }
+
+    /// Takes back the charges for the writes that a closed connection may have had queued behind a failed one. The
+    /// broker drops those without reading them.
+    fn refund(&mut self, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Some(LastWrites { rate, later_bytes, .. }) = session.last_writes.take() else { return };
+        if let Some(earned_at) = self.earned_at.get_mut(&(session.user.clone(), PRODUCE_QUOTA, rate)) {
+            *earned_at = earned_at.saturating_sub(later_bytes * SECOND / rate);
+        }
     }
 
     /// Forgets the mute of a connection if its user's quotas have changed since it began, because that may end it.
@@ -286,8 +312,12 @@ impl AccessOracle {
         let since = requests.map(|it| it.applied).chain(login.map(|(_, since)| *since)).min();
         let models = states(&self.models, since.unwrap_or(applied(broker)), applied(broker));
         let is_revoked = models.iter().any(|model| {
-            let is_missing =
-                |it: &Grant| it.user == user && !model.allows(user, it.operation, it.pattern.0, &it.pattern.2);
+            // A right to read or write implies the right to describe, which an ACL can deny on its own.
+            let is_missing = |it: &Grant| {
+                let allows = |operation| model.allows(user, operation, it.pattern.0, &it.pattern.2);
+                let implies_describe = matches!(it.operation, AclOperation::Read | AclOperation::Write);
+                it.user == user && (!allows(it.operation) || (implies_describe && !allows(AclOperation::Describe)))
+            };
             self.grants.iter().any(is_missing) || login.is_some_and(|(salt, _)| !model.has_salt(user, salt.as_bytes()))
         });
         let has_quota = models.iter().any(|it| it.quota(user, PRODUCE_QUOTA).or(it.quota(user, FETCH_QUOTA)).is_some());
@@ -495,6 +525,12 @@ impl Oracle for AccessOracle {
             last_change: None,
             brokers: BTreeMap::new(),
             permitted_records: BTreeMap::new(),
+        }
+    }
+
+    fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        if let Some(state) = self.brokers.get_mut(&cx.node) {
+            state.refund(conn);
         }
     }
 

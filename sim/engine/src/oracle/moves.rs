@@ -119,14 +119,20 @@ pub(super) struct MovesOracle {
 }
 
 impl MovesOracle {
-    fn on_deleted(&self, cx: &mut Context<'_>, emitted: &Emitted<'_>, group: RaftGroupId) {
+    fn on_deleted(&self, cx: &mut Context<'_>, emitted: &Emitted<'_>, group: RaftGroupId, was_running: bool) {
         let Some(committed) = self.groups.get(&group) else { return };
         let Some(&replica) = committed.local.get(&cx.node) else { return };
         let image = emitted.broker.inspect().image();
-        let is_listed = image.is_some_and(|image| {
-            let partition = image.partition_of(group);
-            partition.is_some_and(|(.., it)| image.listed_replicas(it).any(|(_, listed)| listed == replica))
-        });
+        let mut all_listed = Vec::new();
+        if let Some((image, (.., partition))) = image.and_then(|image| Some((image, image.partition_of(group)?))) {
+            all_listed.extend(image.listed_replicas(partition));
+        }
+        // After journal damage, a suspended replica gets a new id and never votes under the old one, which the voters
+        // may still list. The oracle `last-copy` judges the removal of its files.
+        if !was_running && all_listed.iter().any(|(node, listed)| *node == cx.node && *listed != replica) {
+            return;
+        }
+        let is_listed = all_listed.iter().any(|(_, listed)| *listed == replica);
         let listed = is_listed.then_some("its move has not finished and can be cancelled");
         let Some(reason) = committed.need_for(replica).or(listed) else { return };
         let name = group_name(group);
@@ -258,8 +264,8 @@ impl Oracle for MovesOracle {
                 }
                 return;
             }
-            Event::Placement(PlacementEvent::Deleted { group, .. }) => {
-                self.on_deleted(cx, emitted, *group);
+            Event::Placement(PlacementEvent::Deleted { group, replica }) => {
+                self.on_deleted(cx, emitted, *group, replica.is_some());
                 "moved_replica_deleted"
             }
             Event::Placement(PlacementEvent::Restarted { group, replica, .. }) => {
