@@ -13,7 +13,7 @@ macro_rules! test_assert {
     };
 }
 
-/// Calls a `check*` function if checks are on. Mutation testing skips macros, but would mutate an `if`.
+/// Calls a `check*` function if checks are on.
 macro_rules! test_check {
     ($checks:expr, $call:expr $(,)?) => {
         if $checks {

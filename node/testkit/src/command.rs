@@ -13,7 +13,7 @@ use crate::wait::TIMEOUT;
 
 /// The only variables that a child inherits: those that locate programs and libraries, and those of tools that
 /// instrument the build or select the code under test.
-const INHERITED: [&str; 13] = [
+const INHERITED: [&str; 12] = [
     "PATH",
     "HOME",
     "TMPDIR",
@@ -24,7 +24,6 @@ const INHERITED: [&str; 13] = [
     "PYENV_VERSION",
     "RUST_BACKTRACE",
     "LLVM_PROFILE_FILE",
-    "TIDELOG_MUTATION",
     "TIDELOG_TEST_PORTABLE_IO",
     "TIDELOG_TEST_FULL",
 ];

@@ -9,7 +9,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 /// The prefixes of the variables that the product reads, apart from those for proxies.
 const PRODUCT_VARIABLES: [&str; 3] = ["TIDELOG_", "KAFKA_", "SSL_CERT_"];
 /// The prefixes of the variables that control the tests themselves.
-const TEST_VARIABLES: [&str; 4] = ["TIDELOG_TEST_", "TIDELOG_UPDATE_", "TIDELOG_BINARY", "TIDELOG_MUTATION"];
+const TEST_VARIABLES: [&str; 3] = ["TIDELOG_TEST_", "TIDELOG_UPDATE_", "TIDELOG_BINARY"];
 
 #[used]
 #[cfg_attr(target_os = "macos", unsafe(link_section = "__DATA,__mod_init_func"))]
