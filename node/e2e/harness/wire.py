@@ -134,6 +134,21 @@ class Protocol:
             self.codecs[name, version] = Codec(self.definitions[name], version)
         return self.codecs[name, version]
 
+    def encode_request(self, api: str, version: int, request: Message) -> bytes:
+        """Returns the header and the body, without the length of the frame."""
+        codec = self.codec(f"{api}Request", version)
+        header = struct.pack(">hhih4s", self.keys[api], version, 0, 4, b"wire") + b"\0" * codec.flexible
+        return header + codec.encode("Body", request)
+
+    def decode_response(self, api: str, version: int, frame: bytes) -> Message:
+        """Takes the header and the body, without the length of the frame."""
+        codec = self.codec(f"{api}Response", version)
+        source = io.BytesIO(frame)
+        source.seek(5 if codec.flexible and api != "ApiVersions" else 4)
+        response: Message = codec.decode("Body", source)
+        assert not source.read(), f"the response to {api} version {version} has trailing bytes"
+        return response
+
 
 class Connection:
     """A connection to a listener on this machine. A user logs in with PLAIN."""
@@ -155,17 +170,11 @@ class Connection:
 
     def call(self, api: str, version: int, request: Message) -> Message:
         """Returns the response, or raises ConnectionError if the broker closes the connection."""
-        codec = self.protocol.codec(f"{api}Request", version)
-        header = struct.pack(">hhih4s", self.protocol.keys[api], version, 0, 4, b"wire") + b"\0" * codec.flexible
-        self.last_request = header + codec.encode("Body", request)
+        self.last_request = self.protocol.encode_request(api, version, request)
         self.socket.sendall(struct.pack(">i", len(self.last_request)) + self.last_request)
         if not (length := self.reader.read(4)):
             raise ConnectionError(f"the broker closed the connection after {api} version {version}")
-        source = io.BytesIO(self.reader.read(int.from_bytes(length, "big")))
-        source.seek(5 if codec.flexible and api != "ApiVersions" else 4)
-        response: Message = self.protocol.codec(f"{api}Response", version).decode("Body", source)
-        assert not source.read(), f"the response to {api} version {version} has trailing bytes"
-        return response
+        return self.protocol.decode_response(api, version, self.reader.read(int.from_bytes(length, "big")))
 
 
 def crc32c(data: bytes) -> int:
