@@ -9,7 +9,8 @@ import time
 import uuid
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+
+from harness import ROOT
 
 from . import BenchmarkError, disk
 from .cluster import Cluster
@@ -128,13 +129,12 @@ class Producer:
 
 
 class LibrdkafkaProducer:
-    """The producer of src/client.py, which sends 1 KiB records with librdkafka's default batching."""
+    """The producer of librdkafka.py, which sends 1 KiB records with librdkafka's default batching."""
 
     def __init__(self, topic: Topic, size: float) -> None:
-        script = Path(__file__).parent.parent / "src/client.py"
-        arguments = [f"127.0.0.1:{topic.cluster.ports[0]}", topic.name, len(topic.partitions), "inf", int(size)]
-        self.process = subprocess.Popen([sys.executable, script, "produce", *map(str, arguments)], text=True,
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        arguments = [f"127.0.0.1:{topic.cluster.ports[0]}", topic.name, str(len(topic.partitions)), str(int(size))]
+        self.process = subprocess.Popen([sys.executable, "-m", "benches.common.librdkafka", *arguments], cwd=ROOT,
+                                        text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.read_line()
         topic.records += len(topic.partitions)  # It has sent one record to each partition to connect.
 
@@ -145,7 +145,7 @@ class LibrdkafkaProducer:
 
     def run(self) -> int:
         print(file=self.process.stdin, flush=True)
-        return int(self.read_line().split()[0]) // KIB
+        return int(self.read_line())
 
 
 def consume(topic: Topic, ranges: dict[int, range]) -> int:
