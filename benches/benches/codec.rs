@@ -11,11 +11,12 @@
 //! cargo bench -p tidelog-benches --bench codec
 //! ```
 
+mod requests;
+
 use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
-use tidelog_benches::requests;
 use tidelog_core::kafka::messages::{FetchResponse, FetchableTopicResponse, PartitionData};
 use tidelog_core::kafka::{RequestBody, Response, batch, decode_request};
 
