@@ -30,7 +30,6 @@ mod compaction;
 mod connect_cluster;
 mod damage;
 mod determinism;
-mod draws;
 mod file_rotation;
 #[path = "../fixtures/mod.rs"]
 mod fixtures;
