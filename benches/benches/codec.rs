@@ -17,8 +17,8 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
-use tidelog_core::kafka::messages::{FetchResponse, FetchableTopicResponse, PartitionData};
-use tidelog_core::kafka::{RequestBody, Response, batch, decode_request};
+use tidelog_protocol::kafka::messages::{FetchResponse, FetchableTopicResponse, PartitionData};
+use tidelog_protocol::kafka::{RequestBody, Response, batch, decode_request};
 
 const MIB: usize = 1024 * 1024;
 const TOPIC: &str = "tides";
@@ -62,7 +62,7 @@ fn fetch_response(records: Vec<Bytes>) -> Response {
         }],
         ..FetchResponse::default()
     };
-    let request = RequestBody::from(tidelog_core::kafka::messages::FetchRequest::default());
+    let request = RequestBody::from(tidelog_protocol::kafka::messages::FetchRequest::default());
     Response::to(&requests::header(&request, 1), body)
 }
 

@@ -17,11 +17,11 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
-use tidelog_core::broker;
-use tidelog_core::disk::{DiskCommand, DiskOutput, DiskResult};
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, Term};
-use tidelog_core::journal::{Done, Entry, Identity, Journal, Mark, Recovered, Settings};
-use tidelog_core::limits;
+use tidelog_broker::broker;
+use tidelog_broker::disk::{DiskCommand, DiskOutput, DiskResult};
+use tidelog_broker::journal::{Done, Entry, Identity, Journal, Mark, Recovered, Settings};
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, Term};
+use tidelog_protocol::limits;
 
 const KIB: usize = 1024;
 /// A multiple of every entry's length.

@@ -3,7 +3,7 @@
 
 use std::io::{Read, Write};
 
-use tidelog_core::kafka::batch::validate;
+use tidelog_protocol::kafka::batch::validate;
 
 fn main() -> std::io::Result<()> {
     let mut all = Vec::new();

@@ -1,16 +1,16 @@
 //! Renders two pages of `docs/reference` from the code and compares them with the committed files.
 //!
-//! To rewrite the pages, run `TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core --test core docs_are_current`.
+//! To rewrite the pages, run `TIDELOG_UPDATE_DOCS=1 cargo test --test core docs_are_current`.
 
 #![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 
 use std::fs;
 use std::path::Path;
 
-use tidelog_core::controller::configs::{DEFINITIONS, Support};
-use tidelog_core::kafka::{ApiKey, ErrorCode, api_versions_response};
+use tidelog_broker::controller::configs::{DEFINITIONS, Support};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, api_versions_response};
 
-const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core --test core docs_are_current";
+const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test --test core docs_are_current";
 
 #[test]
 fn topic_configs() {

@@ -13,7 +13,6 @@ mod protocol;
 mod proxy;
 mod raft_groups;
 mod registry;
-mod released;
 mod responses;
 mod security;
 mod support;

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use tidelog_core::id::{Index, RaftGroupId, ReplicaId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::PeerAddress;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::time::{Duration, Instant};
-use tidelog_core::transport::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
+use tidelog_broker::membership::PeerAddress;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::transport::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
+use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::{Duration, Instant};
 
 const MB: usize = 1 << 20;
 

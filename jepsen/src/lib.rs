@@ -43,7 +43,6 @@
 
 mod bulk;
 pub mod cluster;
-mod compat;
 pub mod context;
 mod damage;
 pub mod java;
@@ -71,8 +70,3 @@ pub mod table;
 mod tiered;
 mod transactions;
 pub mod verdict;
-
-#[doc(hidden)]
-pub mod scout {
-    pub use crate::leaders::LeaderFinder as Scout;
-}

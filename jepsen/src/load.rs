@@ -44,9 +44,6 @@ pub enum ProducerKind {
     Plain,
 }
 
-#[doc(hidden)]
-pub use ProducerKind as Sort;
-
 impl ProducerKind {
     fn idempotent(self) -> bool {
         match self {

@@ -27,15 +27,3 @@ pub fn print_error(message: impl fmt::Display) {
 pub fn lost() -> Option<&'static io::Error> {
     STDOUT_ERROR.get()
 }
-
-#[doc(hidden)]
-#[deprecated(note = "use `print`")]
-pub fn say(line: impl fmt::Display) {
-    print(line);
-}
-
-#[doc(hidden)]
-#[deprecated(note = "use `print_error`")]
-pub fn complain(message: impl fmt::Display) {
-    print_error(message);
-}

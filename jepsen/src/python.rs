@@ -137,9 +137,6 @@ pub struct RpcClient {
     responses: Receiver<Value>,
 }
 
-#[doc(hidden)]
-pub use RpcClient as Asked;
-
 /// How long to wait for a response beyond the timeout given to librdkafka.
 const GRACE: Duration = Duration::from_secs(20);
 

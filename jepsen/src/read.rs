@@ -159,12 +159,6 @@ pub(crate) fn create_topic(context: &Context, request: &Value) -> Result<(), Str
     Ok(())
 }
 
-#[doc(hidden)]
-#[deprecated(note = "use `query_client`")]
-pub fn asker(context: &Context, name: &str) -> Result<RpcClient, String> {
-    query_client(context, name)
-}
-
 /// Consumes all partitions from the beginning until the run stops.
 pub fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     let mut reader = Reader::start(context, consumer, false)?;

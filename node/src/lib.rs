@@ -1,7 +1,7 @@
-//! The tidelog node: a Kafka-compatible broker that runs [`tidelog_core`] on real sockets, disks and clocks.
+//! The tidelog node: a Kafka-compatible broker that runs on real sockets, disks and clocks.
 //!
 //! This crate provides the `tidelog` command, and can also embed a broker in another program or in a test. It only does
-//! I/O. Every decision about topics, offsets and leaders belongs to the state machine in [`tidelog_core`].
+//! I/O. Every decision about topics, offsets and leaders belongs to the state machine in `tidelog-broker`.
 //!
 //! # Example
 //!

@@ -6,12 +6,12 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog::server::{Ended, Server};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
-use tidelog_core::kafka::{ApiKey, Records, Request, Response};
-use tidelog_core::limits::REQUEST_BYTES_MAX;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{ConnId, RequestId};
+use tidelog_protocol::kafka::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
+use tidelog_protocol::kafka::{ApiKey, Records, Request, Response};
+use tidelog_protocol::limits::REQUEST_BYTES_MAX;
 use tidelog_testkit::Scratch;
 
 use crate::common::{Client, api_versions, api_versions_response, options, scripted};
@@ -289,8 +289,8 @@ fn an_alarm_replaces_the_one_before() {
             count += 1;
             sender.send(count).expect("the test listens");
             if count < 5 {
-                out.push(Effect::WakeAt(tidelog_core::time::Instant(u64::MAX)));
-                out.push(Effect::WakeAt(tidelog_core::time::Instant(0)));
+                out.push(Effect::WakeAt(tidelog_protocol::time::Instant(u64::MAX)));
+                out.push(Effect::WakeAt(tidelog_protocol::time::Instant(0)));
             }
         }
         obliging(input, out);

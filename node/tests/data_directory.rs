@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use tidelog::data_dir::{DataDir, FORMAT};
 use tidelog::error::StartError;
-use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_testkit::Scratch;
 
 const NODE: NodeId = NodeId(1);

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidelog::options::Options;
 use tidelog::server::{Ended, Server, start};
-use tidelog_core::halt::Halt;
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, MetadataRequest,
     MetadataRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{ErrorCode, RequestBody, RequestHeader, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, RequestHeader, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::Scratch;
 
 use crate::common::{Client, api_versions, options};

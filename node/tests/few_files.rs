@@ -7,12 +7,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Command, Process, Scratch, exchange, free_address, wait_until};
 
 use crate::common::{Client, TIDELOG, api_versions, await_address, hold_many_files};

@@ -43,7 +43,7 @@ fn every_flag_arrives() {
     let flags: Vec<&str> = flags.split_whitespace().collect();
     let advertise = Advertise { host: "2001:db8::1".to_owned(), port: 7 };
     let expected = Options {
-        node: tidelog_core::id::NodeId(3),
+        node: tidelog_protocol::id::NodeId(3),
         listen: "[::1]:5".to_owned(),
         advertise: Some(advertise),
         data_dir: "/d".into(),

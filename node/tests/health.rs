@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
 use tidelog::server::{Server, start, start_with};
-use tidelog_core::broker::{ConsumerGroups, Status};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::halt::Halt;
+use tidelog_broker::broker::{ConsumerGroups, Status};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::halt::Halt;
 use tidelog_testkit::{Scratch, connect, exchange, free_address};
 
 use crate::common;

@@ -5,11 +5,11 @@ use std::sync::mpsc;
 
 use tidelog::options::Options;
 use tidelog::server::{Server, start};
-use tidelog_core::effect::Input;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Scratch, eventually, free_address};
 
 use crate::common::worker::Worker;

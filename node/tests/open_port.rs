@@ -10,12 +10,12 @@ use tidelog::driver::Machine;
 use tidelog::error::StartError;
 use tidelog::options::Options;
 use tidelog::server::{Ended, Server, start, start_with};
-use tidelog_core::broker::Status;
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::halt::Halt;
-use tidelog_core::kafka::messages::MetadataRequest;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::time::{Duration, Now};
+use tidelog_broker::broker::Status;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::kafka::messages::MetadataRequest;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::{Duration, Now};
 use tidelog_testkit::{Scratch, connect, exchange, free_address, wait_until};
 
 use crate::common::{Client, api_versions, api_versions_response, options, tidelog};

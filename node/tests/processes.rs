@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, PartitionProduceData,
     ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Command, Scratch, full_device};
 
 use crate::common::{Client, await_address, node_command};

@@ -8,15 +8,15 @@ use tidelog::cluster::Cluster;
 use tidelog::options::Options;
 use tidelog::record::{ReplayError, Replayed, replay};
 use tidelog::server::{Ended, Server, start};
-use tidelog_core::halt::Halt;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, ListOffsetsPartition,
     ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 
 use crate::common::{Client, api_versions, options, tidelog};
@@ -121,7 +121,7 @@ fn a_bare_broker_does_what_the_node_did() {
     stop(server);
     let replayed = again(&second);
     assert!(!replayed.cut);
-    let digests = |status: &tidelog_core::broker::Status| -> Vec<_> {
+    let digests = |status: &tidelog_broker::broker::Status| -> Vec<_> {
         status.groups.iter().map(|group| (group.group, group.applied, group.next_offset, group.digest)).collect()
     };
     assert_eq!(digests(&replayed.status), digests(&status));

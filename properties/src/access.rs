@@ -8,10 +8,10 @@ mod shown;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{AclCreation, DeleteAclsFilter};
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response};
-use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{AclCreation, DeleteAclsFilter};
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response};
+use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType};
 
 use rights::Right;
 pub use shown::has_content_despite_denial;
@@ -146,7 +146,7 @@ impl AccessModel {
 pub fn authorization_errors(response: &Response) -> BTreeSet<ErrorCode> {
     let mut codes = BTreeSet::new();
     match &response.body {
-        tidelog_core::kafka::ResponseBody::CreateTopics(body) => {
+        tidelog_protocol::kafka::ResponseBody::CreateTopics(body) => {
             codes.extend(body.topics.iter().map(|it| it.error_code))
         }
         _ => response.for_each_error(|code| _ = codes.insert(code)),

@@ -62,15 +62,3 @@ fn check(history: &History) -> (Vec<DetailedViolation>, u64) {
     }
     (violations.into_vec(), work)
 }
-
-#[doc(hidden)]
-#[deprecated(note = "use `check_history`")]
-pub fn judge(history: &History) -> Vec<Violation> {
-    check_history(history)
-}
-
-#[doc(hidden)]
-#[deprecated(note = "use `check_history_counting`")]
-pub fn judge_counting(history: &History) -> (Vec<Violation>, u64) {
-    check_history_counting(history)
-}

@@ -1,7 +1,7 @@
 //! Matches the results of an OffsetCommit response to its request. A broker may list the topics in another order.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponseTopic};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponseTopic};
 
 /// Returns the error codes in the order of the requested partitions. If the response does not name them all, the codes
 /// keep its own order.
@@ -31,7 +31,7 @@ fn is_same_topic(requested: &OffsetCommitRequestTopic, result: &OffsetCommitResp
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::kafka::messages::{OffsetCommitRequestPartition, OffsetCommitResponsePartition};
+    use tidelog_protocol::kafka::messages::{OffsetCommitRequestPartition, OffsetCommitResponsePartition};
 
     use super::*;
 

@@ -29,7 +29,6 @@ use crate::DetailedViolation;
 
 /// The checkers that observe a whole run.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ClusterCheckers {
     /// Checks `single-owner` and `live-member-lost`.
     pub owners: Owners,

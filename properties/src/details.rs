@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use tidelog_core::id::{ConnId, FileId, Index, NodeId, RaftGroupId, RequestId, Term};
+use tidelog_protocol::id::{ConnId, FileId, Index, NodeId, RaftGroupId, RequestId, Term};
 
 /// Something that a violation or an event is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,7 +43,6 @@ pub enum Subject {
     /// A connector.
     Connector(String),
     /// A subject of the schema registry.
-    #[doc(hidden)]
     Schemas(String),
 }
 

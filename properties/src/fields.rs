@@ -16,16 +16,13 @@ mod pages;
 mod records;
 mod topics;
 
-#[doc(hidden)]
-pub use invalid_requests as mistakes;
-
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::id::{ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
+use tidelog_protocol::kafka::messages::{
     AddRaftVoterResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, UpdateFeaturesResponse,
 };
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
 use crate::requests;
 use crate::violation::{Violation, Violations, without_details};
@@ -174,7 +171,6 @@ impl Fields {
 
     /// Like [`Self::answered`], for a client that has logged in on a second listener. Its denied items are exempt. It may
     /// be throttled if `has_quota` returns true for the time of the request.
-    #[doc(hidden)]
     pub fn responded_to_user(
         &mut self,
         connection: Connection,
@@ -245,14 +241,15 @@ impl Fields {
             (RequestBody::DescribeTopicPartitions(request), ResponseBody::DescribeTopicPartitions(response)) => {
                 self.page(connection, request, response, settled_before, groups)
             }
-            (RequestBody::DescribeCluster(request), ResponseBody::DescribeCluster(response)) => {
+            (RequestBody::DescribeCluster(request), ResponseBody::DescribeCluster(response))
+                if !request.includes_fenced_brokers() && request.backup.is_empty() =>
+            {
                 self.describe_cluster(connection, request, response, settled_before)
             }
             (RequestBody::DescribeQuorum(request), ResponseBody::DescribeQuorum(response)) => {
                 self.quorum(connection, request, response, settled_before)
             }
-            (RequestBody::ApiVersions(_), ResponseBody::ApiVersions(response)) => cluster::versions(response, true),
-            (RequestBody::ApiVersionsV5(request), ResponseBody::ApiVersions(response)) => {
+            (RequestBody::ApiVersions(request), ResponseBody::ApiVersions(response)) => {
                 self.cluster.versions_if_expected(node, request, response)
             }
             (RequestBody::ApiVersionsUnsupported, ResponseBody::ApiVersions(response)) => {
@@ -323,7 +320,6 @@ impl Fields {
     }
 
     /// Records that the metadata of `node` has no registration of it, so that it need not list itself.
-    #[doc(hidden)]
     pub fn unregistered(&mut self, node: NodeId) {
         self.cluster.unregistered(node, self.pending.keys().map(|(connection, _)| *connection));
     }

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ProducerId, TopicId};
+use tidelog_protocol::id::{ProducerId, TopicId};
 
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Stamp, Subject};
@@ -24,9 +24,6 @@ pub struct StoredBatch {
     /// The producer id, producer epoch and first sequence number, or `None` if the batch has no producer id.
     pub sequence: Option<(ProducerId, i16, i32)>,
 }
-
-#[doc(hidden)]
-pub use StoredBatch as Stands;
 
 /// The sequence gap checker. See the [module documentation](self).
 #[derive(Debug, Default)]

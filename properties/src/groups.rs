@@ -11,10 +11,10 @@ mod commits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{Assignor, Subscription, decode_assignment};
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::messages::{JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, SyncGroupRequest};
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
+use tidelog_client::{Assignor, Subscription, decode_assignment};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::messages::{JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, SyncGroupRequest};
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
 use crate::commit_results::error_codes;
 use crate::details::list;

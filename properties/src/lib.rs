@@ -90,9 +90,6 @@ pub mod transactions;
 pub mod violation;
 pub mod whitebox;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use client::judge;
 pub use client::{check_history, check_history_detailed};
 pub use details::{Details, Fact, ReplicaField, Stamp, Subject};
 pub use gaps::Gaps;
@@ -105,7 +102,6 @@ pub use responses::Responses;
 pub use retention::Retention;
 pub use rows::Rows;
 pub use sequences::Sequences;
-#[doc(hidden)]
 pub use share_groups::DeadLetterLogs;
 pub use share_groups::ShareGroups;
 pub use tables::Tables;

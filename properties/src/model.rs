@@ -18,8 +18,8 @@ mod topics;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody, decode_response};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody, decode_response};
 
 pub use configs::{SETTINGS, Setting, Values};
 pub use groups::{Group, Member, partition_of_key};
@@ -134,9 +134,6 @@ pub struct Mismatch {
     /// is a violation only if the mismatch persists.
     pub hearsay: bool,
 }
-
-#[doc(hidden)]
-pub use Mismatch as Unlike;
 
 /// The context in which the model handles one request.
 struct Context<'a> {
@@ -258,12 +255,6 @@ impl Model {
         let response = received.fact(format!("The response of broker {node} has {}", details.observed));
         let details = self.changes.explain(details, sent, request).fact(response);
         Err((Box::new(DetailedViolation::new("unlike-model", sentence, details)), may_be_stale))
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `check`")]
-    pub fn judge(&mut self, exchange: &Exchange, after: Cluster) -> Result<(), Mismatch> {
-        self.check(exchange, after)
     }
 
     /// Applies `request` and returns the expected response. Only values that a broker is free to choose are taken from

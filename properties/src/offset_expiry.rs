@@ -14,11 +14,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::Subscription;
-use tidelog_core::kafka::Flaw;
-use tidelog_core::kafka::batch::Record;
-use tidelog_core::kafka::wire::Reader;
-use tidelog_core::time::Timestamp;
+use tidelog_client::Subscription;
+use tidelog_protocol::kafka::Flaw;
+use tidelog_protocol::kafka::batch::Record;
+use tidelog_protocol::kafka::wire::Reader;
+use tidelog_protocol::time::Timestamp;
 
 use crate::details::list;
 use crate::{DetailedViolation, Details, Stamp, Subject};
@@ -30,7 +30,6 @@ const MEMBER_KEY: i16 = 5;
 
 /// The partition that a group committed an offset for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub struct OffsetKey {
     /// The consumer group.
     pub group: String,

@@ -10,13 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::decode_assignment;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::messages::{
+use tidelog_client::decode_assignment;
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic, OffsetCommitRequest,
     OffsetCommitRequestTopic,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use crate::commit_results::error_codes;
 use crate::fields::{Groups as Partitions, Topic};

@@ -18,9 +18,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_core::event::{AppliedBatch, BatchOutcome};
-use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_broker::event::{AppliedBatch, BatchOutcome};
+use tidelog_protocol::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::gaps::StoredBatch;
 use crate::violation::{Violation, Violations, without_details};

@@ -1,7 +1,7 @@
 //! Summarizes Kafka requests for the details of a violation.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::RequestBody;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::RequestBody;
 
 use crate::Subject;
 use crate::details::list;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
 
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Stamp, Subject};

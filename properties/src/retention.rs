@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::kafka::batch::Record;
-use tidelog_core::time::{Duration, Instant, Timestamp};
+use tidelog_protocol::kafka::batch::Record;
+use tidelog_protocol::time::{Duration, Instant, Timestamp};
 
 use crate::{DetailedViolation, Details, ReplicaField, Stamp, Subject};
 

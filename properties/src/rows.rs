@@ -47,7 +47,6 @@ impl Rows {
     }
 
     /// Allows later lines to overtake each line that was written so far and that `file` lacks.
-    #[doc(hidden)]
     pub fn interrupt(&mut self, file: &[u8]) {
         let present: BTreeSet<&[u8]> = lines(file).collect();
         for row in &mut self.written {
@@ -56,7 +55,6 @@ impl Rows {
     }
 
     /// Whether later lines may overtake the line with this number.
-    #[doc(hidden)]
     pub fn is_interrupted(&self, nth: u64) -> bool {
         self.written[nth as usize].is_interrupted
     }
@@ -233,12 +231,6 @@ impl Rows {
                     .fact(self.now.fact(format!("The password appears in {location}"))),
             )
         });
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `secret_leaked`")]
-    pub fn tells(&mut self, location: &'static str) {
-        self.secret_leaked(location);
     }
 
     /// Sets the time and actor of the following events, for the facts of a violation.

@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Stamp, Subject};

@@ -20,15 +20,14 @@ mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::ShareFetchResponse;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::ShareFetchResponse;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use crate::fields::{Groups as Partitions, Topic};
 use crate::ownership::RequestKey;
 use crate::violation::Violations;
 use crate::{DetailedViolation, Stamp};
-#[doc(hidden)]
 pub use dead_letters::DeadLetterLogs;
 use partition::{Delivery, Moment, Partition, Problem};
 use requests::{ResetRequest, ResetResult, SessionRequest};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Stamp, Subject};

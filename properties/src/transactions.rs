@@ -40,7 +40,6 @@ pub struct Transaction(usize);
 
 /// The meaning of a record to its workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Content {
     /// A record that only has to be atomic with the rest of its transaction.
     Plain,

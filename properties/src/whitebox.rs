@@ -56,9 +56,9 @@ mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Audit;
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
+use tidelog_broker::broker::Audit;
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_protocol::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
 
 use crate::violation::{Violation, Violations, without_details};
 use crate::{DetailedViolation, Details, Fact, Subject};
@@ -111,7 +111,7 @@ impl Whitebox {
                 | PlacementEvent::Restarted { group, .. },
             ) => *group,
             Event::Started => return self.start(now, node),
-            Event::Sometimes(tidelog_core::coverage::SUSPENDED) => {
+            Event::Sometimes(tidelog_broker::coverage::SUSPENDED) => {
                 return self.groups.values_mut().for_each(|group| group.suspend(node));
             }
             Event::Chartered { cluster, directory, replica, members, .. } => {
@@ -237,7 +237,6 @@ impl Whitebox {
     }
 
     /// Records that the forced recoveries of a Raft group in the cluster of `node` may lose committed entries.
-    #[doc(hidden)]
     pub fn accept_loss(&mut self, node: NodeId, group: RaftGroupId) {
         self.groups.entry((self.identities.cluster(node), group)).or_insert_with(|| Group::new(group)).accept_loss();
     }

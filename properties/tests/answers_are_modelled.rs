@@ -1,11 +1,11 @@
 //! The model takes right answers, and no others.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{Records, RequestBody, RequestHeader, ResponseBody, decode_request, encode_request};
-use tidelog_core::time::Timestamp;
 use tidelog_properties::model::{Cluster, Exchange, Model, Placed};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{Records, RequestBody, RequestHeader, ResponseBody, decode_request, encode_request};
+use tidelog_protocol::time::Timestamp;
 
 const TOPIC: &str = "exam-log";
 

@@ -263,7 +263,7 @@ fn failed_write_visible() {
 fn a_sequence_that_is_next_in_line_is_never_refused() {
     let mut script = three();
     let id = script.invoke(1, Op::Send(send(1, 200)));
-    let error = format!("a record was sent, but {}", tidelog_core::client::SEQUENCE_BROKEN);
+    let error = format!("a record was sent, but {}", tidelog_client::SEQUENCE_BROKEN);
     script.end(id, Outcome::Unknown { error });
     script.final_read(&[(0, 100), (1, 101), (2, 102), (3, 200)]);
     script.assert_violations(&["sequence-broken"]);

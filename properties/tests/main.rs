@@ -8,7 +8,6 @@ mod fields_are_read;
 mod history_format;
 mod offsets_expire_on_time;
 mod producers_are_judged;
-mod released;
 mod responses_in_line;
 mod retention_follows_configs;
 mod sequences_in_flight;

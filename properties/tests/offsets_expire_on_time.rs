@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::Record;
-use tidelog_core::kafka::wire::Writer;
-use tidelog_core::time::Timestamp;
 use tidelog_properties::{DetailedViolation, OffsetExpiry};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::batch::Record;
+use tidelog_protocol::kafka::wire::Writer;
+use tidelog_protocol::time::Timestamp;
 
 const RETENTION_MS: i64 = 100;
 const GROUP: &str = "readers";

@@ -1,13 +1,13 @@
 //! A second account of what becomes of the batches of idempotent producers: right ones pass, each wrong one is told.
 
-use tidelog_core::event::{AppliedBatch, BatchOutcome};
-use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Timestamp;
+use tidelog_broker::event::{AppliedBatch, BatchOutcome};
 use tidelog_properties::Producers;
 use tidelog_properties::gaps::StoredBatch;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Timestamp;
 
 const GROUP: RaftGroupId = RaftGroupId(7);
 const NODE: NodeId = NodeId(1);

@@ -1,8 +1,8 @@
 //! Requests are answered once and in line, or the connection is closed.
 
-use tidelog_core::id::{ConnId, NodeId, RequestId};
 use tidelog_properties::Responses;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
 
 const NODE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(4);

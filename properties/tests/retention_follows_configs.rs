@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::Record;
-use tidelog_core::time::{Instant, Timestamp};
 use tidelog_properties::retention::{Decision, Policy};
 use tidelog_properties::{DetailedViolation, Retention};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::batch::Record;
+use tidelog_protocol::time::{Instant, Timestamp};
 
 /// The wall clock at the start of a run. No clock jump takes it below zero.
 const START_MS: i64 = 1_000_000;

@@ -1,10 +1,10 @@
 //! A batch is not out of order if it follows one that the producer must retry.
 
-use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
-use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::Sequences;
 use tidelog_properties::sequences::Sent;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::ErrorCode;
 
 const NODE: NodeId = NodeId(1);
 const AWAY: ErrorCode = ErrorCode::NotLeaderOrFollower;

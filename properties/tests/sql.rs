@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use serde_json::Value;
-use tidelog_core::rng::Rng;
 use tidelog_properties::sql::{Arrival, Case, KINDS, Record};
+use tidelog_protocol::rng::Rng;
 use tidelog_sql::analyze::{Action, Environment, analyze};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::{self, Engine, Fetch, MemoryStore, Now, Progress, Settings, Status, Step, Store as _};
@@ -51,8 +51,8 @@ struct Host<'a> {
 
 impl<'a> Host<'a> {
     fn new(case: &'a Case, mut rng: Rng) -> Self {
-        let mut settings = Settings::default();
-        settings.cache_bytes = *rng.pick(&[3_000, 20_000, 1 << 20]).unwrap();
+        let mut settings =
+            Settings { cache_bytes: *rng.pick(&[3_000, 20_000, 1 << 20]).unwrap(), ..Default::default() };
         let mut store = MemoryStore::default();
         let engine = Engine::open(plan(case), Progress::default(), settings, &mut store).unwrap();
         let now = Now { wall: START, elapsed: 0 };

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::messages::{DescribedTransaction, TxnTopic};
 use tidelog_properties::transactions::{
     Content, OpenTransactions, Partition, Session, StableOffsets, Transaction, Transactions,
 };
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::messages::{DescribedTransaction, TxnTopic};
 
 const SECOND: u64 = 1_000_000;
 const NONE: [&str; 0] = [];

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::event::Event;
 use tidelog_properties::Whitebox;
+use tidelog_protocol::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 const GROUP: RaftGroupId = RaftGroupId(3);
 const NODES: usize = 3;

@@ -1,11 +1,11 @@
 //! Violations that only an audit of a broker shows: forgotten state, files with unexpected contents, and the
 //! configuration with which a replica has restarted.
 
-use tidelog_core::broker::{Audit, GroupAudit};
-use tidelog_core::event::Event;
-use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::broker::{Audit, GroupAudit};
+use tidelog_broker::event::Event;
 use tidelog_properties::Whitebox;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 const GROUP: RaftGroupId = RaftGroupId(7);
 

@@ -1,10 +1,10 @@
 //! A command for the controller is decided once: neither twice, nor never.
 
-use tidelog_core::controller::ORIGIN_WINDOW;
-use tidelog_core::controller::command::Origin;
-use tidelog_core::event::{CommandOutcome, Event};
-use tidelog_core::id::{Index, NodeId};
+use tidelog_broker::controller::ORIGIN_WINDOW;
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::event::{CommandOutcome, Event};
 use tidelog_properties::whitebox::Whitebox;
+use tidelog_protocol::id::{Index, NodeId};
 
 /// Returns the violations in a log of these command numbers and outcomes, which two brokers apply in turn.
 fn violations_of(log: &[(u64, CommandOutcome)]) -> Vec<String> {

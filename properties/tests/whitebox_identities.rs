@@ -1,10 +1,10 @@
 //! The identities of disks: two disks that use the same one, and clusters that count on the same disk, are found.
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::event::Event;
 use tidelog_properties::violation::kinds;
 use tidelog_properties::whitebox::Whitebox;
+use tidelog_protocol::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::level::FeatureLevel;
 
 struct Script {
     checker: Whitebox,

@@ -1,9 +1,9 @@
 //! Each promise of consensus, broken by a sequence of events that breaks no other.
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::event::Event;
 use tidelog_properties::Whitebox;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 const GROUP: RaftGroupId = RaftGroupId(7);
 

@@ -89,8 +89,8 @@ fn passed(mut world: World) -> World {
 
 /// Returns the number of replicas on each broker, without those of the controller.
 fn replicas(world: &World) -> Vec<usize> {
-    let count = |status: tidelog_core::broker::Status| {
-        status.groups.iter().filter(|it| it.group != tidelog_core::id::RaftGroupId::CONTROLLER).count()
+    let count = |status: tidelog_broker::broker::Status| {
+        status.groups.iter().filter(|it| it.group != tidelog_protocol::id::RaftGroupId::CONTROLLER).count()
     };
     world.statuses().into_iter().map(|(_, status)| status.map_or(0, count)).collect()
 }

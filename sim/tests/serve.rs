@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use bytes::Bytes;
-use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_response};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, ResponseBody, decode_response};
 use tidelog_testkit::{Command, Process, Scratch, Signal, connect, wait_until};
 
 use crate::fixtures::command::{run_command, usage_error};

@@ -1,10 +1,10 @@
 //! Builds the requests and record batches that the codec benchmark uses.
 
 use bytes::Bytes;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use tidelog_core::kafka::{RequestBody, RequestHeader, encode_request};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use tidelog_protocol::kafka::{RequestBody, RequestHeader, encode_request};
+use tidelog_protocol::time::Timestamp;
 
 fn version(body: &RequestBody) -> i16 {
     match body {

@@ -53,7 +53,6 @@ pub struct Config {
 
 /// Broker settings in addition to those of [`Config`]. Start from [`Options::default`] and assign the fields to change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Options {
     /// How long a broker may be silent before the controller fences it and leaders remove it from the ISR (Kafka:
     /// `broker.session.timeout.ms`).
@@ -114,27 +113,21 @@ pub struct Options {
     /// sets this.
     pub erases_removed_records: bool,
     /// The default of `file.delete.delay.ms`. Only the simulator changes it, and recordings do not store it.
-    #[doc(hidden)]
     pub file_delete_delay: Duration,
     /// Whether the broker also runs the assertions that are too costly or too strict for the server. Recordings do not
     /// store it.
-    #[doc(hidden)]
     pub internal_checks: bool,
     /// The placement policy. Only the simulator changes it, and recordings do not store it.
-    #[doc(hidden)]
     pub placer: Placer,
     /// Further assignors that members may request. Only the simulator adds any, and recordings do not store them.
-    #[doc(hidden)]
     pub added_assignors: AddedAssignors,
     /// Added to every producer id. Lower ids belong to the clusters that this one replaces, and their producers may
     /// continue at any sequence. Only `tidelog test-broker` changes it, and recordings do not store it.
-    #[doc(hidden)]
     pub producer_id_base: i64,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TransactionSettings {
     /// The longest transaction timeout that a producer may request (Kafka: `transaction.max.timeout.ms`).
     pub timeout_max: Duration,
@@ -191,11 +184,9 @@ impl Options {
     }
 
     /// The server's default for [`Self::bulk_busy_batch_bytes_min`]: half of the Java producer's default batch size.
-    #[doc(hidden)]
     pub const BULK_BUSY_BATCH_BYTES_MIN: u64 = 8 * 1024;
 
     /// The server's default for [`Self::fetch_session_slots`], which is Kafka's.
-    #[doc(hidden)]
     pub const FETCH_SESSION_SLOTS: u32 = 1_000;
 }
 
@@ -408,7 +399,6 @@ impl Settings {
     }
 
     /// Returns the number of ticks in `duration`, rounded up.
-    #[doc(hidden)]
     pub fn ticks_in(&self, duration: Duration) -> u32 {
         u32::try_from(duration.0.div_ceil(self.tick.0.max(1))).unwrap_or(u32::MAX)
     }

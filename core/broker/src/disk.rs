@@ -88,7 +88,6 @@ pub enum DiskCommand {
 
 /// Consecutive bytes of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FileRange {
     /// The file.
     pub file: FileId,
@@ -148,7 +147,6 @@ pub enum DiskError {
 
 /// The size and the free space of the file system that holds the data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct DiskSpace {
     /// The size of the file system.
     pub total_bytes: u64,

@@ -119,7 +119,6 @@ pub enum Input {
 impl Input {
     /// Whether the input may share a [step](crate::broker::Broker::step_batch) with others. These inputs carry the
     /// records, and need little time each.
-    #[doc(hidden)]
     pub fn is_batchable(&self) -> bool {
         use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse};
         match self {
@@ -153,7 +152,6 @@ impl Input {
 }
 
 /// An input, and the work on it that another thread has done for the broker. That work changes no result of a step.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct PreparedInput {
     /// An input is too large to be copied at each function that it passes.
@@ -184,6 +182,7 @@ impl PreparedInput {
         Self { input: Box::new(input), verified_bytes: 0 }
     }
 
+    /// Returns the input that was prepared.
     pub fn input(&self) -> &Input {
         &self.input
     }

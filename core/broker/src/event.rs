@@ -13,9 +13,6 @@ use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::time::Timestamp;
 
-#[doc(hidden)]
-pub use self::{AppliedBatch as Judged, BatchOutcome as Fate, CommandOutcome as Ruling};
-
 /// A timestamped partition entry that was applied, with the outcome of its batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppliedBatch {
@@ -341,7 +338,6 @@ pub enum Event {
 
 /// A step in a move or a forced recovery of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum PlacementEvent {
     /// An applied command changed a partition's replicas. Changes inside an installed snapshot are not reported.
     Listed {

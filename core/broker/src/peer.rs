@@ -35,9 +35,6 @@ pub use status::BrokerStatus;
 pub(crate) use transactions::TxnBody;
 pub use transactions::TxnMessage;
 
-#[doc(hidden)]
-pub use self::{SnapshotBody as CopyBody, SnapshotMessage as CopyMessage};
-
 /// A batch of messages from one broker to another.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Envelope {

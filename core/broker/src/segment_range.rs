@@ -9,7 +9,6 @@ pub(crate) const STARTS_MAX: usize = 8;
 
 /// A part of a segment or of its index.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct SegmentRange {
     /// Whether this is the start of the index file of the segment that holds `offset`, as opposed to batches.
     pub is_index: bool,

@@ -301,6 +301,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         AdminRequest::Features | AdminRequest::ApiVersions { .. } => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..Default::default()
         }
         .into(),
         AdminRequest::Upgrade { level } => UpdateFeaturesRequest {
@@ -343,6 +344,7 @@ fn offset_request(
                 timestamp: code_of(at),
             }],
         }],
+        ..Default::default()
     }
 }
 

@@ -64,8 +64,7 @@ impl Authenticator {
             Some(ResponseBody::SaslHandshake(response)) => self.on_handshake(&response),
             Some(ResponseBody::SaslAuthenticate(response)) => self.on_challenge(&response, keys),
             _ => {
-                let mut request = SaslHandshakeRequest::default();
-                request.mechanism = self.mechanism.to_owned();
+                let request = SaslHandshakeRequest { mechanism: self.mechanism.to_owned() };
                 Ok(Progress::Send(Box::new(request.into())))
             }
         }
@@ -104,7 +103,6 @@ impl Authenticator {
 }
 
 fn send(message: Secret) -> Progress {
-    let mut request = SaslAuthenticateRequest::default();
-    request.auth_bytes = message;
+    let request = SaslAuthenticateRequest { auth_bytes: message };
     Progress::Send(Box::new(request.into()))
 }

@@ -12,7 +12,6 @@ use tidelog_protocol::id::{Offset, TopicId};
 
 /// A partition has lost records below the consumer's position. Their offsets may belong to other records now.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Truncation {
     /// The topic name.
     pub topic: String,

@@ -66,24 +66,24 @@ impl GroupAdminRequest {
             GroupOperation::List(_) => ListGroupsRequest::default().into(),
             GroupOperation::Describe(group) => match self.attempt {
                 GroupType::Consumer => {
-                    build::<ConsumerGroupDescribeRequest>(|it| it.group_ids.push(group.clone())).into()
+                    ConsumerGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() }.into()
                 }
-                GroupType::Share => build::<ShareGroupDescribeRequest>(|it| it.group_ids.push(group.clone())).into(),
+                GroupType::Share => {
+                    ShareGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() }.into()
+                }
                 GroupType::Classic | GroupType::Other => {
                     groups::to_body(&GroupRequest::Describe { group: group.clone() })
                 }
             },
             GroupOperation::ListShareOffsets(group) => {
-                let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| it.group_id.clone_from(group));
-                build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group)).into()
+                let group = DescribeShareGroupOffsetsRequestGroup { group_id: group.clone(), ..Default::default() };
+                DescribeShareGroupOffsetsRequest { groups: vec![group] }.into()
             }
             GroupOperation::AlterShareOffsets(group, offsets) => alter_offsets(group, offsets).into(),
             GroupOperation::DeleteShareOffsets(group, topics) => {
-                let topic = |name| build::<DeleteShareGroupOffsetsRequestTopic>(|it| it.topic_name.clone_from(name));
-                let mut request = DeleteShareGroupOffsetsRequest::default();
-                request.group_id.clone_from(group);
-                request.topics = topics.iter().map(topic).collect();
-                request.into()
+                let topic = |name: &String| DeleteShareGroupOffsetsRequestTopic { topic_name: name.clone() };
+                DeleteShareGroupOffsetsRequest { group_id: group.clone(), topics: topics.iter().map(topic).collect() }
+                    .into()
             }
             GroupOperation::DescribeConfigs(group) => topics::describe_configs(GROUP, group.clone()).into(),
             GroupOperation::AlterConfigs(group, configs) => topics::alter_configs(GROUP, group, configs).into(),
@@ -156,30 +156,16 @@ pub(super) fn names(operation: &GroupOperation) -> Vec<&str> {
     names
 }
 
-fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
-}
-
 fn alter_offsets(group: &str, offsets: &[(String, i32, Offset)]) -> AlterShareGroupOffsetsRequest {
     let mut partitions = Vec::new();
     for (name, index, start) in offsets {
-        let mut partition = AlterShareGroupOffsetsRequestPartition::default();
-        partition.partition_index = *index;
-        partition.start_offset = start.0;
+        let partition = AlterShareGroupOffsetsRequestPartition { partition_index: *index, start_offset: start.0 };
         partitions.push((name, partition));
     }
-    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
-        let mut topic = AlterShareGroupOffsetsRequestTopic::default();
-        topic.topic_name.clone_from(name);
-        topic.partitions = partitions;
-        topic
-    });
-    let mut request = AlterShareGroupOffsetsRequest::default();
-    group.clone_into(&mut request.group_id);
-    request.topics = topics.collect();
-    request
+    let topics = group_by_key(partitions)
+        .into_iter()
+        .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic { topic_name: name.clone(), partitions });
+    AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect() }
 }
 
 type ItemResult<'a> = (i16, &'a Option<String>);

@@ -125,10 +125,6 @@ pub(super) fn interpret(request: &GroupRequest, body: &ResponseBody) -> AdminRep
             check_error(error, None).unwrap_or(AdminReply::Done(Outcome::PositionsSet))
         }
         (GroupRequest::Delete { .. }, ResponseBody::DeleteGroups(response)) => match response.results.first() {
-            Some(result) => check_error(result.error_code, None).unwrap_or(AdminReply::Done(Outcome::Deleted)),
-            None => incomplete_response(),
-        },
-        (GroupRequest::Delete { .. }, ResponseBody::DeleteGroupsV3(response)) => match response.results.first() {
             Some(it) => {
                 check_error(it.error_code, it.error_message.as_ref()).unwrap_or(AdminReply::Done(Outcome::Deleted))
             }

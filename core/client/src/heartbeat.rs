@@ -198,20 +198,24 @@ impl HeartbeatMember {
         let config = match &self.subscription {
             Subscription::Consumer(config) => config,
             Subscription::Share(config) => {
-                let mut request = ShareGroupHeartbeatRequest::default();
-                request.group_id.clone_from(&self.group);
-                request.member_id.clone_from(&self.id);
-                request.member_epoch = epoch;
-                request.subscribed_topic_names = is_full.then(|| config.topics.clone());
+                let request = ShareGroupHeartbeatRequest {
+                    group_id: self.group.clone(),
+                    member_id: self.id.clone(),
+                    member_epoch: epoch,
+                    subscribed_topic_names: is_full.then(|| config.topics.clone()),
+                    ..Default::default()
+                };
                 return Outgoing::new(request);
             }
         };
-        let mut request = ConsumerGroupHeartbeatRequest::default();
-        request.group_id.clone_from(&self.group);
-        request.member_id.clone_from(&self.id);
-        request.member_epoch = epoch;
-        request.instance_id.clone_from(&config.group.instance);
-        request.rebalance_timeout_ms = -1;
+        let mut request = ConsumerGroupHeartbeatRequest {
+            group_id: self.group.clone(),
+            member_id: self.id.clone(),
+            member_epoch: epoch,
+            instance_id: config.group.instance.clone(),
+            rebalance_timeout_ms: -1,
+            ..Default::default()
+        };
         if is_full {
             request.rebalance_timeout_ms = i32::try_from(config.group.rebalance.as_millis()).unwrap_or(i32::MAX);
             request.subscribed_topic_names = Some(config.topics.clone());
@@ -328,11 +332,8 @@ impl HeartbeatMember {
 }
 
 fn by_topic(partitions: &BTreeSet<PartitionId>) -> Vec<GroupHeartbeatTopic> {
-    let topics = group_by_key(partitions.iter().copied()).into_iter().map(|(id, indexes)| {
-        let mut topic = GroupHeartbeatTopic::default();
-        topic.topic_id = id;
-        topic.partitions = indexes;
-        topic
-    });
+    let topics = group_by_key(partitions.iter().copied())
+        .into_iter()
+        .map(|(id, indexes)| GroupHeartbeatTopic { topic_id: id, partitions: indexes });
     topics.collect()
 }

@@ -39,13 +39,11 @@ mod backoff;
 pub mod call;
 mod call_set;
 mod calls;
-#[doc(hidden)]
 pub mod compacted;
 mod connections;
 mod consumer;
 mod coordinator;
 mod coordinator_link;
-#[doc(hidden)]
 pub mod coverage;
 mod decode;
 mod deliver;
@@ -56,7 +54,6 @@ mod group_admin;
 mod groups;
 mod heartbeat;
 mod limits;
-#[doc(hidden)]
 pub mod link;
 mod member;
 mod membership;
@@ -95,14 +92,10 @@ pub use api::{ConsumerGroupConfig, GroupProtocol};
 pub use api::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use api::{NodeDescription, NodeOperation};
 
-#[doc(hidden)]
 pub use api::TierOffsetSpec;
-#[doc(hidden)]
-pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};
 pub use epochs::Truncation;
-#[doc(hidden)]
 pub use partitioner::partition_of;
 // So that an application depends only on this crate.
 pub use tidelog_protocol::id::Offset;
@@ -194,27 +187,23 @@ impl Client {
 
     /// Makes the delay before each retry of a batch or a Metadata request double up to `max`, as `retry.backoff.max.ms`
     /// does in Kafka's clients. A new leader then ends the delay of its batches.
-    #[doc(hidden)]
     pub fn set_retry_backoff_max(&mut self, max: tidelog_protocol::time::Duration) {
         self.delivery.producer().backoff.max = max;
         self.metadata.backoff.max = max;
     }
 
     /// Overrides [`Config::fetch_partition_max_bytes`].
-    #[doc(hidden)]
     pub fn set_partition_fetch_bytes(&mut self, bytes: i32) {
         self.fetcher.partition_max_bytes = bytes;
     }
 
     /// Makes an idempotent producer without transactions request its id in the next step, instead of with its first
     /// record. Returns whether it has one.
-    #[doc(hidden)]
     pub fn prefetch_producer_id(&mut self) -> bool {
         self.delivery.prefetch_identity()
     }
 
     /// Returns the consumer's partitions whose positions are known, in order.
-    #[doc(hidden)]
     pub fn assigned_partitions(&self) -> impl Iterator<Item = &(String, i32)> {
         self.consumer.assigned_partitions()
     }
@@ -275,7 +264,6 @@ impl Client {
     }
 
     /// Moves the defensive branches that the client has reached to `reached`.
-    #[doc(hidden)]
     pub fn take_reached(&mut self, reached: &mut coverage::Reached) {
         reached.append(&mut self.transactions.reached);
     }
@@ -291,14 +279,12 @@ impl Client {
     }
 
     /// Returns the configured bootstrap addresses, and then those of the other brokers that the client knows.
-    #[doc(hidden)]
     pub fn known_addresses(&self) -> Vec<(String, u16)> {
         let configured = &self.config.bootstrap;
         configured.iter().chain(self.net.broker_addresses().filter(|it| !configured.contains(it))).cloned().collect()
     }
 
     /// Makes the client use these addresses to find the cluster, in case that the configured brokers have left it.
-    #[doc(hidden)]
     pub fn set_bootstrap(&mut self, addresses: &[(String, u16)]) {
         self.net.set_bootstrap(addresses);
     }
@@ -347,18 +333,6 @@ impl Client {
     /// Returns the first of [`Self::retriable_errors`], unless some partition is still being consumed.
     pub fn blocking_error(&self) -> Option<RetriableError> {
         if self.consumer.is_making_progress() { None } else { self.retriable_errors().into_iter().next() }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `retriable_errors`")]
-    pub fn troubles(&self) -> Vec<RetriableError> {
-        self.retriable_errors()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `blocking_error`")]
-    pub fn standstill(&self) -> Option<RetriableError> {
-        self.blocking_error()
     }
 
     /// Processes one input and appends the resulting effects to `out`.

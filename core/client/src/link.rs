@@ -17,6 +17,7 @@ pub type Completed = (CallId, Result<Outcome, Failure>);
 #[derive(Debug)]
 pub struct Link {
     number: u64,
+    /// The client that the link drives.
     pub client: Client,
     conns: BTreeSet<u64>,
     alarm: Option<Instant>,
@@ -27,6 +28,7 @@ pub struct Link {
 }
 
 impl Link {
+    /// Creates a link. Each link of a host needs its own `number`.
     pub fn new(number: u64, config: Config) -> Self {
         let (client, conns) = (Client::new(config), BTreeSet::new());
         Self { number, client, conns, alarm: None, queued: Vec::new(), last_call: 0, completed: Vec::new() }

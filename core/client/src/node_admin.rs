@@ -2,8 +2,8 @@
 
 use tidelog_protocol::id::{NodeId, TopicId};
 use tidelog_protocol::kafka::messages::{
-    AddRaftVoterListener, AddRaftVoterRequest, DescribeClusterMember, DescribeClusterV2Request,
-    DescribeClusterV2Response, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    AddRaftVoterListener, AddRaftVoterRequest, DescribeClusterMember, DescribeClusterRequest, DescribeClusterResponse,
+    RemoveRaftVoterRequest, UnregisterBrokerRequest,
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Duration;
@@ -19,17 +19,14 @@ const TAKE_OVER_STORE_WITH_LOSS: i8 = 4;
 
 pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody {
     let id = |node: &NodeId| i32::try_from(node.0).unwrap_or(-1);
-    let unregister = |broker_id, action| {
-        let mut request = UnregisterBrokerRequest::default();
-        request.broker_id = broker_id;
-        request.action = action;
-        request.into()
-    };
+    let unregister = |broker_id, action| UnregisterBrokerRequest { broker_id, action }.into();
     match operation {
         NodeOperation::Describe | NodeOperation::DescribePause | NodeOperation::Backup(..) => {
-            let mut request = DescribeClusterV2Request::default();
-            request.include_members = *operation == NodeOperation::Describe;
-            request.include_pause = *operation == NodeOperation::DescribePause;
+            let mut request = DescribeClusterRequest {
+                include_members: *operation == NodeOperation::Describe,
+                include_pause: *operation == NodeOperation::DescribePause,
+                ..Default::default()
+            };
             if let NodeOperation::Backup(_, message) = operation {
                 request.backup = message.clone();
             }
@@ -50,11 +47,8 @@ pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody
         }
         .into(),
         NodeOperation::Demote(node, directory) => {
-            let mut request = RemoveRaftVoterRequest::default();
-            request.cluster_id = None;
-            request.voter_id = id(node);
-            request.voter_directory_id = TopicId(directory.0);
-            request.into()
+            RemoveRaftVoterRequest { cluster_id: None, voter_id: id(node), voter_directory_id: TopicId(directory.0) }
+                .into()
         }
     }
 }
@@ -66,9 +60,6 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
         ResponseBody::AddRaftVoter(response) => (response.error_code, &response.error_message, changed()),
         ResponseBody::RemoveRaftVoter(response) => (response.error_code, &response.error_message, changed()),
         ResponseBody::DescribeCluster(response) => {
-            (response.error_code, &response.error_message, described(operation, &Default::default()))
-        }
-        ResponseBody::DescribeClusterV2(response) => {
             (response.error_code, &response.error_message, described(operation, response))
         }
         _ => return incomplete_response(),
@@ -86,7 +77,7 @@ pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> Admin
     classify_error(code, message.as_ref(), &subject, true).unwrap_or(AdminReply::Done(outcome))
 }
 
-fn described(operation: &NodeOperation, response: &DescribeClusterV2Response) -> Outcome {
+fn described(operation: &NodeOperation, response: &DescribeClusterResponse) -> Outcome {
     match operation {
         NodeOperation::DescribePause => Outcome::Pause { is_paused: response.is_paused },
         NodeOperation::Backup(..) => Outcome::Backup(response.backup.clone()),

@@ -9,10 +9,10 @@ use super::topics::{alter_configs, describe_configs};
 use tidelog_protocol::collections::{CollectTree, SharedSort, group_by_key};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
-    AlterPartitionReassignmentsRequest, DescribeClusterTiers, DescribeClusterV2Request, DescribeConfigsRequest,
-    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeMovesRequest, DescribeMovesResponse,
-    ElectLeadersPartitionResult, ElectLeadersReplica, ElectLeadersRequest, ElectLeadersTopic,
-    ListPartitionReassignmentsResponse, ReassignablePartition, ReassignableTopic,
+    AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeClusterTiers, DescribeConfigsRequest,
+    DescribeConfigsResource, DescribeConfigsResourceResult, ElectLeadersPartitionResult, ElectLeadersReplica,
+    ElectLeadersRequest, ElectLeadersTopic, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    ReassignablePartition, ReassignableTopic,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
@@ -77,10 +77,7 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
     match operation {
         PartitionOperation::Reassign(changes) => reassign_request(changes, timeout_ms).into(),
         PartitionOperation::ListMoves => {
-            let mut request = DescribeMovesRequest::default();
-            request.timeout_ms = timeout_ms;
-            request.include_progress = true;
-            request.into()
+            ListPartitionReassignmentsRequest { timeout_ms, include_progress: true, ..Default::default() }.into()
         }
         PartitionOperation::Elect(election, partitions) => {
             elect_request(*election, partitions.as_deref(), timeout_ms).into()
@@ -94,9 +91,7 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
             DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() }.into()
         }
         PartitionOperation::DescribeTiers(_) => {
-            let mut request = DescribeClusterV2Request::default();
-            request.include_tiers = true;
-            request.into()
+            DescribeClusterRequest { include_tiers: true, ..Default::default() }.into()
         }
         PartitionOperation::AlterClusterConfigs(configs) => alter_configs(BROKER, "", configs).into(),
         PartitionOperation::DescribeBrokerConfigs(broker) => {
@@ -114,9 +109,8 @@ pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> Reques
 fn reassign_request(changes: &[(String, i32, Reassignment)], timeout_ms: i32) -> AlterPartitionReassignmentsRequest {
     let mut partitions = Vec::new();
     for (name, index, change) in changes {
-        let mut partition = ReassignablePartition::default();
-        partition.partition_index = *index;
-        partition.replicas = Some(Vec::new());
+        let mut partition =
+            ReassignablePartition { partition_index: *index, replicas: Some(Vec::new()), ..Default::default() };
         match change {
             Reassignment::Brokers(brokers) => partition.replicas = Some(brokers.clone()),
             Reassignment::ReplicationFactor(factor) => partition.replication_factor = *factor,
@@ -125,37 +119,27 @@ fn reassign_request(changes: &[(String, i32, Reassignment)], timeout_ms: i32) ->
         }
         partitions.push((name, partition));
     }
-    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
-        let mut topic = ReassignableTopic::default();
-        topic.name.clone_from(name);
-        topic.partitions = partitions;
-        topic
-    });
-    let mut request = AlterPartitionReassignmentsRequest::default();
-    request.timeout_ms = timeout_ms;
-    request.topics = topics.collect();
-    request
+    let topics = group_by_key(partitions)
+        .into_iter()
+        .map(|(name, partitions)| ReassignableTopic { name: name.clone(), partitions });
+    AlterPartitionReassignmentsRequest { timeout_ms, topics: topics.collect(), ..Default::default() }
 }
 
 fn elect_request(election: Election, partitions: Option<&[(String, i32)]>, timeout_ms: i32) -> ElectLeadersRequest {
     let named = partitions.unwrap_or_default().iter().map(|(name, index)| (name, *index));
-    let topics = group_by_key(named).into_iter().map(|(name, partitions)| {
-        let mut topic = ElectLeadersTopic::default();
-        topic.topic.clone_from(name);
-        topic.partitions = partitions;
-        topic
-    });
-    let mut request = ElectLeadersRequest::default();
-    request.timeout_ms = timeout_ms;
-    request.topic_partitions = partitions.map(|_| topics.collect());
-    request.election_type = match election {
-        Election::Preferred => 0,
-        Election::Unclean { is_dry_run: false, may_be_empty: false } => 1,
-        Election::Unclean { is_dry_run: true, may_be_empty: false } => 100,
-        Election::Unclean { is_dry_run: false, may_be_empty: true } => 101,
-        Election::Unclean { is_dry_run: true, may_be_empty: true } => 102,
-    };
-    request
+    let topics =
+        group_by_key(named).into_iter().map(|(name, partitions)| ElectLeadersTopic { topic: name.clone(), partitions });
+    ElectLeadersRequest {
+        timeout_ms,
+        topic_partitions: partitions.map(|_| topics.collect()),
+        election_type: match election {
+            Election::Preferred => 0,
+            Election::Unclean { is_dry_run: false, may_be_empty: false } => 1,
+            Election::Unclean { is_dry_run: true, may_be_empty: false } => 100,
+            Election::Unclean { is_dry_run: false, may_be_empty: true } => 101,
+            Election::Unclean { is_dry_run: true, may_be_empty: true } => 102,
+        },
+    }
 }
 
 /// Converts a response into an outcome, a rejection or a retry. The errors of single partitions are part of the outcome.
@@ -176,11 +160,8 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
                 topics.flat_map(|topic| topic.partition_result.iter().map(|it| election_result(&topic.topic, it)));
             (response.error_code, &None, Outcome::PartitionResults { results: results.collect() })
         }
-        ResponseBody::DescribeMoves(response) => {
-            (response.error_code, &response.error_message, Outcome::Moves { moves: described_moves(response) })
-        }
         ResponseBody::ListPartitionReassignments(response) => {
-            (response.error_code, &response.error_message, Outcome::Moves { moves: listed_moves(response) })
+            (response.error_code, &response.error_message, Outcome::Moves { moves: described_moves(response) })
         }
         ResponseBody::DescribeConfigs(response) => {
             let Some(result) = response.results.first() else { return incomplete_response() };
@@ -197,9 +178,6 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
             (result.error_code, &result.error_message, Outcome::Altered)
         }
         ResponseBody::DescribeCluster(response) => {
-            (response.error_code, &response.error_message, Outcome::Tiers { partitions: Vec::new() })
-        }
-        ResponseBody::DescribeClusterV2(response) => {
             let partitions = response.tiers.iter().map(partition_tiers).collect();
             (response.error_code, &response.error_message, Outcome::Tiers { partitions })
         }
@@ -288,16 +266,7 @@ fn sorted(moves: impl Iterator<Item = PartitionMove>) -> Vec<PartitionMove> {
     moves
 }
 
-fn listed_moves(response: &ListPartitionReassignmentsResponse) -> Moves {
-    let running = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| {
-            partition_move(&topic.name, it.partition_index, &it.replicas, &it.adding_replicas, &it.removing_replicas)
-        })
-    });
-    Moves { running: sorted(running), ..Moves::default() }
-}
-
-fn described_moves(response: &DescribeMovesResponse) -> Moves {
+fn described_moves(response: &ListPartitionReassignmentsResponse) -> Moves {
     let running = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| PartitionMove {
             cause: it.cause.clone(),

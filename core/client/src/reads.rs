@@ -37,7 +37,13 @@ pub(super) fn to_body(request: &ReadRequest) -> RequestBody {
                 name: same[0].0.clone(),
                 partitions: same.iter().map(lookup).collect(),
             });
-            ListOffsetsRequest { replica_id: -1, isolation_level: level.code(), topics: topics.collect() }.into()
+            ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: level.code(),
+                topics: topics.collect(),
+                ..Default::default()
+            }
+            .into()
         }
         ReadRequest::Watermarks { partitions, .. } => watermarks_request(partitions).into(),
         ReadRequest::Fetch(ScanFetch { topic, topic_id, level, partitions, .. }) => {

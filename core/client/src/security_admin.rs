@@ -52,14 +52,10 @@ pub(super) fn names(operation: &SecurityOperation) -> Vec<&String> {
 pub(super) fn to_body(operation: &SecurityOperation) -> RequestBody {
     match operation.clone() {
         SecurityOperation::CreateAcls(acls) => {
-            let mut request = CreateAclsRequest::default();
-            request.creations = acls.into_iter().map(creation).collect();
-            request.into()
+            CreateAclsRequest { creations: acls.into_iter().map(creation).collect() }.into()
         }
         SecurityOperation::DeleteAcls(filters) => {
-            let mut request = DeleteAclsRequest::default();
-            request.filters = filters.into_iter().map(deletion).collect();
-            request.into()
+            DeleteAclsRequest { filters: filters.into_iter().map(deletion).collect() }.into()
         }
         SecurityOperation::DescribeAcls(filter) => DescribeAclsRequest {
             resource_type_filter: filter.resource_type.code(),
@@ -109,28 +105,38 @@ pub(super) fn to_body(operation: &SecurityOperation) -> RequestBody {
 }
 
 fn creation(acl: Acl) -> AclCreation {
-    let mut it = AclCreation::default();
-    (it.resource_type, it.resource_pattern_type) = (acl.resource_type.code(), acl.pattern_type.code());
-    (it.resource_name, it.principal, it.host) = (acl.resource_name, acl.principal, acl.host);
-    (it.operation, it.permission_type) = (acl.operation.code(), acl.permission.code());
-    it
+    AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_pattern_type: acl.pattern_type.code(),
+        resource_name: acl.resource_name,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
 }
 
 fn deletion(filter: AclFilter) -> DeleteAclsFilter {
-    let mut it = DeleteAclsFilter::default();
-    (it.resource_type_filter, it.pattern_type_filter) = (filter.resource_type.code(), filter.pattern_type.code());
-    (it.resource_name_filter, it.principal_filter, it.host_filter) =
-        (filter.resource_name, filter.principal, filter.host);
-    (it.operation, it.permission_type) = (filter.operation.code(), filter.permission.code());
-    it
+    DeleteAclsFilter {
+        resource_type_filter: filter.resource_type.code(),
+        pattern_type_filter: filter.pattern_type.code(),
+        resource_name_filter: filter.resource_name,
+        principal_filter: filter.principal,
+        host_filter: filter.host,
+        operation: filter.operation.code(),
+        permission_type: filter.permission.code(),
+    }
 }
 
 fn alter_quotas(entity: QuotaEntity, values: Vec<(String, Option<u64>)>) -> AlterClientQuotasRequest {
     let (mut request, mut entry) = (AlterClientQuotasRequest::default(), ClientQuotaAlteration::default());
     entry.entity.extend(entity.into_iter().map(|(entity_type, entity_name)| EntityData { entity_type, entity_name }));
     for (key, value) in values {
-        let mut it = ClientQuotaOperation::default();
-        (it.key, it.value, it.remove) = (key, (value.unwrap_or(0) as f64).to_bits().cast_signed(), value.is_none());
+        let it = ClientQuotaOperation {
+            key,
+            value: (value.unwrap_or(0) as f64).to_bits().cast_signed(),
+            remove: value.is_none(),
+        };
         entry.ops.push(it);
     }
     request.entries.push(entry);

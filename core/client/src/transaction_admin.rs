@@ -67,15 +67,13 @@ pub(super) fn to_body(request: &TransactionRequest, timeout_ms: i32) -> RequestB
             producer_epoch: -1,
         }
         .into(),
-        TransactionRequest::List { filter, .. } => {
-            let mut body = ListTransactionsRequest::default();
-            body.state_filters.clone_from(&filter.states);
-            body.producer_id_filters = filter.producer_ids.iter().map(|id| id.0).collect();
-            body.duration_filter =
-                filter.older_than.map_or(-1, |age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
-            body.transactional_id_pattern.clone_from(&filter.pattern);
-            body.into()
+        TransactionRequest::List { filter, .. } => ListTransactionsRequest {
+            state_filters: filter.states.clone(),
+            producer_id_filters: filter.producer_ids.iter().map(|id| id.0).collect(),
+            duration_filter: filter.older_than.map_or(-1, |age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX)),
+            transactional_id_pattern: filter.pattern.clone(),
         }
+        .into(),
         TransactionRequest::Describe { transactional_id } => {
             let mut body = DescribeTransactionsRequest::default();
             body.transactional_ids.push(transactional_id.clone());
@@ -86,10 +84,13 @@ pub(super) fn to_body(request: &TransactionRequest, timeout_ms: i32) -> RequestB
             DescribeProducersRequest { topics: vec![topic] }.into()
         }
         TransactionRequest::Abort { topic, partition, producer } => {
-            let mut marker = WritableTxnMarker::default();
-            (marker.producer_id, marker.producer_epoch) = (producer.producer_id.0, producer.producer_epoch);
-            marker.coordinator_epoch = producer.coordinator_epoch.max(0);
-            marker.topics = txn_topics(&[(topic.clone(), *partition)]);
+            let marker = WritableTxnMarker {
+                producer_id: producer.producer_id.0,
+                producer_epoch: producer.producer_epoch,
+                coordinator_epoch: producer.coordinator_epoch.max(0),
+                topics: txn_topics(&[(topic.clone(), *partition)]),
+                ..Default::default()
+            };
             let mut body = WriteTxnMarkersRequest::default();
             body.markers.push(marker);
             body.into()

@@ -88,13 +88,6 @@ impl Key {
     pub const fn in_group(self, group: &'static str, title: &'static str) -> Self {
         Self { group: Some(group), title, ..self }
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `in_group`")]
-    #[must_use]
-    pub const fn called(self, group: &'static str, title: &'static str) -> Self {
-        self.in_group(group, title)
-    }
 }
 
 /// The largest edit distance at which a name is treated as a typo.

@@ -8,7 +8,6 @@ use std::str::Chars;
 /// A `\u` that is not followed by four hexadecimal digits. Java rejects it too.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line} has a \\u without four hexadecimal digits: write a backslash as \\\\, or use / in paths")]
-#[non_exhaustive]
 pub struct MalformedEscape {
     /// The number of the line on which the setting starts, from 1.
     pub line: usize,

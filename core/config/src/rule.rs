@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 /// The spellings of values that are valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Syntax {
     /// Those that all versions of tidelog accept.
     Legacy,
@@ -17,7 +16,6 @@ pub enum Syntax {
 
 /// The values that Kafka allows for a config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Rule {
     /// `true` or `false`, ignoring case.
     Boolean,

@@ -37,7 +37,6 @@ pub enum WorkerInput {
     /// The result of [`WorkerEffect::LookUp`], with an entry for every reference.
     LookedUp(ProviderValues),
     /// A request of the service that owns a distributed worker. The worker replies with [`WorkerEffect::Shared`].
-    #[doc(hidden)]
     Shared {
         /// A request id chosen by the host.
         id: u64,
@@ -97,7 +96,6 @@ pub enum WorkerEffect {
         level: String,
     },
     /// Pass the result of [`WorkerInput::Shared`] to the service.
-    #[doc(hidden)]
     Shared {
         /// The id of the request.
         id: u64,

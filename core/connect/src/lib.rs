@@ -40,7 +40,6 @@ mod config;
 mod connectors;
 mod convert;
 mod converter_settings;
-#[doc(hidden)]
 pub mod coverage;
 mod credentials;
 mod delivery;
@@ -52,11 +51,9 @@ mod offsets;
 mod overrides;
 mod pause;
 mod rest;
-#[doc(hidden)]
 pub mod schema_converters;
 mod secrets;
 mod settings;
-#[doc(hidden)]
 pub mod shared;
 mod standalone;
 mod task;
@@ -82,12 +79,7 @@ pub use tidelog_config::properties;
 pub use tidelog_config::providers::{ProviderValues, Reference};
 pub use worker::Worker;
 
-#[doc(hidden)]
 pub use tidelog_client::link;
-
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{ProviderValues as Values, RestResponse as RestAnswer, SourceOffsets as Positions};
 
 use std::fmt;
 
@@ -97,12 +89,6 @@ use tidelog_spi::contract::{SourceOffset, SourcePartition};
 
 /// The source offset of each source partition.
 pub type SourceOffsets = Vec<(SourcePartition, SourceOffset)>;
-
-#[doc(hidden)]
-#[deprecated(note = "use `sidecar_path`")]
-pub fn beside(file: &str) -> String {
-    sidecar_path(file)
-}
 
 /// Identifies a task. Displayed as `connector-0`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -137,7 +137,6 @@ impl Worker {
     }
 
     /// Moves the defensive branches that the worker and its clients have reached to `reached`.
-    #[doc(hidden)]
     pub fn take_reached(&mut self, reached: &mut client::coverage::Reached) {
         if let Mode::Distributed(herder) = &mut self.mode {
             herder.take_reached(reached);

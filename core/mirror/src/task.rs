@@ -21,7 +21,6 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// An event that the host passes to a task.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// [`Output::wake_at`] has been reached. Early and extra wake-ups are harmless.
     Wake,
@@ -33,7 +32,6 @@ pub enum Input {
 
 /// The work for the host after a step.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Output {
     /// The network effects, in order.
     pub net: Vec<client::Effect>,

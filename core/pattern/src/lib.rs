@@ -20,7 +20,6 @@ pub use syntax::translate;
 
 /// The meaning of character classes and case-insensitive matching outside ASCII.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Mode {
     /// For the names of topics and groups. `\w`, `\d`, `\s`, `\b` and `(?i)` cover Unicode, and classes such as
     /// `\p{Alpha}` cover ASCII.
@@ -36,7 +35,6 @@ pub enum Mode {
 
 /// A pattern that cannot be compiled. The message is meant to follow `KEY=VALUE`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidPattern {
     /// The syntax is wrong, for the given reason.
     #[error("is not a valid regular expression ({0})")]

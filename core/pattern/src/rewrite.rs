@@ -23,7 +23,6 @@ enum Part {
 
 /// A replacement that cannot be parsed. The message is meant to follow `KEY=VALUE`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidReplacement {
     /// The last character is a backslash.
     #[error("ends with a backslash: write two for a literal backslash")]

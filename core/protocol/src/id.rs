@@ -71,9 +71,6 @@ number!(
     ProducerId(i64), "p"
 );
 
-#[doc(hidden)]
-pub use RaftGroupId as GroupId;
-
 impl RaftGroupId {
     /// The group that holds the cluster's metadata.
     pub const CONTROLLER: Self = Self(0);
@@ -162,21 +159,17 @@ impl FileId {
 
     /// Returns the file for the records of a replica that the forced recovery in `term` has replaced. It has the boot
     /// counter 0, which no incarnation has.
-    #[doc(hidden)]
     pub fn set_aside(group: RaftGroupId, term: Term) -> Self {
         Self::new(FileKind::Segment, 0, mix(mix(group.0) ^ term.0) >> (64 - FILE_SEQUENCE_BITS))
     }
 
     /// An empty file whose presence marks a data directory as an older copy.
-    #[doc(hidden)]
     pub const OLDER_COPY: Self = Self((FileKind::Segment as u64) << 56);
 
     /// An empty file whose presence marks a data directory as that of a second cluster.
-    #[doc(hidden)]
     pub const SECOND_CLUSTER: Self = Self(Self::OLDER_COPY.0 + 1);
 
     /// Returns whether the id is one of those markers or from [`FileId::set_aside`]. No replica owns such a file.
-    #[doc(hidden)]
     pub fn is_set_aside(self) -> bool {
         self.kind() == FileKind::Segment && FileIds::new(0).has_minted(self)
     }
@@ -274,13 +267,11 @@ impl FileIds {
     }
 
     /// Returns an id for a bulk file. It is higher than that of every earlier bulk file on this disk.
-    #[doc(hidden)]
     pub fn mint_bulk(&mut self) -> FileId {
         FileId((BULK_TAG << 56) | (self.mint(FileKind::Journal).0 & ((1 << 56) - 1)))
     }
 
     /// Returns whether the id belongs to this incarnation.
-    #[doc(hidden)]
     pub fn has_minted(&self, file: FileId) -> bool {
         (file.0 >> FILE_SEQUENCE_BITS) & ((1 << FILE_BOOT_BITS) - 1) == self.boot
     }

@@ -17,7 +17,6 @@ pub struct FeatureLevel(pub u32);
 pub const FEATURE: &str = "tidelog.version";
 
 /// Ends every error message that is due to the feature level.
-#[doc(hidden)]
 pub const UPGRADE_HINT: &str = "Run `tidelog cluster upgrade` once all brokers run this version.";
 
 /// The version of each format at one level. Formats that are not listed are the same at all levels.
@@ -65,50 +64,35 @@ impl FeatureLevel {
     /// The newest level that this version supports.
     pub const NEWEST: Self = Self(17);
     /// The first level with retention, compaction and alterable topic configs.
-    #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
     /// The first level with broker status messages, fencing, rack-aware placement and cluster-wide topic defaults.
-    #[doc(hidden)]
     pub const BROKER_STATE: Self = Self(5);
     /// The first level with transactions.
-    #[doc(hidden)]
     pub const TRANSACTIONS: Self = Self(6);
     /// The first level with named listeners, ACLs, SCRAM credentials and quotas.
-    #[doc(hidden)]
     pub const SECURITY: Self = Self(7);
     /// The first level with bulk files, in which large batches are written only once.
-    #[doc(hidden)]
     pub const BULK_FILES: Self = Self(8);
     /// The first level at which brokers can join and leave, and replicas can move.
-    #[doc(hidden)]
     pub const SCALING: Self = Self(9);
     /// The first level with the consumer protocol of KIP-848, and with group configs.
-    #[doc(hidden)]
     pub const CONSUMER_GROUPS: Self = Self(10);
     /// The first level with share groups (KIP-932).
-    #[doc(hidden)]
     pub const SHARE_GROUPS: Self = Self(11);
     /// The first level at which nodes pass on what they know about other members, and store the scrub's progress.
-    #[doc(hidden)]
     pub const MEMBER_GOSSIP: Self = Self(12);
     /// The first level with tiered storage (KIP-405).
-    #[doc(hidden)]
     pub const TIERED_STORAGE: Self = Self(13);
     /// The first level at which links have a data lane, members report broken links and mark their progress, and the
     /// balancer heals the cluster.
-    #[doc(hidden)]
     pub const LINKS: Self = Self(14);
     /// The first level at which a cluster and its object store share a counter.
-    #[doc(hidden)]
     pub const STORE_COUNTER: Self = Self(15);
     /// The first level at which a cluster can be paused, and so the lowest of one that was restored from a backup.
-    #[doc(hidden)]
     pub const RESTORES: Self = Self(15);
     /// The first level with dead letter topics for share groups (KIP-1191).
-    #[doc(hidden)]
     pub const DEAD_LETTERS: Self = Self(16);
     /// The first level with outlines in the journal, checksums on envelopes and replicated retention defaults.
-    #[doc(hidden)]
     pub const LAST_COPY: Self = Self(17);
 
     /// Returns the formats written at this level.
@@ -203,7 +187,6 @@ impl FeatureLevel {
     }
 
     /// Returns the lowest level, up to this one, that uses this envelope version.
-    #[doc(hidden)]
     pub fn of_envelope(self, version: u16) -> Option<Self> {
         (0..=self.0).map(Self).find(|level| level.formats().envelope == version)
     }
@@ -212,7 +195,6 @@ impl FeatureLevel {
 impl FeatureLevel {
     /// The error message for a request that needs level `needed` while this level is in force. `feature` is a plural
     /// noun, such as "Consumer groups".
-    #[doc(hidden)]
     pub fn too_low_for(self, feature: &str, needed: Self) -> String {
         format!("{feature} need feature level {needed}, and this cluster is at level {self}. {UPGRADE_HINT}")
     }

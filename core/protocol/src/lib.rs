@@ -26,13 +26,13 @@
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
 
-#[doc(hidden)]
 pub mod collections;
 pub mod id;
 pub mod kafka;
 pub mod level;
 pub mod limits;
 pub mod mutants;
+pub mod request_faults;
 pub mod rng;
 pub mod security;
 pub mod time;

@@ -117,12 +117,6 @@ impl WallClock {
         self.last.filter(|now| self.distrusted_until <= now.mono).map(|now| now.wall)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `trusted`")]
-    pub fn believed(&self) -> Option<Timestamp> {
-        self.trusted()
-    }
-
     /// Returns a wall-clock time that ignores a jump until it has lasted for an hour.
     pub fn steady(&self) -> Timestamp {
         let now = self.last.unwrap_or_default();
@@ -131,7 +125,6 @@ impl WallClock {
 }
 
 /// Advances the wall-clock time of `from` by the monotonic time elapsed until `to`.
-#[doc(hidden)]
 pub fn extrapolate(from: Now, to: Instant) -> Timestamp {
     let passed = i64::try_from(to.since(from.mono).as_millis()).unwrap_or(i64::MAX);
     Timestamp(from.wall.0.saturating_add(passed))

@@ -31,7 +31,6 @@ pub enum Effect {
 
 /// The values of a proxy's metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Status {
     /// The number of consumer instances.
     pub instances: usize,

@@ -31,7 +31,6 @@ pub struct Caller {
 
 /// An event for the proxy.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// Due at the time of the last [`Effect::WakeAt`].
     Wake,

@@ -12,7 +12,6 @@ const QUOTED_CHARS_MAX: usize = 100;
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Response {
     /// The HTTP status.
     pub status: u16,

@@ -174,11 +174,13 @@ fn millis(at: Instant) -> u64 {
 impl Schemas {
     pub(crate) fn new() -> Self {
         // A caller expects to use a schema as soon as it has registered it.
-        let mut expiry = Expiry::default();
-        expiry.latest_ms = Some(1_000);
-        expiry.version_ms = Some(1_000);
-        expiry.refusal_ms = 0;
-        expiry.id_doubt_ms = Some(0);
+        let expiry = Expiry {
+            latest_ms: Some(1_000),
+            version_ms: Some(1_000),
+            refusal_ms: 0,
+            id_doubt_ms: Some(0),
+            ..Default::default()
+        };
         Self {
             client: Client::new(expiry),
             in_flight: BTreeMap::new(),

@@ -15,7 +15,6 @@ pub(crate) const FETCH_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// The settings of a proxy.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The settings of its Kafka clients. The seed must differ for each start of each proxy. `delivery_timeout` bounds
     /// each wait for the brokers. `buffer_bytes` bounds the unacknowledged records of one login, and twice that bounds

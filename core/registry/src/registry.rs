@@ -34,7 +34,6 @@ const RESCUE: &str = "before you restart the registry, save the schemas in its m
 
 /// The settings of a registry.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The settings of its Kafka clients. The seed must differ for each start of each registry.
     pub client: client::Config,
@@ -61,7 +60,6 @@ impl Settings {
 
 /// An event for the registry.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// The first input, and the one that is due at the time of the last [`Effect::WakeAt`].
     Wake,
@@ -100,7 +98,6 @@ impl From<Notice> for Effect {
 
 /// The values of a registry's metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Status {
     /// Whether it has read its topic to the end once.
     pub is_loaded: bool,

@@ -9,7 +9,6 @@ pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Response {
     /// The HTTP status.
     pub status: u16,

@@ -15,7 +15,6 @@ const REJECTION_BYTES_MAX: usize = 512;
 
 /// The credentials of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Credentials {
     /// A password for PLAIN.
     Plain {
@@ -55,7 +54,6 @@ impl Credentials {
 
 /// The reason why a client cannot complete a login. It must close the connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ClientError {
     /// The server's message is invalid, for the given reason.
     Malformed(&'static str),

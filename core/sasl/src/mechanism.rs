@@ -4,7 +4,6 @@ use tidelog_protocol::security::ScramMechanism;
 
 /// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum Mechanism {
     /// The client sends its password.
     Plain,

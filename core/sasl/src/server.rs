@@ -33,7 +33,6 @@ const LIFETIME_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The SASL settings of a listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ServerConfig {
     /// The offered mechanisms (Kafka: `sasl.enabled.mechanisms`).
     pub mechanisms: Vec<Mechanism>,
@@ -299,9 +298,11 @@ impl ServerSession {
         let body = match self.header.as_ref().map(|header| header.api_key) {
             Some(ApiKey::SaslHandshake) => Some(self.handshake_response(error)),
             Some(ApiKey::SaslAuthenticate) => {
-                let mut response = SaslAuthenticateResponse::default();
-                response.error_code = error.code();
-                response.error_message = Some(message.to_owned());
+                let response = SaslAuthenticateResponse {
+                    error_code: error.code(),
+                    error_message: Some(message.to_owned()),
+                    ..Default::default()
+                };
                 Some(response.into())
             }
             _ => None,
@@ -314,9 +315,11 @@ impl ServerSession {
         if self.raw_tokens {
             return self.reply(None, Some(message), outcome);
         }
-        let mut response = SaslAuthenticateResponse::default();
-        response.auth_bytes = message;
-        response.session_lifetime_ms = lifetime.map_or(0, |lifetime| lifetime.as_millis().max(1).cast_signed());
+        let response = SaslAuthenticateResponse {
+            auth_bytes: message,
+            session_lifetime_ms: lifetime.map_or(0, |lifetime| lifetime.as_millis().max(1).cast_signed()),
+            ..Default::default()
+        };
         self.reply(Some(response.into()), None, outcome)
     }
 
@@ -327,10 +330,7 @@ impl ServerSession {
     }
 
     fn handshake_response(&self, error: ErrorCode) -> ResponseBody {
-        let mut response = SaslHandshakeResponse::default();
-        response.error_code = error.code();
-        response.mechanisms = self.mechanism_names();
-        response.into()
+        SaslHandshakeResponse { error_code: error.code(), mechanisms: self.mechanism_names() }.into()
     }
 
     fn mechanism_names(&self) -> Vec<String> {
@@ -346,7 +346,7 @@ impl ServerSession {
 fn api_versions_before_login(version: i16, request: &RequestBody) -> ApiVersionsResponse {
     match request {
         RequestBody::ApiVersionsUnsupported => api_versions_response(version, ErrorCode::UnsupportedVersion),
-        RequestBody::ApiVersionsV5(request) if !request.is_valid() => {
+        RequestBody::ApiVersions(request) if !request.is_valid() => {
             ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() }
         }
         _ => api_versions_response(version, ErrorCode::None),

@@ -16,7 +16,6 @@ const PASSWORDS_DIFFER: &str =
 
 /// The host's next action for a frame.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Step {
     /// The client is logged in: decode the frame and pass the request to the broker.
     Request(Bytes),
@@ -30,7 +29,6 @@ pub enum Step {
 
 /// The session's own answer to a frame.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Reply {
     /// The response. `None` if there is nothing to send, or if the reply is a raw token.
     pub response: Option<Response>,
@@ -59,7 +57,6 @@ impl Reply {
 
 /// The state of the login after a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Outcome {
     /// Nothing has changed for the host.
     Continue,
@@ -71,7 +68,6 @@ pub enum Outcome {
 
 /// A successful login.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Authenticated {
     /// The principal with its type, such as `User:alice`.
     pub principal: String,
@@ -83,7 +79,6 @@ pub struct Authenticated {
 
 /// The reason why a session ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Failure {
     /// The class of the failure.
     pub kind: FailureKind,
@@ -97,7 +92,6 @@ pub struct Failure {
 
 /// The class of a [`Failure`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum FailureKind {
     /// The client sent a request without starting SASL.
     NoLogin,

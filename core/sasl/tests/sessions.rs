@@ -5,8 +5,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use tidelog_protocol::kafka::messages::{
-    ApiVersionsRequest, ApiVersionsV5Request, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
-    SaslHandshakeRequest,
+    ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use tidelog_protocol::kafka::{
     ApiKey, ErrorCode, RequestBody, RequestHeader, ResponseBody, SUPPORTED, decode_request, encode_request,
@@ -33,9 +32,11 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let mut config = ServerConfig::default();
-        config.mechanisms = Mechanism::ALL.to_vec();
-        config.max_reauth = Some(Duration::from_secs(60));
+        let mut config = ServerConfig {
+            mechanisms: Mechanism::ALL.to_vec(),
+            max_reauth: Some(Duration::from_secs(60)),
+            ..Default::default()
+        };
         config.plain_users.insert("static".into(), Secret::new(PASSWORD));
         let verifier = |&mechanism| (mechanism, credential(mechanism, &Secret::new(PASSWORD), &[b'a'; 25], 4100));
         let mut users = Users::new(Secret::new("key"));
@@ -100,14 +101,12 @@ fn frame(api_version: i16, body: RequestBody) -> Bytes {
 }
 
 fn handshake(mechanism: Mechanism, version: i16) -> Bytes {
-    let mut request = SaslHandshakeRequest::default();
-    request.mechanism = mechanism.name().into();
+    let request = SaslHandshakeRequest { mechanism: mechanism.name().into() };
     frame(version, request.into())
 }
 
 fn authenticate(message: Secret) -> Bytes {
-    let mut request = SaslAuthenticateRequest::default();
-    request.auth_bytes = message;
+    let request = SaslAuthenticateRequest { auth_bytes: message };
     frame(2, request.into())
 }
 
@@ -197,9 +196,11 @@ fn plain_rejects_a_password_that_was_changed_for_the_enabled_mechanism() {
     use ScramMechanism::{Sha256, Sha512};
     let accepted = |listener: &[ScramMechanism], broker: &[ScramMechanism], stored: &[(ScramMechanism, &str)]| {
         let with_plain = |list: &[_]| list.iter().copied().map(Mechanism::Scram).chain([Mechanism::Plain]).collect();
-        let mut config = ServerConfig::default();
-        config.mechanisms = with_plain(listener);
-        config.broker_mechanisms = with_plain(broker);
+        let config = ServerConfig {
+            mechanisms: with_plain(listener),
+            broker_mechanisms: with_plain(broker),
+            ..Default::default()
+        };
         let mut server = Server::new();
         server.session = ServerSession::new(config.into(), Nonces::new(Secret::new("seed")));
         let verifier = |&(it, password): &(_, &str)| (it, credential(it, &Secret::new(password), b"salt", 4096));
@@ -240,8 +241,7 @@ fn other_apis_are_not_decoded_before_a_login() {
 #[test]
 fn expected_ids_are_not_compared_before_a_login() {
     for (node_id, expected) in [(7, ErrorCode::None), (-1, ErrorCode::InvalidRequest)] {
-        let mut request = ApiVersionsV5Request::default();
-        (request.cluster_id, request.node_id) = (Some("any".into()), node_id);
+        let request = ApiVersionsRequest { cluster_id: Some("any".into()), node_id, ..Default::default() };
         let body = Server::new().call(frame(5, request.into())).response.unwrap().body;
         assert!(matches!(&body, ResponseBody::ApiVersions(it) if it.error_code == expected.code()), "{body:?}");
     }

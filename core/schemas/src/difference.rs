@@ -11,7 +11,6 @@ const DIFFERENCES_MAX: usize = 20;
 
 /// A reason why a reader cannot read what a writer writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Difference {
     /// The rule that is broken, under its name in Confluent's registry, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub rule: &'static str,
@@ -29,7 +28,6 @@ impl fmt::Display for Difference {
 
 /// How strictly JSON Schemas are compared. It has no effect on the other formats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Policy {
     /// A writer may write any property that its schema allows.
     #[default]

@@ -11,7 +11,6 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// The reason that a text is not a usable schema.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SchemaError {
     /// The text breaks the rules of its format, as described.
     #[error("{0}")]

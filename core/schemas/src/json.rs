@@ -15,7 +15,6 @@ const LESS_NESTING: Expected = Expected::Other("less nesting");
 
 /// How a decoded value is written as JSON. Encoding accepts both styles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum JsonStyle {
     /// The format's own JSON encoding, as in Confluent's tools. Avro wraps the value of a union in an object that names
     /// its type. Protobuf uses lowerCamelCase names, and writes 64-bit integers as strings.

@@ -25,7 +25,6 @@ pub mod protobuf;
 pub mod references;
 mod rules;
 mod schema;
-#[doc(hidden)]
 pub mod typed;
 mod value;
 pub mod wire;

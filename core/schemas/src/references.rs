@@ -28,7 +28,6 @@ pub struct Dependency {
 
 /// The reason that references cannot be resolved.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReferenceError {
     /// A client can fetch this schema, and then try again.
     #[error(

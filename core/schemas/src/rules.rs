@@ -8,7 +8,6 @@ use crate::error::{ValueError, excerpt};
 
 /// What a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Usage {
     /// Writing a record with the schema.
     Write,

@@ -15,7 +15,6 @@ use crate::wire::{self, Frame, SchemaId};
 
 /// The format of a schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-#[non_exhaustive]
 pub enum SchemaType {
     /// Apache Avro.
     #[default]

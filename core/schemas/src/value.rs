@@ -8,7 +8,6 @@ pub type Name = Arc<str>;
 /// A value that is independent of its encoding. Logical types, such as decimals and timestamps, appear as the types
 /// that they annotate.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Value {
     /// Also a Protobuf field that is not set, if the format can tell.
     Null,

@@ -4,7 +4,6 @@ use crate::definition::Key;
 
 /// The direction in which a connector moves records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ConnectorType {
     /// From an external system to topics.
     Source,
@@ -24,7 +23,6 @@ impl ConnectorType {
 
 /// Describes a connector class. Create it with [`Descriptor::source`] or [`Descriptor::sink`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Descriptor {
     /// The fully qualified class name, as in Kafka Connect.
     pub class: &'static str,

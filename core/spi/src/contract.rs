@@ -41,9 +41,7 @@ pub struct SourceRecord {
 }
 
 /// A source record, and what the runtime does with it.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct SourceItem {
     /// The record. Its value's schema means something only with [`Disposition::Produce`].
     pub record: SourceRecord,
@@ -52,9 +50,7 @@ pub struct SourceItem {
 }
 
 /// What the runtime does with a source record.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Disposition {
     /// Transforms, converts and produces it.
     Produce,
@@ -72,9 +68,6 @@ pub struct TopicPartition {
     /// The partition.
     pub partition: i32,
 }
-
-#[doc(hidden)]
-pub use TopicPartition as Place;
 
 /// A record for a sink to write to the external system.
 #[derive(Clone, PartialEq, Debug)]
@@ -222,7 +215,6 @@ pub enum FromConnector {
     /// The progress of a long operation, for the task's status. An empty text clears it.
     Progress(String),
     /// Like [`FromConnector::Batch`], with the disposition beside each record instead of in its value's schema.
-    #[doc(hidden)]
     Items {
         /// The number of the first record.
         first: u64,

@@ -39,8 +39,6 @@ pub mod size;
 mod text;
 pub mod time_format;
 
-#[doc(hidden)]
-pub use contract::Place;
 pub use contract::{
     Class, FromConnector, Refused, SinkRecord, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition,
 };

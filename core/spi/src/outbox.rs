@@ -52,28 +52,12 @@ impl Outbox {
         opened
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `handle`")]
-    pub fn hear(
-        &mut self,
-        messages: Vec<ToConnector>,
-        out: &mut Vec<FromConnector>,
-    ) -> Option<Vec<(SourcePartition, SourceOffset)>> {
-        self.handle(messages, out)
-    }
-
     /// Returns whether the source must stop sending and call [`Outbox::close`].
     ///
     /// The source may first wait until its last record with an offset is committed. It is not notified of commits after
     /// it has closed.
     pub fn is_closing(&self) -> bool {
         self.is_closing
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_closing`")]
-    pub fn closes(&self) -> bool {
-        self.is_closing()
     }
 
     /// Appends [`FromConnector::Closed`], unless the attempt has already failed.
@@ -89,12 +73,6 @@ impl Outbox {
             return 0;
         }
         self.credit.records.saturating_sub(self.sent.records)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `credit`")]
-    pub fn leave(&self) -> u64 {
-        self.credit()
     }
 
     /// Returns how many records have been sent.

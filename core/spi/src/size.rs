@@ -21,7 +21,6 @@ const SCHEMA_BYTES: usize = 256;
 /// A record or a schema exceeds its limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the {subject} expands to more than the limit of {} MiB: make it smaller", .limit >> 20)]
-#[non_exhaustive]
 pub struct TooLarge {
     subject: &'static str,
     limit: usize,

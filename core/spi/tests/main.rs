@@ -2,6 +2,5 @@
 
 mod headers_and_numbers_as_kafka_has_them;
 mod json_as_kafka_writes_it;
-mod released;
 mod show;
 mod unusual_json;

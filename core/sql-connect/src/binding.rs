@@ -11,7 +11,6 @@ use crate::limits::Limits;
 
 /// Ties a query to its topics. It is stored beside the query, and in the settings of its connector.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Binding {
     /// One for each input of the plan.
     pub inputs: Vec<BoundInput>,
@@ -41,7 +40,6 @@ pub struct Binding {
 
 /// The topic with the rows that a query has written to its table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BoundResults {
     /// The topic's id.
     #[serde(with = "topic_id")]
@@ -52,7 +50,6 @@ pub struct BoundResults {
 
 /// The topic of an input, and where the query starts in it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BoundInput {
     /// The topic's id.
     #[serde(with = "topic_id")]

@@ -68,7 +68,6 @@ pub(crate) fn connector_settings(service: &Service, query: &Query, binding: &Bin
 
 /// The settings of a query's connector.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct QuerySpec {
     /// The servers.
     pub service: Service,

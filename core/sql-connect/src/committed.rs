@@ -13,7 +13,6 @@ const STATE: &str = "state";
 
 /// The totals of a query since it was created. Each record counts exactly once.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Counters {
     /// The records of its inputs.
     pub read: u64,
@@ -27,7 +26,6 @@ pub struct Counters {
 
 /// The state of a query after a step, apart from its store.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Committed {
     /// Where the engine continues.
     pub progress: Progress,

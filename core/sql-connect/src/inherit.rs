@@ -12,7 +12,6 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// An existing topic that new ones take their properties from.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Template {
     /// The replication factor.
     pub replicas: i16,

@@ -16,7 +16,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The settings `ksql.logging.processing.*`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LogSettings {
     /// The names and the content.
     pub log: ProcessingLog,

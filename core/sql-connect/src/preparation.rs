@@ -32,7 +32,6 @@ const RESULTS_MESSAGE_BYTES: i64 = 8 * 1024 * 1024;
 
 /// The reason that a change cannot be written.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PrepareError {
     /// A topic of a query is missing.
     #[error("The topic {0} does not exist")]

@@ -11,7 +11,6 @@ const TIME_HEADER: &str = "tidelog.time";
 
 /// The results topic of a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ResultsTopic {
     /// The name.
     pub name: String,

@@ -38,8 +38,7 @@ impl Schemas {
     /// Empties the cache, which then believes the second response that an id does not exist. That suits a reader that
     /// skips no record, and tries bytes that may have no id at all.
     pub fn shorten_doubts(&mut self) {
-        let mut expiry = Expiry::default();
-        expiry.id_doubt_ms = Some(0);
+        let expiry = Expiry { id_doubt_ms: Some(0), ..Default::default() };
         self.client = self.client.take().map(|_| Client::new(expiry));
     }
 

@@ -27,7 +27,6 @@ pub enum QueryState {
 
 /// The status of a persistent query, as known to the servers.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct QueryStatus {
     /// The state.
     pub state: QueryState,
@@ -54,7 +53,6 @@ pub struct QueryStatus {
     /// The source offsets.
     pub offsets: SourceOffsets,
     /// Whether it has left out updates of its table, or may have done so in release 0.4.0.
-    #[doc(hidden)]
     pub has_merged: bool,
 }
 

@@ -111,7 +111,6 @@ pub enum Audit {
 
 /// The values of a service's metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Status {
     /// Whether the last attempt to read the catalog has succeeded.
     pub is_ready: bool,

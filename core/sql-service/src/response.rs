@@ -28,7 +28,6 @@ pub(crate) mod code {
 
 /// A complete HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Response {
     /// The HTTP status.
     pub status: u16,

@@ -28,7 +28,6 @@ const REQUESTS_MAX: usize = 1_000;
 
 /// An event for the service. Where a variant starts with the number of a request, it is that of [`Self::Request`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// Due at the start, and at the time of the last [`Effect::WakeAt`].
     Wake,

@@ -11,7 +11,6 @@ pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The settings of a [`Service`](crate::Service).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// `ksql.service.id`, and the names of the service's topics and groups.
     pub names: tidelog_sql_connect::Service,

@@ -20,7 +20,6 @@ pub struct Catalog {
 
 /// A stream or table in the catalog.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Definition {
     /// The stream or table.
     pub source: Source,
@@ -35,7 +34,6 @@ pub struct Definition {
 
 /// A persistent query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Query {
     /// An id such as `CSAS_ORDERS_3`. It has only letters, digits and underscores.
     pub id: String,

@@ -48,7 +48,6 @@ impl Position {
 
 /// The kinds of [`SqlError`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// The text is not a statement.
     Syntax,
@@ -60,7 +59,6 @@ pub enum ErrorKind {
 
 /// The reason that a statement cannot run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct SqlError {
     /// The kind.
     pub kind: ErrorKind,

@@ -21,7 +21,6 @@ const ENDLESS_MS: &str = "1000000000000000";
 
 /// A query in Flink's SQL.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Job {
     /// `tidelog.flink.parallelism`.
     pub parallelism: u32,
@@ -43,7 +42,6 @@ pub(crate) struct Table {
 
 /// The deployment settings that a script needs besides its query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Deployment {
     /// The settings of Flink's Kafka clients.
     pub kafka: Vec<(String, String)>,

@@ -37,7 +37,6 @@ pub const IDLE_MS: u64 = 10_000;
 /// The default of `TABLE_HISTORY`, and how much longer a window may stay open for an idle partition.
 pub(crate) const HISTORY_MS: i64 = 86_400_000;
 /// The results of a step after which updates of the same key may be merged.
-#[doc(hidden)]
 pub const UNMERGED_RESULTS: usize = 1_000;
 /// How far the time of a record may be ahead of the clock and still advance the stream time.
 pub(crate) const CLOCK_SKEW_MS: i64 = 60_000;

@@ -22,7 +22,6 @@ pub const VERSION: u32 = 3;
 
 /// A query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Plan {
     /// The streams and tables that it reads.
     pub inputs: Vec<Input>,
@@ -47,7 +46,6 @@ pub struct Plan {
 
 /// A stream or table that a query reads.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Input {
     /// Its definition when the query was created.
     pub source: Source,
@@ -57,7 +55,6 @@ pub struct Input {
 
 /// A join of the rows so far with the next input.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Join {
     /// Which unmatched rows are kept.
     pub kind: JoinKind,
@@ -98,7 +95,6 @@ pub enum JoinMethod {
 
 /// `WITHIN` and `GRACE PERIOD`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JoinWindow {
     /// How much earlier than the left row the right one may be.
     pub before: i64,
@@ -112,7 +108,6 @@ pub struct JoinWindow {
 
 /// The groups of a query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Aggregation {
     /// `GROUP BY`.
     pub keys: Vec<Expr>,
@@ -128,7 +123,6 @@ pub struct Aggregation {
 
 /// The windows of an aggregation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Window {
     /// The kind and size.
     pub kind: WindowKind,
@@ -147,7 +141,6 @@ pub enum WindowKind {
 
 /// The result of a query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Output {
     /// The columns of the target, in its order.
     pub columns: Vec<Expr>,
@@ -168,7 +161,6 @@ pub enum Target {
 
 /// The result of a push or pull query.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Client {
     /// The columns.
     pub fields: Vec<Field>,
@@ -186,7 +178,6 @@ pub struct Client {
 
 /// The settings of a query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Options {
     /// `ADVANCE_ON_IDLE`.
     pub advance_on_idle: Option<u64>,
@@ -218,7 +209,6 @@ pub struct Options {
 
 /// The reason that a stored plan or catalog entry cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoredError {
     /// A later release has written it.
     #[error("it has version {0}, and this server supports at most version {VERSION}: upgrade the server")]
@@ -300,7 +290,6 @@ impl Plan {
     }
 
     /// Returns whether the query leaves out updates of its table under load, unless a join waits for it.
-    #[doc(hidden)]
     pub fn may_merge_updates(&self) -> bool {
         let is_final = self.aggregation.as_ref().is_some_and(|it| it.is_final);
         self.sink().is_some_and(Source::is_table)
@@ -312,7 +301,6 @@ impl Plan {
     /// Returns whether the query writes a stream whose times are those of its inputs, and so has [`Times`] to publish.
     ///
     /// [`Times`]: crate::engine::Times
-    #[doc(hidden)]
     pub fn publishes_times(&self) -> bool {
         let keeps_times = self.sink().is_some_and(|sink| !sink.is_table() && sink.timestamp.is_none());
         keeps_times && self.flink.is_none() && !self.options.omits_watermarks

@@ -19,7 +19,6 @@ const ROW_BYTES_MAX: usize = 512 * 1024;
 
 /// The names and the content of a processing log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ProcessingLog {
     /// The topic.
     pub topic: String,

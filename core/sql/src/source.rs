@@ -18,7 +18,6 @@ pub const SYSTEM_COLUMNS: [(&str, SqlType); 5] = [
 
 /// A stream or table, and how its rows are stored in a topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Source {
     /// The name.
     pub name: String,

@@ -61,8 +61,7 @@ fn scripts_give_their_expected_output() {
 
 #[test]
 fn scripts_give_the_same_output_without_a_cache_and_with_restarts() {
-    let mut options = Options::default();
-    options.restarts = true;
+    let mut options = Options { restarts: true, ..Default::default() };
     options.settings.cache_bytes = 0;
     check_all(options);
 }

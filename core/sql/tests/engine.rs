@@ -207,8 +207,7 @@ fn a_flush_writes_no_change_of_a_later_step() {
 
 #[test]
 fn a_cache_full_of_changes_waits_for_a_flush() {
-    let mut settings = Settings::default();
-    settings.cache_bytes = 2_000;
+    let settings = Settings { cache_bytes: 2_000, ..Default::default() };
     let mut task = Task::new(COUNTS, 1, settings);
     (0..20).for_each(|key| task.push(0, 0, 0, &key.to_string(), "{}"));
     assert_eq!(task.run(), Ok(Status::StepFull));
@@ -233,9 +232,7 @@ fn many_windows_close_across_steps_and_leave_no_state() {
 
 #[test]
 fn an_oversized_result_is_skipped_and_an_oversized_state_row_fails() {
-    let mut settings = Settings::default();
-    settings.record_bytes = 100;
-    settings.changelog_record_bytes = 100;
+    let settings = Settings { record_bytes: 100, changelog_record_bytes: 100, ..Default::default() };
     let mut task = Task::new("CREATE STREAM o AS SELECT k, LPAD(k, v, '.') AS s FROM a", 1, settings);
     task.push(0, 0, 0, "x", r#"{"v":100}"#);
     let expected = concat!(

@@ -62,9 +62,7 @@ fn explain_shows_the_script_with_names_and_literals_quoted() {
 #[test]
 fn a_deployment_sets_the_limits_of_the_output_and_leaves_literals_alone() {
     let query = "CREATE STREAM o AS SELECT k, '/*\tmax.message.bytes */ 1048388' AS s FROM a";
-    let mut deployment = Deployment::default();
-    deployment.record_bytes = Some(1800);
-    deployment.ahead_ms = Some(77);
+    let deployment = Deployment { record_bytes: Some(1800), ahead_ms: Some(77), ..Default::default() };
     let script = on_flink().plan(query).flink.unwrap().statements(&deployment).concat();
     for part in ["'properties.batch.size' = '1800'", " <= 1800", " > 77 THEN", "max.message.bytes */ 1048388'"] {
         assert!(script.contains(part), "{part} in {script}");

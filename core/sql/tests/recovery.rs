@@ -60,8 +60,7 @@ fn result(steps: &[Step], is_updated: bool) -> Output {
 
 /// Returns the committed steps of a run in which everything else is random.
 fn run_with_faults(script: &str, input: &[Vec<Record>], random: &mut Random) -> Vec<Step> {
-    let mut settings = Settings::default();
-    settings.cache_bytes = [3_000, 20_000, 1 << 20][random.below(3)];
+    let settings = Settings { cache_bytes: [3_000, 20_000, 1 << 20][random.below(3)], ..Default::default() };
     let mut task = Task::new(script, PARTITIONS, settings);
     let mut steps = vec![task.step()];
     let mut committed = 1;

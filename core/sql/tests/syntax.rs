@@ -133,8 +133,7 @@ fn statements_at_the_limits_run_on_a_small_stack() {
     let deep = format!("{}v{}", "ABS(".repeat(49), ")".repeat(49));
     let nested = format!("{}v{}", "STRUCT(f := ".repeat(32), ")".repeat(32));
     let script = format!("{SOURCES} CREATE STREAM o AS SELECT k, {long} AS l, {deep} AS d, {nested} AS n FROM a;");
-    let mut options = Options::default();
-    options.restarts = true;
+    let options = Options { restarts: true, ..Default::default() };
     let run = move || testing::run(&script, r#"{"topic":"a","value":{"v":-1}}"#, options).unwrap().output;
     let output = std::thread::Builder::new().stack_size(2 << 20).spawn(run).unwrap().join().unwrap();
     assert!(output[0].contains(r#"{"L":999,"D":1,"N":{"F":{"F":"#), "{output:?}");

@@ -1,12 +1,12 @@
 //! The table and the store of a compacted topic against a real broker.
 
 use bytes::Bytes;
-use tidelog_core::client::compacted::{Demand, End, Notice, Store, Table, TableError, TopicSpec, Update, Written};
-use tidelog_core::client::link::Link;
-use tidelog_core::client::{Assignment, Config, Effect, IsolationLevel, OffsetSpec, Operation, Record, call};
-use tidelog_core::kafka::ApiKey;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::compacted::{Demand, End, Notice, Store, Table, TableError, TopicSpec, Update, Written};
+use tidelog_client::link::Link;
+use tidelog_client::{Assignment, Config, Effect, IsolationLevel, OffsetSpec, Operation, Record, call};
+use tidelog_protocol::kafka::ApiKey;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::world::config;
 use crate::support::hosted::{HostedClient, one_broker};

@@ -1,9 +1,9 @@
 //! Assigned partitions are read in order, from where the caller said, and nowhere else.
 
-use tidelog_core::client::{Assignment, Config, Consumed, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::{ApiKey, ErrorCode};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{Assignment, Config, Consumed, Failure, OffsetSpec, Operation, Outcome};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};

@@ -1,8 +1,8 @@
 //! A client looks up its coordinator again when the metadata no longer lists that broker.
 
-use tidelog_core::client::{ConsumerGroupConfig, GroupConfig, Operation};
-use tidelog_core::kafka::ApiKey;
-use tidelog_core::time::Duration;
+use tidelog_client::{ConsumerGroupConfig, GroupConfig, Operation};
+use tidelog_protocol::kafka::ApiKey;
+use tidelog_protocol::time::Duration;
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config};

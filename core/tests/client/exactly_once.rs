@@ -1,16 +1,16 @@
 //! The transactional producer, the `read_committed` consumer and the admin operations against real brokers.
 
-use tidelog_core::client::IsolationLevel::{self, ReadCommitted, ReadUncommitted};
-use tidelog_core::client::TransactionProtocol::{self, V1, V2};
-use tidelog_core::client::call::{self, Polled};
-use tidelog_core::client::{
+use tidelog_client::IsolationLevel::{self, ReadCommitted, ReadUncommitted};
+use tidelog_client::TransactionProtocol::{self, V1, V2};
+use tidelog_client::call::{self, Polled};
+use tidelog_client::{
     Assignment, Consumed, Failure, GroupConfig, GroupMetadata, OffsetSpec, OffsetToCommit, Operation, Outcome,
     TransactionConfig, TransactionFailure, TransactionFilter,
 };
-use tidelog_core::id::{NodeId, Offset};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::world::produce;
 use crate::support::hosted::{HostedClient, one_broker};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::kafka::batch::{Batch, Stored};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, api_versions_response};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::kafka::batch::{Batch, Stored};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, api_versions_response};
 
 /// What the cluster does about one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ impl Partition {
     /// The values of all records, in order.
     pub(crate) fn values(&self) -> Vec<String> {
         let bytes: Vec<u8> = self.log.iter().flat_map(|stored| [&stored.head[..], &stored.body[..]].concat()).collect();
-        tidelog_core::kafka::batch::views(bytes.into(), tidelog_core::kafka::batch::Check::Crc)
+        tidelog_protocol::kafka::batch::views(bytes.into(), tidelog_protocol::kafka::batch::Check::Crc)
             .flat_map(|view| view.unwrap().records().unwrap())
             .map(|record| String::from_utf8(record.value.unwrap().to_vec()).unwrap())
             .collect()
@@ -243,19 +243,14 @@ impl Cluster {
                 response.results_by_topic_v3_and_below.push(topic);
                 response.into()
             }
-            RequestBody::AddOffsetsToTxn(_) => {
-                let mut response = AddOffsetsToTxnResponse::default();
-                response.error_code = error_code;
-                response.into()
-            }
+            RequestBody::AddOffsetsToTxn(_) => AddOffsetsToTxnResponse { error_code, ..Default::default() }.into(),
             RequestBody::TxnOffsetCommit(_) => {
                 let mut response = TxnOffsetCommitResponse::default();
                 response.topics.push(topic);
                 response.into()
             }
             RequestBody::EndTxn(_) => {
-                let mut response = EndTxnResponse::default();
-                response.error_code = error_code;
+                let mut response = EndTxnResponse { error_code, ..Default::default() };
                 if version >= 5 {
                     (response.producer_id, response.producer_epoch) = (PRODUCER_ID, bump_epoch());
                 }

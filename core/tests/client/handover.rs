@@ -1,8 +1,8 @@
 //! Members of a group with `cooperative-sticky` hand partitions over without repeating a record.
 
-use tidelog_core::client::{Assignor, GroupConfig, OffsetSpec, Operation, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignor, GroupConfig, OffsetSpec, Operation, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Duration;
 
 use crate::support::hosted::{HostedClient, one_broker, produce};
 use crate::support::test_cluster::TestCluster;

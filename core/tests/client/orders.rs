@@ -1,9 +1,9 @@
 //! Topics are created, described and deleted; what may have happened is never called failed.
 
-use tidelog_core::client::{Failure, OffsetSpec, Operation, Outcome, Resource};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::{ApiKey, ErrorCode};
-use tidelog_core::time::Duration;
+use tidelog_client::{Failure, OffsetSpec, Operation, Outcome, Resource};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode};
+use tidelog_protocol::time::Duration;
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};
@@ -120,7 +120,7 @@ fn a_failing_broker_is_asked_at_growing_intervals() {
 fn brokers_that_are_of_no_use_do_not_hide_the_others() {
     for seed in 0..12 {
         let bootstrap = (1..=5).map(|node| (format!("broker-{node}"), 9092)).collect();
-        let mut world = World::new(tidelog_core::client::Config { bootstrap, seed, ..config() }, Cluster::new(5));
+        let mut world = World::new(tidelog_client::Config { bootstrap, seed, ..config() }, Cluster::new(5));
         world.down = vec![2, 3, 4, 5];
         let outcome = world.run(Operation::Describe { topics: None });
         assert!(matches!(outcome, Ok(Outcome::Cluster { .. })), "seed {seed}: {outcome:?}");

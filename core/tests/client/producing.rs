@@ -1,10 +1,10 @@
 //! Records reach the log once and in order, or their caller is told the truth.
 
-use tidelog_core::client::{CallId, Config, Failure, Outcome, SEQUENCE_BROKEN};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::{Compression, Compressor};
-use tidelog_core::kafka::{ApiKey, ErrorCode};
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Outcome, SEQUENCE_BROKEN};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::batch::{Compression, Compressor};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode};
+use tidelog_protocol::time::Duration;
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};
@@ -344,13 +344,13 @@ fn without_acks_records_are_done_when_they_are_sent() {
 fn keys_go_where_the_java_client_sends_them() {
     let mut world = world(config());
     // murmur2("foobar") & 0x7fffffff is 1357151166, and 1357151166 % 3 is 0.
-    let record = tidelog_core::client::Record {
+    let record = tidelog_client::Record {
         key: Some("foobar".into()),
         value: Some("v".into()),
         headers: vec![("h".to_owned(), Some("x".into()))],
         timestamp: None,
     };
-    let operation = tidelog_core::client::Operation::Produce { topic: "t".to_owned(), partition: None, record };
+    let operation = tidelog_client::Operation::Produce { topic: "t".to_owned(), partition: None, record };
     let outcome = world.run(operation).unwrap();
     assert!(matches!(outcome, Outcome::Produced { partition: 0, offset: Some(Offset(0)), .. }), "{outcome:?}");
 }

@@ -1,11 +1,11 @@
 //! The share consumer returns only records whose locks it holds, and renews them in time.
 
-use tidelog_core::broker::Bounded;
-use tidelog_core::client::{
+use tidelog_broker::broker::Bounded;
+use tidelog_client::{
     AcknowledgeType, AcquiredRecord, GroupOperation, Operation, ShareConfig, ShareConsumerOperation, call,
 };
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Duration;
 
 use crate::support::hosted::{HostedClient, one_broker};
 use crate::support::requests;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::kafka::ApiKey;
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
+use tidelog_protocol::kafka::ApiKey;
+use tidelog_protocol::time::Duration;
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};

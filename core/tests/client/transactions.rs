@@ -1,16 +1,15 @@
 //! The transactional producer against a scripted cluster: which requests it sends, and how it reports failures.
 
-use tidelog_core::client::TransactionProtocol::{V1, V2};
-use tidelog_core::client::{
+use tidelog_client::TransactionProtocol::{self, V1, V2};
+use tidelog_client::{
     Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig, TransactionFailure,
-    TransactionProtocol,
 };
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::kafka::ApiKey::{
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::kafka::ApiKey::{
     self, AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
 };
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};

@@ -1,16 +1,16 @@
 //! Each typed call accepts the outcome that a real broker's response gives its operation.
 
-use tidelog_core::client::call::{self, Output as _, Polled, Produced};
-use tidelog_core::client::scan::{Scan, Selection};
-use tidelog_core::client::{
+use tidelog_client::call::{self, Output as _, Polled, Produced};
+use tidelog_client::scan::{Scan, Selection};
+use tidelog_client::{
     AcknowledgeType, Acl, AclFilter, Assignment, Failure, GroupConfig, GroupOperation, GroupProtocol, IsolationLevel,
     OffsetSpec, Operation, Outcome, PartitionOffset, Resource, SecurityOperation, ShareConfig, ShareConsumerOperation,
     TierOffsetSpec, TransactionConfig,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType};
+use tidelog_protocol::time::Duration;
 
 use super::world::record;
 use crate::support::hosted::{HostedClient, one_broker};

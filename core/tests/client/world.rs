@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 pub(crate) use crate::support::hosted::{config, produce, record};
 use bytes::Bytes;
-use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
-use tidelog_core::kafka::{FrameReader, Request, Response, decode_request};
-use tidelog_core::time::{Duration, Instant, Now, Timestamp};
+use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
+use tidelog_protocol::kafka::{FrameReader, Request, Response, decode_request};
+use tidelog_protocol::time::{Duration, Instant, Now, Timestamp};
 
 use super::fake::{Cluster, Deed};
 

@@ -1,7 +1,7 @@
 //! The source that makes records up.
 
-use tidelog_core::connect::builtin::{ConnectorIo, File, HttpClient, Next};
-use tidelog_core::connect::{ConnectorConfig, Providers, Settings};
+use tidelog_connect::builtin::{ConnectorIo, File, HttpClient, Next};
+use tidelog_connect::{ConnectorConfig, Providers, Settings};
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::json;
 

@@ -1,6 +1,6 @@
 //! Settings files as Java reads them and as editors save them.
 
-use tidelog_core::connect::{ConnectorConfig, Providers, Settings, WorkerConfig, properties};
+use tidelog_connect::{ConnectorConfig, Providers, Settings, WorkerConfig, properties};
 
 #[test]
 fn properties_match_java_for_all_line_ends() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::json;
-use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, HttpClient, Next, OpenedFile};
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, HttpClient, Next, OpenedFile};
 use tidelog_spi::contract::{
     Class, FromConnector, SinkRecord, SourceOffset, SourcePartition, ToConnector, TopicPartition,
 };

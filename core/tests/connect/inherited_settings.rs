@@ -1,7 +1,7 @@
 //! How the settings of a worker and of a connector combine. Each one takes effect, is rejected or causes a warning.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::{Format, HeaderFormat, Settings, TaskSpec, WorkerConfig, WorkerEffect};
+use tidelog_connect::{Format, HeaderFormat, Settings, TaskSpec, WorkerConfig, WorkerEffect};
 use tidelog_spi::json::Style;
 
 use crate::support::worker::World;

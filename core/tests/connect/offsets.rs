@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::connect::{
+use tidelog_client::{Effect, Input};
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, RestResponse, State, TaskId, ToTask, WorkerEffect, WorkerInput,
 };
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{
     ErrorCode, FrameReader, Request, RequestBody, Response, ResponseBody, api_versions_response, decode_request,
 };
-use tidelog_core::time::{Duration, Instant};
+use tidelog_protocol::time::{Duration, Instant};
 
 use crate::support::worker::World;
 
@@ -165,7 +165,11 @@ fn carry_out(group: &mut BTreeMap<(String, i32), i64>, members: &mut u32, reques
             if error == ErrorCode::None {
                 group.clear();
             }
-            let result = DeletableGroupResult { group_id: "connect-n".to_owned(), error_code: error.code() };
+            let result = DeletableGroupResult {
+                group_id: "connect-n".to_owned(),
+                error_code: error.code(),
+                ..Default::default()
+            };
             DeleteGroupsResponse { results: vec![result], ..Default::default() }.into()
         }
         other => panic!("nobody asks such a thing: {other:?}"),

@@ -1,7 +1,7 @@
 //! The settings of the converters that use a schema registry.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::{Settings, Task, TaskEffect, TaskInput, ToTask, WorkerConfig, WorkerEffect};
+use tidelog_connect::{Settings, Task, TaskEffect, TaskInput, ToTask, WorkerConfig, WorkerEffect};
 use tidelog_spi::contract::{FromConnector, SourceRecord};
 use tidelog_spi::{Datum, Value};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tidelog_core::connect::builtin::Builtin;
-use tidelog_core::connect::{
+use tidelog_connect::builtin::Builtin;
+use tidelog_connect::{
     ConnectorConfig, Format, ProviderValues, Providers, Reference, Settings, TargetState, WorkerConfig,
 };
 use tidelog_spi::json::Style;

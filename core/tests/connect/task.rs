@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, ToTask, WorkerEffect};
-use tidelog_core::time::{Duration, Now};
+use tidelog_client::{Effect, Input};
+use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, ToTask, WorkerEffect};
+use tidelog_protocol::time::{Duration, Now};
 use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Value};
 

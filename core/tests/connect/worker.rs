@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::{
+use tidelog_connect::{
     FromTask, ProviderValues, Reference, RestRequest, State, TaskId, TaskMetrics, ToTask, WorkerEffect, WorkerInput,
 };
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 
 use crate::support::worker::World;
 

@@ -1,11 +1,11 @@
 //! What DescribeGroups, ListGroups, OffsetFetch and the status of a broker tell of groups.
 
 use bytes::Bytes;
-use tidelog_core::broker::ConsumerGroups;
-use tidelog_core::id::{NodeId, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::ConsumerGroups;
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 

@@ -1,10 +1,10 @@
 //! Groups and positions go when an operator deletes them, when their topic is gone, and when nobody came for them for long; and no others.
 
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Duration;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

@@ -1,10 +1,10 @@
 //! Positions of a group come and go in entries of bounded size: a commit that is too large is told so, and very many are forgotten in parts.
 
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
+use tidelog_protocol::time::Duration;
 
 use crate::support::test_cluster::TestCluster;
 

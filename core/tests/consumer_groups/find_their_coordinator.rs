@@ -1,9 +1,9 @@
 //! FindCoordinator names the broker that coordinates a group. The first question has the topic made whose partitions do, if it can be.
 
-use tidelog_core::id::{Index, NodeId, RaftGroupId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::FeatureLevel;
 
 use super::support::*;
 

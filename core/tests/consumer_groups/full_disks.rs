@@ -1,7 +1,7 @@
 //! A coordinator that cannot write responds to every request, and keeps the members that send heartbeats.
 
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
 
 use super::support::*;
 

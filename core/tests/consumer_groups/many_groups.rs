@@ -1,9 +1,9 @@
 //! Work on many groups is split over several steps, and its result is complete.
 
-use tidelog_core::broker::Settings;
-use tidelog_core::effect::Effect;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_broker::broker::Settings;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::support::*;
 use crate::support::test_cluster::Seen;

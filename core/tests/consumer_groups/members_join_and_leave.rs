@@ -1,11 +1,11 @@
 //! JoinGroup, SyncGroup and LeaveGroup in their versions; whose commits count; and for how long members are waited for.
 
-use tidelog_core::effect::Input;
-use tidelog_core::event::Event;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::limits::{GROUP_NAME_BYTES_MAX, GROUP_PROTOCOLS_MAX};
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::Input;
+use tidelog_broker::event::Event;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::limits::{GROUP_NAME_BYTES_MAX, GROUP_PROTOCOLS_MAX};
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::test_cluster::Seen;

@@ -1,8 +1,8 @@
 //! Committed offsets last as long as the records that they refer to, unless an operator has chosen a time.
 
-use tidelog_core::controller::describe::StartupSetting;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_broker::controller::describe::StartupSetting;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::requests::set_config;

@@ -1,9 +1,9 @@
 //! The configs and the disk usage of `__consumer_offsets`.
 
-use tidelog_core::id::FileKind;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::FileKind;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::support::{GroupFixture, OFFSETS, commit, error};
 use crate::support::requests::set_config;
@@ -30,7 +30,7 @@ fn configs_can_be_altered_but_the_topic_stays_compacted() {
 #[test]
 fn altering_it_below_the_feature_level_names_the_upgrade() {
     let mut fixture = GroupFixture::new(1, |cluster| {
-        cluster.newest = [(tidelog_core::id::NodeId(1), FeatureLevel::RETENTION)].into()
+        cluster.newest = [(tidelog_protocol::id::NodeId(1), FeatureLevel::RETENTION)].into()
     });
     let refused = set(&mut fixture, 1, ("segment.bytes", Some("2000000")));
     assert!(refused.is_err_and(|(_, why)| why.contains("tidelog cluster upgrade")));

@@ -1,12 +1,12 @@
 //! Requests wait for a coordinator that begins, for a topic that was just made, and for the disk: in order, and not for ever.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::limits::GROUPS_ENTRY_BYTES_MAX;
-use tidelog_core::peer::{Envelope, MessageKind};
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::limits::GROUPS_ENTRY_BYTES_MAX;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 

@@ -3,11 +3,11 @@
 //! Each request uses a new connection unless the test passes one, so that no request waits for another's response.
 
 use bytes::Bytes;
-use tidelog_core::broker::{ConsumerGroups, GroupStatus};
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::{ConsumerGroups, GroupStatus};
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
@@ -22,7 +22,7 @@ pub(super) const ASSIGNMENT: Bytes = Bytes::from_static(b"all of it");
 macro_rules! the {
     ($kind:ident, $answer:expr) => {
         match $answer {
-            tidelog_core::kafka::ResponseBody::$kind(answer) => answer,
+            tidelog_protocol::kafka::ResponseBody::$kind(answer) => answer,
             other => panic!("another answer: {other:?}"),
         }
     };

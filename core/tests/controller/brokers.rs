@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::controller::BROKERS_MAX;
-use tidelog_core::controller::command::{
+use tidelog_broker::controller::BROKERS_MAX;
+use tidelog_broker::controller::command::{
     AdmitBroker, Command, CreatePartitions, CreateTopic, Lost, Origin, RaiseLevel, RegisterBroker, RenewController,
     RenewReplicas,
 };
-use tidelog_core::controller::image::{Applied, Controller, Image, Rejection};
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::controller::image::{Applied, Controller, Image, Rejection};
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::support::controller::*;
 

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::controller::command::{
+use tidelog_broker::controller::command::{
     AdmitBroker, AllocateProducerIds, AlterConfigs, Assigned, Change, Command, CommandError, CreatePartitions,
     CreateTopic, Defaults, DeleteTopic, Lost, Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas,
     TopicKind, TopicRef,
 };
-use tidelog_core::controller::image::Image;
-use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::controller::snapshot::SnapshotError;
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::support::codec::unhex;
 use crate::support::controller::*;

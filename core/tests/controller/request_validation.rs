@@ -1,21 +1,21 @@
 //! What the controller makes of requests about topics at the edges: limits hold exactly, configs mean what they do in Kafka, and the
 //! brokers' own topics are nobody else's.
 
-use tidelog_core::controller::alter::{self, Step};
-use tidelog_core::controller::command::{
+use tidelog_broker::controller::alter::{self, Step};
+use tidelog_broker::controller::command::{
     AdmitBroker, AlterConfigs, Assigned, Change, Command, CreatePartitions, CreateTopic, Defaults, RaiseLevel,
     TopicKind,
 };
-use tidelog_core::controller::configs::{self, Overrides, TopicConfig, WHOLE};
-use tidelog_core::controller::describe::{BrokerSettings, describe_configs};
-use tidelog_core::controller::image::Rejection;
-use tidelog_core::controller::topics::{self, CreateStep};
-use tidelog_core::controller::{COMMAND_BYTES_MAX, CONFIG_VALUE_BYTES_MAX, responses};
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_broker::controller::configs::{self, Overrides, TopicConfig, WHOLE};
+use tidelog_broker::controller::describe::{BrokerSettings, describe_configs};
+use tidelog_broker::controller::image::Rejection;
+use tidelog_broker::controller::topics::{self, CreateStep};
+use tidelog_broker::controller::{COMMAND_BYTES_MAX, CONFIG_VALUE_BYTES_MAX, responses};
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 
 use crate::support::controller::{Cluster, assert_rejected, assigned, name, origin};
 

@@ -1,11 +1,11 @@
 //! Snapshots and commands of the controller that are well formed, and that a broker refuses all the same: no log that it could follow gives them.
 
 use prost::Message as _;
-use tidelog_core::controller::command::{AlterConfigs, Change, Command, CommandError, RaiseLevel};
-use tidelog_core::controller::image::Image;
-use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_broker::controller::command::{AlterConfigs, Change, Command, CommandError, RaiseLevel};
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::controller::snapshot::SnapshotError;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 
 use crate::support::controller::{Cluster, origin};
 

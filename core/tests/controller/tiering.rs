@@ -1,13 +1,13 @@
 //! The marker, the generations and the purges in the metadata image, and the rules for the configs of tiered topics.
 
 use bytes::Bytes;
-use tidelog_core::controller::command::{AlterConfigs, Change, Command, CommandError, CreateTopic, TieringCommand};
-use tidelog_core::controller::configs::{Overrides, TopicConfig};
-use tidelog_core::controller::image::{Applied, Image, Rejection};
-use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::id::{Index, TopicId};
-use tidelog_core::kafka::ErrorCode::{InvalidConfig, UnsupportedVersion};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::controller::command::{AlterConfigs, Change, Command, CommandError, CreateTopic, TieringCommand};
+use tidelog_broker::controller::configs::{Overrides, TopicConfig};
+use tidelog_broker::controller::image::{Applied, Image, Rejection};
+use tidelog_broker::controller::snapshot::SnapshotError;
+use tidelog_protocol::id::{Index, TopicId};
+use tidelog_protocol::kafka::ErrorCode::{InvalidConfig, UnsupportedVersion};
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::support::codec::unhex;
 use crate::support::controller::{CLUSTER, Cluster, assert_rejected, name, register};

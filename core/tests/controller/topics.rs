@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::controller::command::{AllocateProducerIds, Command, DeleteTopic, TopicRef};
-use tidelog_core::controller::configs::TopicConfig;
-use tidelog_core::controller::image::{Applied, Image};
-use tidelog_core::controller::{ORIGIN_WINDOW, PARTITIONS_TOTAL_MAX};
-use tidelog_core::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_broker::controller::command::{AllocateProducerIds, Command, DeleteTopic, TopicRef};
+use tidelog_broker::controller::configs::TopicConfig;
+use tidelog_broker::controller::image::{Applied, Image};
+use tidelog_broker::controller::{ORIGIN_WINDOW, PARTITIONS_TOTAL_MAX};
+use tidelog_protocol::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 
 use crate::support::controller::*;
 
@@ -72,8 +72,10 @@ fn a_topic_created_again_under_its_name_is_another() {
 #[test]
 fn topic_ids_are_uuids_that_differ_between_clusters() {
     let id_in = |cluster: u8| {
-        let mut cluster =
-            Cluster { image: tidelog_core::controller::image::Image::new(ClusterId([cluster; 16])), ..Cluster::new(0) };
+        let mut cluster = Cluster {
+            image: tidelog_broker::controller::image::Image::new(ClusterId([cluster; 16])),
+            ..Cluster::new(0)
+        };
         cluster.apply(Command::RegisterBroker(register(1))).unwrap();
         cluster.create("a", 1, 1).unwrap()
     };

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, ProducerId, RaftGroupId, TopicId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, ProducerId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::words;
 use crate::support::disk::{MemoryDisk, SECTOR};
@@ -331,10 +331,12 @@ impl Stage {
                 });
                 MetadataRequest { topics: Some(topics.collect()), ..MetadataRequest::default() }.into()
             }
-            "api-versions" => {
-                ApiVersionsRequest { client_software_name: "story".to_owned(), client_software_version: "1".to_owned() }
-                    .into()
+            "api-versions" => ApiVersionsRequest {
+                client_software_name: "story".to_owned(),
+                client_software_version: "1".to_owned(),
+                ..Default::default()
             }
+            .into(),
             "create-topic" => {
                 let config = |(name, value): (&&str, &&str)| CreatableTopicConfig {
                     name: (*name).to_owned(),

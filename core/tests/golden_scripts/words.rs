@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::event::{BatchOutcome, Event};
-use tidelog_core::formation::Message;
-use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::event::{BatchOutcome, Event};
+use tidelog_broker::formation::Message;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RepairMessage, SnapshotBody, SnapshotMessage};
+use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{
     DescribeQuorumReplica, DescribeQuorumResponse, MetadataResponse, PartitionData, PartitionProduceResponse,
 };
-use tidelog_core::kafka::{ApiKey, ErrorCode, Records, ResponseBody};
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RepairMessage, SnapshotBody, SnapshotMessage};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, Records, ResponseBody};
 
 use crate::support::test_cluster::{Seen, TestCluster};
 

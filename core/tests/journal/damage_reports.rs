@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileKind, RaftGroupId};
-use tidelog_core::journal::{Damage, Entry, Settings};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::journal::{Damage, Entry, Settings};
+use tidelog_protocol::id::{FileKind, RaftGroupId};
 
 use crate::support::journal::*;
 

@@ -1,12 +1,12 @@
 //! Many partitions keep old journal files in use: they let go of them, and not all at once.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{FileKind, NodeId};
-use tidelog_core::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::limits::RELEASED_AT_ONCE;
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::id::{FileKind, NodeId};
+use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::limits::RELEASED_AT_ONCE;
+use tidelog_protocol::time::Duration;
 
 use crate::support::requests::batch;
 use crate::support::test_cluster::{Seen, TestCluster};

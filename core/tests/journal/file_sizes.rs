@@ -1,9 +1,9 @@
 //! A journal that is written much makes ever longer files; one that is written little gives back what is above its rest, but nothing
 //! that a crash would need.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, RaftGroupId};
-use tidelog_core::journal::Settings;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::journal::Settings;
+use tidelog_protocol::id::{FileId, RaftGroupId};
 
 use crate::support::journal::*;
 

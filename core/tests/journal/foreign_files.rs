@@ -2,8 +2,8 @@
 //! stays readable.
 
 use bytes::Bytes;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, Index, RaftGroupId};
-use tidelog_core::journal::{Done, Identity, Journal};
+use tidelog_broker::journal::{Done, Identity, Journal};
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileKind, Index, RaftGroupId};
 
 use crate::support::journal::*;
 

@@ -1,8 +1,8 @@
 //! One block in flight, everything that arrives meanwhile gathers for the next; commits ride along.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{Index, RaftGroupId};
-use tidelog_core::journal::{Done, Mark, Settings, Ticket};
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::journal::{Done, Mark, Settings, Ticket};
+use tidelog_protocol::id::{Index, RaftGroupId};
 
 use crate::support::journal::*;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use tidelog_core::id::{Index, RaftGroupId, Term};
-use tidelog_core::journal::{Entry, Recovered, Settings};
+use tidelog_broker::journal::{Entry, Recovered, Settings};
+use tidelog_protocol::id::{Index, RaftGroupId, Term};
 
 use crate::support::journal::*;
 

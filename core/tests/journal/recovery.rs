@@ -1,6 +1,6 @@
 //! What was acknowledged is there after a restart, and nothing that was not appended.
 
-use tidelog_core::id::RaftGroupId;
+use tidelog_protocol::id::RaftGroupId;
 
 use crate::support::journal::*;
 
@@ -20,7 +20,7 @@ fn entries_hard_states_and_marks_come_back() {
     host.journal.append(A, entries(1..=5, 1, 100), None, Some(hard(1, 1, 0)));
     host.journal.append(B, entries(1..=2, 3, 3000), None, Some(hard(3, 2, 0)));
     host.settle();
-    host.journal.append(A, entries(4..=6, 2, 10), Some(tidelog_core::id::Index(4)), Some(hard(2, 7, 3)));
+    host.journal.append(A, entries(4..=6, 2, 10), Some(tidelog_protocol::id::Index(4)), Some(hard(2, 7, 3)));
     host.journal.mark(A, mark(2, 1));
     let ticket = host.journal.hard_state(B, hard(4, 1, 1), false);
     host.settle();

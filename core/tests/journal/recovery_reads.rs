@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::disk::{DiskCommand, DiskOutput};
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::journal::{Done, Recovered, Settings};
+use tidelog_broker::disk::{DiskCommand, DiskOutput};
+use tidelog_broker::journal::{Done, Recovered, Settings};
+use tidelog_protocol::id::RaftGroupId;
 
 use crate::support::journal::*;
 

@@ -1,8 +1,8 @@
 //! Files are allocated once and used again; marks and carries release them; what a group needs is never written over.
 
 use proptest::prelude::*;
-use tidelog_core::id::{Index, RaftGroupId};
-use tidelog_core::journal::Settings;
+use tidelog_broker::journal::Settings;
+use tidelog_protocol::id::{Index, RaftGroupId};
 
 use crate::support::journal::model::{Op, World, op};
 use crate::support::journal::*;

@@ -1,9 +1,9 @@
 //! On a full disk a journal goes on in its two spares, by turns, for what has to be written. It never spends the spare that the next
 //! start needs, and it is full no longer as soon as there is room.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileId, FileIds, FileKind, RaftGroupId};
-use tidelog_core::journal::{Done, Mark, Recovered, Settings};
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::journal::{Done, Mark, Recovered, Settings};
+use tidelog_protocol::id::{FileId, FileIds, FileKind, RaftGroupId};
 
 use crate::support::journal::*;
 

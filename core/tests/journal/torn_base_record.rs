@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, RaftGroupId};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{FileId, RaftGroupId};
 
 use crate::support::journal::*;
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use tidelog_core::id::{FileId, RaftGroupId};
-use tidelog_core::journal::{Recovered, Settings};
+use tidelog_broker::journal::{Recovered, Settings};
+use tidelog_protocol::id::{FileId, RaftGroupId};
 
 use crate::support::journal::model::{GROUPS, Op, World, op};
 use crate::support::journal::*;
@@ -229,7 +229,7 @@ proptest! {
         let to = (from + harm.len as u64).min(start + len);
         (from..to).for_each(|at| world.host.damage(file, at, |byte| *byte = byte.wrapping_add(harm.flip)));
         world.crash(|host| host.killed());
-        let mut rng = tidelog_core::rng::Rng::stream(harm.seed, &[]);
+        let mut rng = tidelog_protocol::rng::Rng::stream(harm.seed, &[]);
         for steps in &harm.steps {
             for _ in 0..*steps {
                 world.host.collect();

@@ -1,8 +1,8 @@
 //! The index of aborted transactions: what a `read_committed` read lists, and how the index is stored.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileKind, Offset, ProducerId};
-use tidelog_core::log::{Done, Read, ReadError, SnapshotReceiver};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::log::{Done, Read, ReadError, SnapshotReceiver};
+use tidelog_protocol::id::{FileId, FileKind, Offset, ProducerId};
 
 use super::replica::{END, PIECE_BYTES, Replica};
 use super::transaction_history::History;

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::compute::Job;
-use tidelog_core::id::{FileId, FileIds, FileKind, Offset};
-use tidelog_core::kafka::batch::{Batch, Builder, Check, Record, validate, views};
-use tidelog_core::log::{Compacted, CompactionNotStarted, Done, Log, Manifest, Read, Settings};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Timestamp;
+use tidelog_broker::compute::Job;
+use tidelog_broker::log::{Compacted, CompactionNotStarted, Done, Log, Manifest, Read, Settings};
+use tidelog_protocol::id::{FileId, FileIds, FileKind, Offset};
+use tidelog_protocol::kafka::batch::{Batch, Builder, Check, Record, validate, views};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Timestamp;
 
 use super::support::{LateDisk, settings};
 

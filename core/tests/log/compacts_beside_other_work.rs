@@ -1,9 +1,9 @@
 //! Compaction gives way to everything else that a log does, and says how far it is.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{Compacted, CompactionNotStarted, Done, Settings, SnapshotReceiver};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::log::{Compacted, CompactionNotStarted, Done, Settings, SnapshotReceiver};
+use tidelog_protocol::id::{FileKind, Offset};
+use tidelog_protocol::time::Timestamp;
 
 use super::replica::{PIECE_BYTES, Replica};
 use super::support::settings;

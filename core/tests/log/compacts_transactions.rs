@@ -1,8 +1,8 @@
 //! Compaction of logs with transactions. `History::run` explains the scripts.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{Compacted, Done, Log, Read, Settings};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::log::{Compacted, Done, Log, Read, Settings};
+use tidelog_protocol::id::{FileKind, Offset};
 
 use super::replica::{END, Replica};
 use super::support::settings;

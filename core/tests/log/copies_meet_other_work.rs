@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileId, FileKind, Offset};
-use tidelog_core::limits::COPY_PULLS_MAX;
-use tidelog_core::log::{
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::log::{
     ChunkRequest, Done, Manifest, Progress, Read, SnapshotReadId, SnapshotReceiver, UnexpectedChunk,
 };
+use tidelog_protocol::id::{FileId, FileKind, Offset};
+use tidelog_protocol::limits::COPY_PULLS_MAX;
 
 use super::replica::{END, Held, PIECE_BYTES, Replica, keyed};
 

@@ -1,9 +1,9 @@
 //! Damage is found though no client reads it: by the listing at a start, by a scrub, which reads little at a time, and by whatever passes by.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileKind, Offset};
-use tidelog_core::limits::SCRUB_BYTES;
-use tidelog_core::log::{Done, Read, Settings, SnapshotReceiver};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::log::{Done, Read, Settings, SnapshotReceiver};
+use tidelog_protocol::id::{FileId, FileKind, Offset};
+use tidelog_protocol::limits::SCRUB_BYTES;
 
 use super::replica::{PIECE_BYTES, Replica};
 use super::support::{batch, settings};

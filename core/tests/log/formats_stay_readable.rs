@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use tidelog_core::id::{FileId, Offset};
-use tidelog_core::log::{Done, Log, Manifest, Settings};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::log::{Done, Log, Manifest, Settings};
+use tidelog_protocol::id::{FileId, Offset};
+use tidelog_protocol::time::Timestamp;
 
 use super::replica::Replica;
 use super::support::{World, batch};

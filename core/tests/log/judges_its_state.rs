@@ -1,8 +1,8 @@
 //! A state blob comes from a disk or from another broker. A good checksum does not make it a log: what cannot be one is refused.
 
 use prost::Message;
-use tidelog_core::id::{FileId, FileKind, Offset};
-use tidelog_core::log::{Done, Log, Manifest, Progress, SnapshotReceiver};
+use tidelog_broker::log::{Done, Log, Manifest, Progress, SnapshotReceiver};
+use tidelog_protocol::id::{FileId, FileKind, Offset};
 
 use super::replica::{PIECE_BYTES, Replica};
 use super::support::settings;

@@ -1,9 +1,9 @@
 //! Reads and searches give the same from memory and from the disk: within their bounds, and up to damage but never beyond.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{Done, Log, Lookup, Read, ReadError, Settings};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::log::{Done, Log, Lookup, Read, ReadError, Settings};
+use tidelog_protocol::id::{FileKind, Offset};
+use tidelog_protocol::time::Timestamp;
 
 use super::replica::{END, Replica, keyed};
 use super::support::settings;

@@ -1,9 +1,9 @@
 //! What a file does not hold as it was written is told, not served; what the disk refuses is said once and loses nothing.
 
-use tidelog_core::disk::DiskError;
-use tidelog_core::id::{FileId, FileKind, Offset};
-use tidelog_core::log::{Done, Log, Manifest, Read, ReadError};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::DiskError;
+use tidelog_broker::log::{Done, Log, Manifest, Read, ReadError};
+use tidelog_protocol::id::{FileId, FileKind, Offset};
+use tidelog_protocol::time::Timestamp;
 
 use super::support::{World, batch, joined, settings};
 
@@ -263,7 +263,7 @@ fn the_largest_timestamp_below_the_log_start_does_not_count() {
     // Whatever the layout, and wherever the log starts.
     for (interval, segment_bytes) in [(1, 1_000_000), (250, 1_000_000), (1_000_000, 1_000_000), (1, 300), (250, 1_000)]
     {
-        let layout = tidelog_core::log::Settings { index_interval_bytes: interval, segment_bytes, ..settings() };
+        let layout = tidelog_broker::log::Settings { index_interval_bytes: interval, segment_bytes, ..settings() };
         let mut world = World::new(layout);
         for timestamp in [90, 10, 80, 20, 20, 70, 30, 5, 60, 40, 50, 45] {
             world.append(&batch(&[timestamp], 30), 1);

@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileIds, FileKind, Offset};
-use tidelog_core::kafka::batch::{Batch, Builder, Check, validate, views};
-use tidelog_core::log::{Compacted, Done, Log, Manifest, Progress, Read, ReadError, Settings, SnapshotReceiver};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::log::{Compacted, Done, Log, Manifest, Progress, Read, ReadError, Settings, SnapshotReceiver};
+use tidelog_protocol::id::{FileId, FileIds, FileKind, Offset};
+use tidelog_protocol::kafka::batch::{Batch, Builder, Check, validate, views};
+use tidelog_protocol::time::Timestamp;
 
 use super::support::{batch, settings};
 use crate::support::disk::MemoryDisk;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::disk::{DiskCommand, DiskOutput, DiskResult};
-use tidelog_core::id::{FileId, FileIds, Offset};
-use tidelog_core::kafka::batch::{Batch, Builder, Stored, validate};
-use tidelog_core::log::{Candidate, Done, Log, Lookup, Manifest, Read, ReadError, ReadId, Settings};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::{DiskCommand, DiskOutput, DiskResult};
+use tidelog_broker::log::{Candidate, Done, Log, Lookup, Manifest, Read, ReadError, ReadId, Settings};
+use tidelog_protocol::id::{FileId, FileIds, Offset};
+use tidelog_protocol::kafka::batch::{Batch, Builder, Stored, validate};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Timestamp;
 
 use crate::support::disk::MemoryDisk;
 

@@ -2,8 +2,8 @@
 //! appended, reads and lookups agree with a model, and the last marked checkpoint comes back exactly.
 
 use proptest::prelude::*;
-use tidelog_core::id::Offset;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Timestamp;
 
 use super::support::{World, batch, settings};
 

@@ -1,10 +1,10 @@
 //! A log takes copies of another's files: only what it lacks travels, nothing is believed that is not what its owner says, and no file is left
 //! behind.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileId, FileKind};
-use tidelog_core::limits::COPIED_STATE_BYTES_MAX;
-use tidelog_core::log::{Done, Manifest, Progress, SnapshotReadId, SnapshotReceiver};
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::log::{Done, Manifest, Progress, SnapshotReadId, SnapshotReceiver};
+use tidelog_protocol::id::{FileId, FileKind};
+use tidelog_protocol::limits::COPIED_STATE_BYTES_MAX;
 
 use super::replica::{PIECE_BYTES, Replica};
 use super::support::batch;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::id::{Offset, ProducerId};
-use tidelog_core::kafka::batch::{Batch, Builder, Check, Marker, Stored, StoredView, views};
-use tidelog_core::log::{AbortedTxn, Done, Log, Read, ReadError};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::log::{AbortedTxn, Done, Log, Read, ReadError};
+use tidelog_protocol::id::{Offset, ProducerId};
+use tidelog_protocol::kafka::batch::{Batch, Builder, Check, Marker, Stored, StoredView, views};
+use tidelog_protocol::time::Timestamp;
 
 use super::replica::{END, Replica};
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use tidelog_core::id::{Offset, ProducerId};
-use tidelog_core::kafka::batch::{Marker, Record, StoredView};
-use tidelog_core::log::{
+use tidelog_broker::log::{
     AbortedTxn, Compacted, Done, Log, Manifest, Read, ReadError, ReadId, Settings, SnapshotReceiver,
 };
+use tidelog_protocol::id::{Offset, ProducerId};
+use tidelog_protocol::kafka::batch::{Marker, Record, StoredView};
 
 use super::replica::{Held, PIECE_BYTES, Replica};
 use super::support::{joined, settings};

@@ -1,9 +1,9 @@
 //! A log asks its disk for little: it gathers writes, takes not much more room than it fills, and syncs nothing twice.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{Done, Settings, SnapshotReadId};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::log::{Done, Settings, SnapshotReadId};
+use tidelog_protocol::id::{FileKind, Offset};
+use tidelog_protocol::time::Timestamp;
 
 use super::replica::{Replica, keyed};
 use super::support::{batch, settings};

@@ -1,9 +1,9 @@
 //! The state of an idle producer is dropped, even if its partition never receives another batch.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{DescribeProducersRequest, TopicRequest};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{DescribeProducersRequest, TopicRequest};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -1,11 +1,11 @@
 //! Several batches of an idempotent producer in flight, while the reason to refuse them passes.
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::MessageKind;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestCluster;

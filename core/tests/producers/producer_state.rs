@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
-use tidelog_core::id::{Offset, ProducerId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{Batch, Builder, validate};
-use tidelog_core::limits::PRODUCER_BATCHES_REMEMBERED;
-use tidelog_core::partition::producers::{Producers, Verdict};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::partition::producers::{Producers, Verdict};
+use tidelog_protocol::id::{Offset, ProducerId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{Batch, Builder, validate};
+use tidelog_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
+use tidelog_protocol::time::Timestamp;
 
 fn batch(id: i64, epoch: i16, sequence: i32, count: usize) -> Batch {
     let mut builder = Builder::new().producer(ProducerId(id), epoch, sequence);

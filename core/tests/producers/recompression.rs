@@ -1,11 +1,11 @@
 //! Topics with a `compression.type`: the leader stores every batch with the topic's codec.
 
 use bytes::Bytes;
-use tidelog_core::id::{ConnId, NodeId, ProducerId};
-use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, StoredView, views};
-use tidelog_core::kafka::messages::ProduceRequest;
-use tidelog_core::kafka::{ErrorCode, RequestBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, StoredView, views};
+use tidelog_protocol::kafka::messages::ProduceRequest;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody};
+use tidelog_protocol::time::Timestamp;
 
 use crate::support::requests::produce;
 use crate::support::requests::set_config;

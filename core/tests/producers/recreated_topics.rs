@@ -1,12 +1,12 @@
 //! A topic is deleted and made again while idempotent producers live: they go on with their next sequence. All other producers
 //! begin at zero, and gaps are seen as ever.
 
-use tidelog_core::coverage;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
+use tidelog_protocol::time::Duration;
 
 use crate::support::requests::batch;
 use crate::support::requests::delete_topic;

@@ -1,8 +1,8 @@
 //! The layout of Produce responses.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{Records, ResponseBody};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{Records, ResponseBody};
 
 use crate::support::requests::batch;
 use crate::support::test_cluster::TestCluster;

@@ -2,13 +2,13 @@
 //! was asked of Apache Kafka 4.3.1.
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::controller::configs::definition;
-use tidelog_core::id::{ConnId, NodeId, ProducerId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::RECORD_ERRORS_MAX;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::controller::configs::definition;
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::limits::RECORD_ERRORS_MAX;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::TestCluster;

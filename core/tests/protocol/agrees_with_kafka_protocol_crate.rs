@@ -2,16 +2,15 @@
 //!
 //! It is given our own bytes only: hostile counts can make it abort.
 
+use crate::protocol::draw::{Drawer, draw_request, draw_response};
 use crate::support::codec::{every_version, frame, header};
-use crate::support::draw::Drawer;
-use crate::support::draw_messages::{draw_request, draw_response};
 #[allow(dead_code)]
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use proptest::prelude::*;
-use tidelog_core::kafka::*;
+use tidelog_protocol::kafka::*;
 
 /// The bytes of a header and a body, after their reading and writing.
 fn through<H, B>(mut bytes: Bytes, header_version: i16, version: i16) -> Vec<u8>

@@ -3,7 +3,7 @@
 use crate::support::codec::{frame, header};
 #[allow(dead_code)]
 use bytes::Bytes;
-use tidelog_core::kafka::{
+use tidelog_protocol::kafka::{
     ApiKey, ErrorCode, FrameReader, Malformed, RequestBody, Response, ResponseBody, SUPPORTED, api_versions_response,
     decode_request, decode_response,
 };

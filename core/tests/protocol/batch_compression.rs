@@ -6,13 +6,13 @@ use std::sync::Arc;
 use crate::support::codec::unhex;
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{
     Builder, Check, Compression, Compressor, LastOffsets, Survivors, find_timestamp, validate, views,
 };
-use tidelog_core::kafka::compress::{Error, decompress, decompress_strict};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::compress::{Error, decompress, decompress_strict};
+use tidelog_protocol::time::Timestamp;
 
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
@@ -397,7 +397,7 @@ fn zstd_stream(content: &[u8], level: i32, window_log: u32, flush_every: usize) 
 
 /// Random bytes, runs and copies of earlier content, with lengths of all magnitudes.
 fn mixed_content(seed: u64, len: usize) -> Vec<u8> {
-    let (mut rng, mut content) = (tidelog_core::rng::Rng::stream(seed, &[]), vec![0]);
+    let (mut rng, mut content) = (tidelog_protocol::rng::Rng::stream(seed, &[]), vec![0]);
     let (scale, alphabet) = (rng.between(3, 15), rng.between(2, 256));
     while content.len() < len {
         let magnitude = rng.between(1, scale);
@@ -423,7 +423,7 @@ fn zstd_content_may_be_longer_than_its_window() {
 
 #[test]
 fn zstd_match_must_start_within_the_window() {
-    let mut rng = tidelog_core::rng::Rng::stream(1, &[]);
+    let mut rng = tidelog_protocol::rng::Rng::stream(1, &[]);
     let noise: Vec<u8> = (0..4_200).map(|_| rng.below(256) as u8).collect();
     for (distance, valid) in [(4_096, true), (4_097, false)] {
         let content = [&noise[..distance], &noise[..50], &numbers()].concat();

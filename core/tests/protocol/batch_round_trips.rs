@@ -2,13 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use tidelog_core::id::{Offset, ProducerId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{
+use tidelog_protocol::id::{Offset, ProducerId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{
     Batch, Builder, Check, Damage, HEADER_BYTES, Record, find_max_timestamp, find_timestamp, find_timestamp_from,
     validate, views,
 };
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::time::Timestamp;
 
 type Parts = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>);
 

@@ -3,10 +3,10 @@
 use crate::support::codec::{frame, header};
 #[allow(dead_code)]
 use bytes::Bytes;
-use tidelog_core::kafka::batch::{Batch, Builder, validate};
-use tidelog_core::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use tidelog_core::kafka::*;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::batch::{Batch, Builder, validate};
+use tidelog_protocol::kafka::messages::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use tidelog_protocol::kafka::*;
+use tidelog_protocol::time::Timestamp;
 
 fn good() -> Bytes {
     let mut builder = Builder::new();

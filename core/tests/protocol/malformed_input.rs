@@ -1,13 +1,12 @@
 //! Whatever comes, decoding answers: no panic, no allocation for a count that the frame cannot hold.
 
+use crate::protocol::draw::{Drawer, draw_request, draw_response};
 use crate::support::codec::{every_version, frame, header};
-use crate::support::draw::Drawer;
-use crate::support::draw_messages::{draw_request, draw_response};
 #[allow(dead_code)]
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::kafka::messages::MetadataRequest;
-use tidelog_core::kafka::*;
+use tidelog_protocol::kafka::messages::MetadataRequest;
+use tidelog_protocol::kafka::*;
 
 fn request(seed: u64, api_key: ApiKey, version: i16) -> Vec<u8> {
     let body = draw_request(api_key, &mut Drawer::new(seed, version));

@@ -6,7 +6,7 @@ mod batch_compression;
 mod batch_round_trips;
 mod batch_validation;
 mod collections;
-mod generated_code_is_current;
+pub(crate) mod draw;
 mod malformed_input;
 mod markers;
 mod reads_kafka_messages;

@@ -3,7 +3,7 @@
 
 use crate::support::codec::{every_version, frame, unhex};
 use bytes::Bytes;
-use tidelog_core::kafka::*;
+use tidelog_protocol::kafka::*;
 
 /// What a number says in the field of this name: the end of Java's hash code of it.
 fn number(name: &str) -> i32 {

@@ -1,14 +1,13 @@
 //! What is encoded is decoded to the same, in every version, however the stream is cut.
 
+use crate::protocol::draw::{Drawer, draw_request, draw_response};
 use crate::support::codec::{every_version, frame, header};
-use crate::support::draw::Drawer;
-use crate::support::draw_messages::{draw_request, draw_response};
 #[allow(dead_code)]
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::*;
-use tidelog_core::limits;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::*;
+use tidelog_protocol::limits;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(tidelog_testkit::size(4, 48)))]

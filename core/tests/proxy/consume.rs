@@ -1,9 +1,9 @@
 //! Consumer instances. The comments name reports about Confluent's kafka-rest (KR) and Karapace (KP).
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::call;
-use tidelog_core::id::{NodeId, Offset};
-use tidelog_core::time::Duration;
+use tidelog_client::call;
+use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::time::Duration;
 use tidelog_proxy::Input;
 
 use super::fixture::Fixture;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Assignment, Config, Consumed, OffsetSpec, Record, call};
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, Config, Consumed, OffsetSpec, Record, call};
+use tidelog_protocol::time::Duration;
 use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Request, Response, Settings};
 use tidelog_schemas::client as schemas;
 

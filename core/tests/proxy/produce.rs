@@ -1,9 +1,9 @@
 //! Produce requests and metadata.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Acl, Consumed, Operation, SecurityOperation};
-use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
-use tidelog_core::time::Duration;
+use tidelog_client::{Acl, Consumed, Operation, SecurityOperation};
+use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType};
+use tidelog_protocol::time::Duration;
 use tidelog_proxy::RecordStream;
 
 use super::fixture::Fixture;

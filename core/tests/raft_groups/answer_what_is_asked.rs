@@ -2,10 +2,10 @@
 //! other members, before it is so: durable, committed, applied.
 
 use bytes::Bytes;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, ReplicaId, Term};
-use tidelog_core::peer::{MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::raft::{Conf, Output, Token};
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::raft::{Conf, Output, Token};
+use tidelog_protocol::id::{Index, ReplicaId, Term};
 
 use crate::support::group::{APPEND_BYTES, Lone, entry, follower, leader, member};
 

@@ -1,10 +1,10 @@
 //! When a Raft replica campaigns and when it holds back, when it is level with its leader, and when its group may fall silent.
 
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::journal::HardState;
-use tidelog_core::limits::LAST_RESORT_ELECTIONS;
-use tidelog_core::peer::{MessageKind, RaftMessage};
-use tidelog_core::raft::{Admission, Conf, Offered, Recovered};
+use tidelog_broker::journal::HardState;
+use tidelog_broker::peer::{MessageKind, RaftMessage};
+use tidelog_broker::raft::{Admission, Conf, Offered, Recovered};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
+use tidelog_protocol::limits::LAST_RESORT_ELECTIONS;
 
 use crate::support::group::{Lone, entry, follower, leader, leader_of, member, voters};
 

@@ -1,11 +1,11 @@
 //! How the members of a Raft group change (Ongaro's dissertation, chapter 4), who of them counts, and where they are found.
 
 use bytes::Bytes;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::journal::HardState;
-use tidelog_core::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::raft::{Change, Conf, Recovered, Refused};
+use tidelog_broker::event::Event;
+use tidelog_broker::journal::HardState;
+use tidelog_broker::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::raft::{Change, Conf, Recovered, Refused};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 use crate::support::group::{GROUP, Lone, follower, leader, leader_of, member, voters};
 

@@ -2,8 +2,8 @@
 //! the same elections at the same times when it runs twice on one thread, and when it runs in another process.
 #![allow(clippy::disallowed_macros, reason = "one process tells the other by its output")]
 
-use tidelog_core::id::{NodeId, Term};
-use tidelog_core::time::{Duration, Instant};
+use tidelog_protocol::id::{NodeId, Term};
+use tidelog_protocol::time::{Duration, Instant};
 use tidelog_testkit::{Command, size};
 
 use crate::support::test_cluster::TestCluster;

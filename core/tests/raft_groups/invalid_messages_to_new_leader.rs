@@ -1,8 +1,8 @@
 //! A replica that has just been elected refuses what cannot be said to a leader, in the very step of its election.
 
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::raft::{Conf, Refused};
+use tidelog_broker::peer::MessageKind;
+use tidelog_broker::raft::{Conf, Refused};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 use crate::support::group::Lone;
 

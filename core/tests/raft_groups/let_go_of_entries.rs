@@ -1,10 +1,10 @@
 //! What of its log a Raft replica keeps in memory, and how a member that needs more gets a snapshot (Raft, section 7).
 
 use bytes::Bytes;
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::journal::{HardState, Mark};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::raft::{Admission, Offered, Recovered, Token};
+use tidelog_broker::journal::{HardState, Mark};
+use tidelog_broker::peer::MessageKind;
+use tidelog_broker::raft::{Admission, Offered, Recovered, Token};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 use crate::support::group::{GROUP, Lone, entry, follower, leader, member, voters};
 

@@ -1,10 +1,10 @@
 //! A leader elected by the outgoing half of a joint configuration leads no longer than that half counts.
 
 use bytes::Bytes;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::raft::{Conf, Output, Token};
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::MessageKind;
+use tidelog_broker::raft::{Conf, Output, Token};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 use crate::support::group::Lone;
 

@@ -1,8 +1,8 @@
 //! Which snapshots a replica takes (Raft, section 7), and to whom a leader hands over (Ongaro's dissertation, 3.10).
 
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::raft::{Admission, Conf, Offered, Refused};
+use tidelog_broker::peer::MessageKind;
+use tidelog_broker::raft::{Admission, Conf, Offered, Refused};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 use crate::support::group::{Lone, follower, leader, voters};
 

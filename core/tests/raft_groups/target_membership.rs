@@ -1,8 +1,8 @@
 //! The controller decides the members of a group; of two leaders, the one that has read further in the controller's log is
 //! right.
 
-use tidelog_core::id::{Index, NodeId, ReplicaId};
-use tidelog_core::raft::{Conf, Member};
+use tidelog_broker::raft::{Conf, Member};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId};
 
 use crate::support::group::Lone;
 

@@ -222,7 +222,7 @@ fn long_registration_delays_nothing_and_is_checked_against_what_came_meanwhile()
     it.run_until(|it| it.processes[0].job.is_some());
     assert_eq!(it.get(0, "/schemas/ids/1/schema")["name"], "R");
     assert_eq!(it.register(0, "s", &record("int")), 2);
-    let later = it.cluster.now.mono + tidelog_core::time::Duration::from_secs(10);
+    let later = it.cluster.now.mono + tidelog_protocol::time::Duration::from_secs(10);
     it.run_until(|it| it.cluster.now.mono > later);
     it.release_job(0);
     assert_eq!(it.receive(0, slow).0, 409);

@@ -2,8 +2,8 @@
 
 use serde_json::Value::Null;
 use serde_json::json;
-use tidelog_core::client::Operation;
-use tidelog_core::id::NodeId;
+use tidelog_client::Operation;
+use tidelog_protocol::id::NodeId;
 
 use super::fixture::{Fixture, TOPIC, avro};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{self, Assignment, Config, IsolationLevel, OffsetSpec, Operation, Record, call};
-use tidelog_core::kafka::ApiKey;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_client::{Assignment, Config, IsolationLevel, OffsetSpec, Operation, Record, call};
+use tidelog_protocol::kafka::ApiKey;
+use tidelog_protocol::time::{Duration, Instant};
 use tidelog_registry::{Call, Effect, Input, Job, Registry, Request, Response, Settings};
 
 use crate::support::hosted::{HostedClient, one_broker};
@@ -27,7 +27,7 @@ pub(crate) struct Process {
     pub(super) warnings: Vec<String>,
     /// Whether to withhold the next EndTxn request, which is then kept in `withheld`.
     pub(super) withholds_commit: bool,
-    withheld: Option<client::Effect>,
+    withheld: Option<tidelog_client::Effect>,
     /// Whether to withhold the next job, which is then kept in `job`.
     pub(super) withholds_job: bool,
     pub(super) job: Option<Job>,
@@ -75,10 +75,10 @@ impl Process {
     }
 }
 
-fn is_commit(effect: &client::Effect) -> bool {
+fn is_commit(effect: &tidelog_client::Effect) -> bool {
     // The API key follows the size of the frame.
     let key = (ApiKey::EndTxn as i16).to_be_bytes();
-    matches!(effect, client::Effect::Transmit { bytes, .. } if bytes.concat()[4..6] == key)
+    matches!(effect, tidelog_client::Effect::Transmit { bytes, .. } if bytes.concat()[4..6] == key)
 }
 
 impl Fixture {

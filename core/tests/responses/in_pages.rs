@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions. The expected pages are those of Apache Kafka 4.4.0.
 
-use tidelog_core::controller::describe::StartupSetting;
+use tidelog_broker::controller::describe::StartupSetting;
 
 use super::*;
 use crate::support::pages::{request, summary};

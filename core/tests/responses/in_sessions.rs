@@ -1,11 +1,11 @@
 //! Fetch sessions (KIP-227): what an incremental response lists, and when a session ends.
 
-use tidelog_core::broker::MetricsScan;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{ConnId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, Records};
+use tidelog_broker::broker::MetricsScan;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_protocol::id::{ConnId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, Records};
 
 use super::{Client, T0, T1, error, ms};
 use crate::support::requests::batch;

@@ -1,12 +1,12 @@
 //! What a client is answered, and when: one file for each kind of question, and here the client that asks them.
 
 use bytes::Bytes;
-use tidelog_core::broker::Settings;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ConnId, NodeId, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::Settings;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{ConnId, NodeId, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
@@ -16,7 +16,7 @@ use crate::support::test_cluster::TestCluster;
 macro_rules! told {
     ($kind:ident, $body:expr) => {
         match $body {
-            tidelog_core::kafka::ResponseBody::$kind(response) => response,
+            tidelog_protocol::kafka::ResponseBody::$kind(response) => response,
             other => panic!("another answer: {other:?}"),
         }
     };

@@ -1,12 +1,12 @@
 //! Fetch: how much a consumer is given, how long it waits, and what it is told where there is nothing for it.
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, Records, ResponseBody};
-use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{FileKind, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
+use tidelog_protocol::limits::CONNECTION_REQUESTS_MAX;
 
 use super::{CONN, Client, Place, T0, T1, error, ms};
 use crate::support::disk::SECTOR;

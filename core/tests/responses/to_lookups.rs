@@ -1,10 +1,10 @@
 //! ListOffsets and OffsetForLeaderEpoch: where a consumer is to begin, said only by a leader that still leads.
 
 use bytes::Bytes;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 
 use super::{Client, Place, T0, T1, error, ms};
 use crate::support::requests::batch;
@@ -21,7 +21,12 @@ fn listing(questions: &[(Place, i64)]) -> ListOffsetsRequest {
         name: name.into(),
         partitions: vec![ListOffsetsPartition { partition_index, timestamp, current_leader_epoch: -1 }],
     };
-    ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: questions.iter().map(topic).collect() }
+    ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: 0,
+        topics: questions.iter().map(topic).collect(),
+        ..Default::default()
+    }
 }
 
 /// Offset and timestamp for each partition.

@@ -1,9 +1,9 @@
 //! What admin clients and user interfaces ask: what a broker holds, what it does not have at all, and changes that cannot be made in time.
 
-use tidelog_core::id::{DirectoryId, NodeId, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::id::{DirectoryId, NodeId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
 
 use super::{Client, ONE, T0, T1, error, ms, trimming};
 use crate::support::disk::MemoryDisk;
@@ -327,15 +327,14 @@ fn a_broker_that_asks_to_be_admitted_has_no_log_in_the_quorum() {
 #[test]
 fn fenced_broker_is_described_only_on_request() {
     let mut client = Client::new(3, 1, |_| {});
-    let mut with_fenced = DescribeClusterV2Request::default();
-    with_fenced.include_fenced_brokers = true;
+    let with_fenced = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
     assert_eq!(told!(DescribeCluster, client.ask(2, with_fenced.clone())).brokers.len(), 3);
 
     let lost = client.other();
     client.cluster.cut_off.insert(lost);
     client.cluster.pass(ms(15_000));
     assert_eq!(told!(DescribeCluster, client.ask(2, DescribeClusterRequest::default())).brokers.len(), 2);
-    let brokers = told!(DescribeClusterV2, client.ask(2, with_fenced)).brokers;
+    let brokers = told!(DescribeCluster, client.ask(2, with_fenced)).brokers;
     let fenced: Vec<_> = brokers.iter().filter(|it| it.is_fenced).map(|it| it.broker_id.cast_unsigned()).collect();
     assert_eq!((brokers.len(), fenced), (3, vec![lost.0]));
 }
@@ -378,8 +377,7 @@ fn client_that_expects_another_broker_or_cluster_must_bootstrap_again() {
         (&own, -1, ErrorCode::InvalidRequest),
         (&None, 1, ErrorCode::InvalidRequest),
     ] {
-        let mut request = ApiVersionsV5Request::default();
-        (request.cluster_id, request.node_id) = (cluster_id.clone(), node_id);
+        let request = ApiVersionsRequest { cluster_id: cluster_id.clone(), node_id, ..Default::default() };
         let response = told!(ApiVersions, client.ask(5, request));
         assert_eq!(error(response.error_code), expected, "{cluster_id:?} {node_id}");
         assert_eq!(response.api_keys.is_empty(), expected != ErrorCode::None);

@@ -1,14 +1,14 @@
 //! Produce and InitProducerId: what is refused before it is proposed, what `acks` waits for, and what a producer may ask for.
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, ProducerId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::{BATCHES_BEHIND_MAX, RECORD_ERRORS_MAX};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{FileKind, ProducerId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::limits::{BATCHES_BEHIND_MAX, RECORD_ERRORS_MAX};
+use tidelog_protocol::time::Timestamp;
 
 use super::{CONN, Client, Place, T0, T1, error, ms, writing};
 use crate::support::requests::batch;

@@ -1,7 +1,7 @@
 //! A request for a feature that tidelog lacks fails at once, with a code that clients treat as final and a message.
 
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
 
 use super::{Client, error};
 

@@ -1,14 +1,13 @@
 //! Every API is authorized, and a denied request changes and reveals nothing.
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{RaftGroupId, TopicId};
-use tidelog_core::kafka::{ApiKey, Response};
-use tidelog_core::time::Duration;
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{RaftGroupId, TopicId};
+use tidelog_protocol::kafka::{ApiKey, Response};
+use tidelog_protocol::time::Duration;
 
 use super::*;
+use crate::protocol::draw::{Drawer, draw_request};
 use crate::support::codec::every_version;
-use crate::support::draw::Drawer;
-use crate::support::draw_messages::draw_request;
 use crate::support::pages;
 use crate::support::requests::{batch, fetch};
 use crate::support::test_cluster::Seen;

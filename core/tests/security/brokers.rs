@@ -1,8 +1,8 @@
 //! Brokers with different listeners and security settings, restarts and upgrades.
 
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::security::Endpoint;
-use tidelog_core::time::Duration;
+use tidelog_broker::security::Endpoint;
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::Duration;
 
 use super::*;
 use crate::support::requests::batch;
@@ -85,7 +85,7 @@ fn clients_get_the_addresses_of_their_listener() {
 #[test]
 fn broker_zero_forms_a_cluster_and_leads() {
     let (mut cluster, nodes) = (TestCluster::empty(3), [0, 1, 2].map(NodeId));
-    cluster.directories.insert(nodes[0], tidelog_core::id::DirectoryId([9; 16]));
+    cluster.directories.insert(nodes[0], tidelog_protocol::id::DirectoryId([9; 16]));
     for node in nodes {
         cluster.lists.insert(node, nodes.to_vec());
         cluster.start(node, MemoryDisk::default(), 1);

@@ -1,7 +1,7 @@
 //! ACLs and quotas apply to the partitions that a fetch session remembers.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::time::Duration;
 
 use super::users_and_quotas::default_user_quota;
 use super::*;

@@ -1,10 +1,11 @@
 //! Listeners, ACLs, users and quotas on whole brokers.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody};
-use tidelog_core::security::{ANONYMOUS, AclOperation, Identity, Login, ResourceType};
+use tidelog_broker::effect::Input;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody};
+use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
@@ -12,7 +13,7 @@ use crate::support::test_cluster::TestCluster;
 macro_rules! expect {
     ($api:ident, $body:expr) => {
         match $body {
-            tidelog_core::kafka::ResponseBody::$api(response) => response,
+            tidelog_protocol::kafka::ResponseBody::$api(response) => response,
             other => panic!("unexpected response: {other:?}"),
         }
     };
@@ -29,12 +30,6 @@ const ONE: NodeId = NodeId(1);
 const ADMIN: ConnId = ConnId(1);
 /// The connection of `User:tenant` to broker 1.
 const TENANT: ConnId = ConnId(2);
-
-fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
-}
 
 /// Brokers with the authorizer, and a topic named `hidden`.
 fn secured(brokers: u32, configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
@@ -70,24 +65,32 @@ fn administer(cluster: &mut TestCluster, request: impl Into<RequestBody>) -> Vec
 fn errors(cluster: &mut TestCluster, conn: ConnId, api_version: i16, request: RequestBody) -> Vec<ErrorCode> {
     let (api_key, body) = (request.api_key(), cluster.ask(ONE, conn, api_version, request));
     let mut errors = Vec::new();
-    tidelog_core::kafka::Response { api_key, api_version, correlation_id: 0, body }
+    tidelog_protocol::kafka::Response { api_key, api_version, correlation_id: 0, body }
         .for_each_error(|code| errors.extend(ErrorCode::from_code(code)));
     errors
 }
 
 /// Allows the tenant an operation on all names with a prefix.
 fn allowing(operation: AclOperation, resource: ResourceType, prefix: &str) -> CreateAclsRequest {
-    let acl = build::<AclCreation>(|it| {
-        (it.resource_type, it.resource_pattern_type, it.resource_name) = (resource.code(), 4, prefix.into());
-        (it.principal, it.host, it.operation, it.permission_type) =
-            ("User:tenant".into(), "*".into(), operation.code(), 3);
-    });
-    build::<CreateAclsRequest>(|it| it.creations.push(acl))
+    let acl = AclCreation {
+        resource_type: resource.code(),
+        resource_pattern_type: 4,
+        resource_name: prefix.into(),
+        principal: "User:tenant".into(),
+        host: "*".into(),
+        operation: operation.code(),
+        permission_type: 3,
+    };
+    CreateAclsRequest { creations: vec![acl] }
 }
 
 fn deleting_all_acls() -> DeleteAclsRequest {
-    let filter = build::<DeleteAclsFilter>(|it| {
-        [it.resource_type_filter, it.pattern_type_filter, it.operation, it.permission_type] = [1; 4]
-    });
-    build::<DeleteAclsRequest>(|it| it.filters.push(filter))
+    let filter = DeleteAclsFilter {
+        resource_type_filter: 1,
+        pattern_type_filter: 1,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    DeleteAclsRequest { filters: vec![filter] }
 }

@@ -1,9 +1,9 @@
 //! A request is decoded before it is authorized, so decoding must not multiply its cost.
 
 use bytes::Bytes;
-use tidelog_core::kafka::batch::{Builder, Compression, Compressor};
-use tidelog_core::kafka::{ApiKey, Malformed, Request, decode_request, encode_request};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::batch::{Builder, Compression, Compressor};
+use tidelog_protocol::kafka::{ApiKey, Malformed, Request, decode_request, encode_request};
+use tidelog_protocol::time::Timestamp;
 
 use super::*;
 use crate::support::codec::header;

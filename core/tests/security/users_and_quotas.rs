@@ -1,27 +1,29 @@
 //! SCRAM users and byte-rate quotas.
 
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::security::Secret;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::security::Secret;
+use tidelog_protocol::time::Duration;
 
 use super::*;
 use crate::support::requests::{batch, fetch, produce};
 
 fn creating_user(iterations: i32, key_bytes: usize) -> AlterUserScramCredentialsRequest {
-    let user = build::<ScramCredentialUpsertion>(|it| {
-        (it.name, it.mechanism, it.iterations) = ("tenant".into(), 1, iterations);
-        (it.salt, it.salted_password) = ("salt".into(), Secret::new(vec![7; key_bytes]));
-    });
-    build::<AlterUserScramCredentialsRequest>(|it| it.upsertions.push(user))
+    let user = ScramCredentialUpsertion {
+        name: "tenant".into(),
+        mechanism: 1,
+        iterations,
+        salt: "salt".into(),
+        salted_password: Secret::new(vec![7; key_bytes]),
+    };
+    AlterUserScramCredentialsRequest { upsertions: vec![user], ..Default::default() }
 }
 
 pub(super) fn default_user_quota(key: &str, rate: f64) -> AlterClientQuotasRequest {
-    let entry = build::<ClientQuotaAlteration>(|it| {
-        it.entity.push(EntityData { entity_type: "user".into(), entity_name: None });
-        it.ops
-            .push(build::<ClientQuotaOperation>(|it| (it.key, it.value) = (key.into(), rate.to_bits().cast_signed())));
-    });
-    build::<AlterClientQuotasRequest>(|it| it.entries.push(entry))
+    let entry = ClientQuotaAlteration {
+        entity: vec![EntityData { entity_type: "user".into(), entity_name: None }],
+        ops: vec![ClientQuotaOperation { key: key.into(), value: rate.to_bits().cast_signed(), remove: false }],
+    };
+    AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }
 }
 
 #[test]
@@ -31,8 +33,8 @@ fn deleting_a_user_closes_only_the_connections_that_used_its_credential() {
     assert_eq!(administer(&mut cluster, creating_user(4_096, 64)), []);
     identify(&mut cluster, ConnId(3), Identity::new("", "User:tenant", Login::Stored));
     assert_eq!(connections(&cluster), 3);
-    let deletion = build::<ScramCredentialDeletion>(|it| (it.name, it.mechanism) = ("tenant".into(), 1));
-    let request = build::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(deletion));
+    let deletion = ScramCredentialDeletion { name: "tenant".into(), mechanism: 1 };
+    let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
     assert_eq!(administer(&mut cluster, request.clone()), []);
     identify(&mut cluster, ConnId(4), Identity::new("", "User:tenant", Login::Stored));
     assert_eq!(connections(&cluster), 2);

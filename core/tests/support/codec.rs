@@ -1,7 +1,7 @@
 //! What the tests of the codec share.
 
 use bytes::Bytes;
-use tidelog_core::kafka::{ApiKey, RequestHeader, SUPPORTED};
+use tidelog_protocol::kafka::{ApiKey, RequestHeader, SUPPORTED};
 
 /// Every API in every version that is served.
 pub(crate) fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {

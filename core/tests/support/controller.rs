@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::controller::command::{
+use tidelog_broker::controller::command::{
     AllocateProducerIds, Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, RegisterBroker, TopicRef,
 };
-use tidelog_core::controller::image::{Applied, Image, Rejection};
-use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_broker::controller::image::{Applied, Image, Rejection};
+use tidelog_protocol::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 

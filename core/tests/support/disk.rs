@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut, Range};
 
 use bytes::Bytes;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, DiskSpace, FileRange};
-use tidelog_core::id::{FileId, FileKind};
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, DiskSpace, FileRange};
+use tidelog_protocol::id::{FileId, FileKind};
 
 pub(crate) const SECTOR: usize = 512;
 

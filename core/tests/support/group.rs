@@ -2,13 +2,13 @@
 //! other members.
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskOutput;
-use tidelog_core::effect::Effects;
-use tidelog_core::id::{ClusterId, DirectoryId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::journal::{Done, HardState, Identity, Journal, Mark, Settings};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::raft::{Conf, Member, Output, RaftGroup, Recovered, Refused, Setup, Token};
+use tidelog_broker::disk::DiskOutput;
+use tidelog_broker::effect::Effects;
+use tidelog_broker::journal::{Done, HardState, Identity, Journal, Mark, Settings};
+use tidelog_broker::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::raft::{Conf, Member, Output, RaftGroup, Recovered, Refused, Setup, Token};
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::mutants::Mutants;
 
 pub(crate) const GROUP: RaftGroupId = RaftGroupId(7);
 /// The most bytes of entries in one message.

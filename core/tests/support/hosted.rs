@@ -1,12 +1,12 @@
 //! Runs the client against real brokers in a [`TestCluster`].
 
 use bytes::Bytes;
-use tidelog_core::client::call::{Call, Output};
-use tidelog_core::client::{
+use tidelog_client::call::{Call, Output};
+use tidelog_client::{
     CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Record, TransactionConfig, TransactionProtocol,
 };
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;

@@ -1,12 +1,12 @@
 //! Adds nodes to a test cluster, and sends the requests that change and describe its members.
 
-use tidelog_core::broker::Options;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::membership::{ControllerRecovery, PeerAddress};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::Options;
+use tidelog_broker::effect::Input;
+use tidelog_broker::membership::{ControllerRecovery, PeerAddress};
+use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use super::disk::MemoryDisk;
 use super::peers::{serves, strict};
@@ -127,9 +127,7 @@ impl TestCluster {
     }
 
     pub(crate) fn unregister(&mut self, id: i32, action: i8) -> Result<(), Refusal> {
-        let mut request = UnregisterBrokerRequest::default();
-        request.broker_id = id;
-        request.action = action;
+        let request = UnregisterBrokerRequest { broker_id: id, action };
         self.change_members(request)
     }
 
@@ -156,10 +154,11 @@ impl TestCluster {
     }
 
     pub(crate) fn demote(&mut self, id: u32) -> Result<(), Refusal> {
-        let mut request = RemoveRaftVoterRequest::default();
-        request.cluster_id = None;
-        request.voter_id = id.cast_signed();
-        request.voter_directory_id = self.directory(id);
+        let request = RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: id.cast_signed(),
+            voter_directory_id: self.directory(id),
+        };
         self.change_members(request)
     }
 
@@ -170,10 +169,9 @@ impl TestCluster {
     }
 
     pub(crate) fn members_known_to(&mut self, node: NodeId) -> Vec<DescribeClusterMember> {
-        let mut request = DescribeClusterV2Request::default();
-        request.include_members = true;
+        let request = DescribeClusterRequest { include_members: true, ..Default::default() };
         match self.request(node, 2, request) {
-            ResponseBody::DescribeClusterV2(response) => response.members,
+            ResponseBody::DescribeCluster(response) => response.members,
             other => panic!("unexpected response: {other:?}"),
         }
     }

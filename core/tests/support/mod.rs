@@ -2,13 +2,8 @@
 #![allow(dead_code, reason = "each program uses a part")]
 
 pub(crate) mod codec;
-pub(crate) mod codec_generator;
 pub(crate) mod controller;
 pub(crate) mod disk;
-pub(crate) mod draw;
-// Generated, and compared byte for byte by a test.
-#[rustfmt::skip]
-pub(crate) mod draw_messages;
 pub(crate) mod group;
 pub(crate) mod hosted;
 pub(crate) mod journal;

@@ -1,14 +1,14 @@
 //! Builds DescribeTopicPartitions requests, and shows their responses as text.
 
-use tidelog_core::kafka::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsTopic, PartitionCursor};
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::kafka::messages::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsTopic, PartitionCursor,
+};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 pub(crate) fn request(topics: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> RequestBody {
-    let mut request = DescribeTopicPartitionsRequest::default();
-    request.response_partition_limit = limit;
+    let mut request = DescribeTopicPartitionsRequest { response_partition_limit: limit, ..Default::default() };
     for name in topics {
-        let mut topic = DescribeTopicPartitionsTopic::default();
-        topic.name = (*name).into();
+        let topic = DescribeTopicPartitionsTopic { name: (*name).into() };
         request.topics.push(topic);
     }
     if let Some((name, index)) = cursor {

@@ -1,9 +1,9 @@
 //! Brokers among each other: clusters whose every step is checked, envelopes that a test writes, and what a single step gives.
 
-use tidelog_core::effect::{Effects, Input};
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::Envelope;
+use tidelog_broker::effect::{Effects, Input};
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::disk::MemoryDisk;
 use super::test_cluster::TestCluster;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::{Offset, ProducerId};
-use tidelog_core::kafka::batch::{Marker, Record, StoredView};
+use tidelog_protocol::id::{Offset, ProducerId};
+use tidelog_protocol::kafka::batch::{Marker, Record, StoredView};
 
 /// Returns the records that a consumer delivers. It skips each producer in `aborted` from the given first offset to
 /// its next abort marker.

@@ -3,12 +3,12 @@
 //! Everything concerns partition 0 of one topic. Requests of a single test are in that test.
 
 use bytes::Bytes;
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::broker::GroupStatus;
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId, RaftGroupId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::test_cluster::TestCluster;
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::id::{NodeId, OpId};
-use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult, StoreSettings};
-use tidelog_core::time::Duration;
+use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult, StoreSettings};
+use tidelog_protocol::id::{NodeId, OpId};
+use tidelog_protocol::time::Duration;
 
 /// Small, so that tests reach the second page.
 const PAGE_OBJECTS: usize = 5;
@@ -44,13 +44,14 @@ impl Default for MemoryStore {
 
 /// Returns settings for `Options::store` with small objects and short times. The marker is read every three seconds.
 pub(crate) fn store_settings() -> StoreSettings {
-    let mut settings = StoreSettings::default();
-    settings.block_bytes = 1_024;
-    settings.chunk_blocks = 2;
-    settings.cache_bytes = 64 * 1_024;
-    settings.review_every = Duration::from_millis(50);
-    settings.purge_delay = Duration::from_secs(2);
-    settings
+    StoreSettings {
+        block_bytes: 1_024,
+        chunk_blocks: 2,
+        cache_bytes: 64 * 1_024,
+        review_every: Duration::from_millis(50),
+        purge_delay: Duration::from_secs(2),
+        ..Default::default()
+    }
 }
 
 impl MemoryStore {
@@ -76,7 +77,6 @@ impl MemoryStore {
                 let next = objects.get(PAGE_OBJECTS - 1).map(|(name, _)| name.clone());
                 return Ok(StoreOutput::Listed { objects, next });
             }
-            other => panic!("unknown command: {other:?}"),
         }
         Ok(StoreOutput::Done)
     }

@@ -5,21 +5,21 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::event::Event;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{
+use tidelog_broker::broker::{Boot, Broker, Config, Options, Settings};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{BadEnvelope, Envelope, MessageKind, SnapshotMessage};
+use tidelog_protocol::id::{
     ClusterId, ConnId, DirectoryId, FileId, FileKind, Index, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
 };
-use tidelog_core::kafka::{
+use tidelog_protocol::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_request, decode_response, encode_request,
 };
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{BadEnvelope, Envelope, MessageKind, SnapshotMessage};
-use tidelog_core::time::{Duration, Instant, Now, Timestamp};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::{Duration, Instant, Now, Timestamp};
 use tidelog_testkit::size;
 
 use super::disk::MemoryDisk;

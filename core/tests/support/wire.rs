@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::effect;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::{FrameReader, decode_request};
+use tidelog_broker::effect;
+use tidelog_client::{Effect, Input};
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::{FrameReader, decode_request};
 
 use super::test_cluster::{Seen, TestCluster, joined};
 

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_core::client::Config;
-use tidelog_core::connect::{
+use tidelog_client::Config;
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, RestResponse, Settings, TaskId, ToTask, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 pub(crate) struct World {
     pub(crate) worker: Worker,

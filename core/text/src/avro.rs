@@ -3,7 +3,6 @@
 /// The input is not Avro's binary encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages explain them")]
-#[non_exhaustive]
 pub enum DecodeError {
     #[error("the value is truncated")]
     TruncatedLong,

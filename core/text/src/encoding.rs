@@ -11,7 +11,6 @@ const WINDOWS_1252: [char; 32] = [
 
 /// The reason that a file cannot be read as text.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotText {
     /// The file starts as UTF-16 or UTF-32, but does not continue in that encoding.
     #[error("the file starts as {0} but is damaged or continues in another encoding: save it as UTF-8")]

@@ -12,7 +12,6 @@
 //! ```
 
 pub mod avro;
-#[doc(hidden)]
 pub mod calendar;
 mod encoding;
 mod escape;

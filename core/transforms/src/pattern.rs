@@ -22,10 +22,4 @@ impl Pattern {
     pub fn is_full_match(&self, text: &str) -> Result<bool, String> {
         Ok(self.0.is_full_match(text)?)
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_full_match`")]
-    pub fn is_all(&self, text: &str) -> Result<bool, String> {
-        self.is_full_match(text)
-    }
 }

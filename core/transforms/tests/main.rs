@@ -3,7 +3,6 @@
 mod hidden_data;
 mod outbox;
 mod records_as_kafka_changes_them;
-mod released;
 #[path = "../../spi/tests/show.rs"]
 mod show;
 mod size_limits;

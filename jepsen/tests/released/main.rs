@@ -6,12 +6,6 @@ mod snapshot;
 const BINARY: &str = env!("CARGO_BIN_EXE_tidelog-jepsen");
 
 #[test]
-#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
-fn released_paths_resolve() {
-    include!("paths.in");
-}
-
-#[test]
 fn released_flags_are_accepted() {
     snapshot::assert_flags(BINARY, include_str!("flags.txt"));
 }

@@ -7,12 +7,12 @@ use std::net::IpAddr;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Acl, AclFilter, SecurityOperation, call};
-use tidelog_core::security::AclOperation::{
+use tidelog_client::{Acl, AclFilter, SecurityOperation, call};
+use tidelog_protocol::security::AclOperation::{
     self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     TwoPhaseCommit, Write,
 };
-use tidelog_core::security::{AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
+use tidelog_protocol::security::{AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
 
 use super::client::{ClientArgs, print_json, request, run_security};
 use super::error::CommandError;

@@ -32,7 +32,6 @@ const PUBLIC: u32 = 0o644;
 
 /// Arguments of `tidelog cert`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct CertArgs {
     /// Create NAME.crt, NAME.key and NAME.pem (both in one file) with the subject CN=NAME, for servers and clients
     #[arg(value_name = "NAME", required = true, value_parser = parse_name)]

@@ -15,11 +15,11 @@ use std::pin::Pin;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::Value;
+use tidelog_client::call::{Call, Output};
+use tidelog_client::{Config, Failure, Operation, Outcome, SecurityOperation};
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::client::call::{Call, Output};
-use tidelog_core::client::{Config, Failure, Operation, Outcome, SecurityOperation};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 use tidelog_service::client::unreachable::Unreachable;
 use tokio::runtime::Runtime;
 
@@ -191,7 +191,7 @@ pub(super) fn runtime() -> Result<Runtime, String> {
 /// addresses that the client cannot reach.
 pub(super) fn check_login(servers: &[(String, u16)], security: Security) -> Result<(), String> {
     let config = Config { delivery_timeout: Duration::from_secs(5), ..Config::new(servers.to_vec()) };
-    let describe = tidelog_core::client::call::describe(Some(Vec::new()));
+    let describe = tidelog_client::call::describe(Some(Vec::new()));
     match runtime()?.block_on(async { Driver::with_security(config, security).request(describe).await }) {
         Err(Failure::Definite { error, message }) if !error.is_retriable() => Err(message),
         Err(_) => Ok(()),

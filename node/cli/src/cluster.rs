@@ -14,10 +14,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Operation, Partition, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_client::{Operation, Partition, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use self::configs::ConfigArgs;
 use self::damage::Damage;
@@ -121,7 +121,6 @@ pub enum ClusterCommand {
         json: bool,
     },
     /// Check that all nodes are up and all partitions are in sync; exit with status 1 if not
-    #[non_exhaustive]
     Health {
         /// Keep checking until the cluster is healthy, for up to --timeout
         #[arg(long, alias = "exit-when-healthy")]
@@ -137,7 +136,6 @@ pub enum ClusterCommand {
     ///
     /// Stop the other copy first: from then on, this cluster deletes objects that the copy needs. A new history begins
     /// in the store, and `tidelog topic restore` lists both. All running brokers must use the same store.
-    #[non_exhaustive]
     TakeOverStore {
         /// Give up the records that neither the store nor the replicas have; consumers then skip their offsets
         #[arg(long)]

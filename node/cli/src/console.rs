@@ -22,7 +22,6 @@ pub(super) const DEFAULT_PORT: u16 = 9080;
 
 /// The arguments of `tidelog node` that configure the web console.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct ConsoleArgs {
     /// Serve the web console on the admin port, serve it without its forms, or do not serve it
     #[arg(long = "console", value_name = "MODE", value_enum, default_value_t)]

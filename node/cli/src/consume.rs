@@ -14,10 +14,10 @@ use std::io::{self, IsTerminal as _};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args};
-use tidelog_core::client::call::{self, Call, Polled};
-use tidelog_core::client::{AcknowledgeType, Config, GroupProtocol, IsolationLevel, OffsetSpec};
-use tidelog_core::id::Offset;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::call::{self, Call, Polled};
+use tidelog_client::{AcknowledgeType, Config, GroupProtocol, IsolationLevel, OffsetSpec};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::added_flags::Added;
 use super::client::ClientArgs;

@@ -7,9 +7,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
+use tidelog_client::{Config, Failure, Operation};
 use tidelog_console::Target;
-use tidelog_core::client::{Config, Failure, Operation};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_server::server::Server;
 use tidelog_service::caller::Identity;
 use tidelog_service::client::{ClientProperties, Driver, Security};

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use tidelog_core::client::Consumed;
+use tidelog_client::Consumed;
 
 /// A parsed format string.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -129,14 +129,14 @@ fn length(part: Option<&[u8]>) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::id::Offset;
-    use tidelog_core::time::Timestamp;
+    use tidelog_protocol::id::Offset;
+    use tidelog_protocol::time::Timestamp;
 
     use super::*;
 
     fn printed(format: &str) -> String {
         let record = Consumed {
-            topic_id: tidelog_core::id::TopicId::ZERO,
+            topic_id: tidelog_protocol::id::TopicId::ZERO,
             topic: "t".to_owned(),
             partition: 3,
             offset: Offset(42),

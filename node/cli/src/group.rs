@@ -9,7 +9,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{GroupOperation, GroupType, Operation, call};
+use tidelog_client::{GroupOperation, GroupType, Operation, call};
 
 pub(super) use self::progress::committed_offsets;
 pub(super) use self::reset::{ResetArgs, ResetPlan, plan_reset};
@@ -110,7 +110,6 @@ pub enum GroupCommand {
         client: ClientArgs,
     },
     /// Show the lag of groups in each topic, summed over its partitions
-    #[non_exhaustive]
     Lag {
         /// Name of the group [default: all groups]
         #[arg(value_name = "GROUP", default_value = "", hide_default_value = true)]

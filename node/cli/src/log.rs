@@ -25,7 +25,6 @@ use tidelog_service::log_levels::LogLevels;
 
 /// The format of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
-#[non_exhaustive]
 pub enum LogFormat {
     /// Write lines for people to read
     #[default]

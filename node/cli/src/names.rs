@@ -8,7 +8,6 @@ use clap::Args;
 
 /// The flag that replaces the topic of a command that takes one.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct TopicFlag {
     /// Name the topic with a flag instead
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
@@ -28,7 +27,6 @@ impl TopicFlag {
 
 /// The further topics of a command that takes several.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct MoreTopics {
     /// Further topics
     #[arg(value_name = "TOPIC")]
@@ -54,7 +52,6 @@ impl MoreTopics {
 
 /// The further groups of a command that takes several.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct MoreGroups {
     /// Further groups
     #[arg(value_name = "GROUP")]

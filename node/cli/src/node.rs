@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use tidelog_broker::broker;
 use tidelog_config::ConfigErrors;
-use tidelog_core::broker;
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 use tidelog_service::{build_info, info};
 use tracing::Level;
 

@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use tidelog_core::client::call::{Output as _, Produced};
-use tidelog_core::client::{CallId, Config, Operation};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::{Compression, Compressor};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::call::{Output as _, Produced};
+use tidelog_client::{CallId, Config, Operation};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::batch::{Compression, Compressor};
+use tidelog_protocol::time::{Duration, Timestamp};
 use tidelog_service::warn;
 
 use super::added_flags::Added;

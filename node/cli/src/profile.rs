@@ -25,7 +25,6 @@ const BROKERS: &str = "bootstrap.servers";
 
 /// Arguments of `tidelog profile`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct ProfileCommandArgs {
     #[command(subcommand)]
     command: ProfileCommand,

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use tidelog_core::client::{QuotaEntity, SecurityOperation, call};
+use tidelog_client::{QuotaEntity, SecurityOperation, call};
 
 use super::client::{ClientArgs, print_json, print_result, request, run_security};
 use super::error::CommandError;

@@ -21,7 +21,6 @@ const SERVICE: &str = "the REST proxy";
 
 /// The arguments of `tidelog node` that configure the REST proxy.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct ProxyArgs {
     /// Run a REST proxy in this process, on this address or else on 127.0.0.1:8082 [default: off]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1)]
@@ -33,7 +32,6 @@ pub struct ProxyArgs {
 
 /// Arguments of `tidelog rest-proxy`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct RestProxyArgs {
     /// Connect to these brokers [default: bootstrap.servers in --command-config, or else 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = bootstrap_address)]

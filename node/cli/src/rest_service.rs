@@ -6,7 +6,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use tidelog_core::sasl::Mechanism;
+use tidelog_sasl::Mechanism;
 use tidelog_service::caller::Identity;
 use tidelog_service::http::Guard;
 use tidelog_service::info;

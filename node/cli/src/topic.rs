@@ -13,10 +13,10 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::call::{self, Call};
-use tidelog_core::client::{Failure, Operation};
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, Call};
+use tidelog_client::{Failure, Operation};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::added_flags::Added;
 use super::client::lookup::find_topic;

@@ -1,7 +1,7 @@
 //! Selects topics by a regular expression, as Kafka's tools and rpk do.
 
 use clap::Args;
-use tidelog_core::client::Topic;
+use tidelog_client::Topic;
 use tidelog_pattern::Pattern;
 use tidelog_service::client::Driver;
 

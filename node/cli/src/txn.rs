@@ -6,14 +6,14 @@ use std::io::Write;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::call::{self, Features};
-use tidelog_core::client::{
+use tidelog_client::call::{self, Features};
+use tidelog_client::{
     ActiveProducer, Failure, Operation, Outcome, TransactionConfig, TransactionDescription, TransactionFilter,
     TransactionListing,
 };
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 use tidelog_service::availability::TRANSACTIONS_TOPIC;
 
 use super::client::lookup::{Listing, UNREACHABLE_MAX, list_on_coordinators};
@@ -32,7 +32,6 @@ const STATES: [&str; 6] = [EMPTY, ONGOING, "PrepareCommit", "PrepareAbort", "Com
 
 /// Arguments of `tidelog txn`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct TxnArgs {
     /// The subcommand.
     #[command(subcommand)]
@@ -41,10 +40,8 @@ pub struct TxnArgs {
 
 /// Subcommands of `tidelog txn`.
 #[derive(Clone, Debug, Subcommand)]
-#[non_exhaustive]
 pub enum TxnCommand {
     /// List the transactional ids, their states, and the age of each open transaction
-    #[non_exhaustive]
     #[command(visible_alias = "ls")]
     List {
         /// List only the ids in this state; can be repeated [default: all states]
@@ -61,7 +58,6 @@ pub enum TxnCommand {
         client: ClientArgs,
     },
     /// Show a transactional id's state and producer, and the partitions of its open transaction
-    #[non_exhaustive]
     Describe {
         /// Transactional id
         #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
@@ -71,7 +67,6 @@ pub enum TxnCommand {
         client: ClientArgs,
     },
     /// Abort the open transaction of a transactional id, and fence its producer
-    #[non_exhaustive]
     Abort {
         /// Transactional id
         #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]

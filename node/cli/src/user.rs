@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{SecurityOperation, call};
-use tidelog_core::sasl::salt_password;
-use tidelog_core::security::{ScramMechanism, Secret};
+use tidelog_client::{SecurityOperation, call};
+use tidelog_protocol::security::{ScramMechanism, Secret};
+use tidelog_sasl::salt_password;
 
 use super::client::{ClientArgs, print_json, print_result, request, run_security};
 use super::error::CommandError;

@@ -113,10 +113,12 @@ fn unavailable(why: impl std::fmt::Display) -> Problem {
 
 impl Schemas {
     pub(super) fn new(registry: Registry) -> Self {
-        let mut expiry = Expiry::default();
-        // A form uses the version that is the latest when it is submitted.
-        expiry.latest_ms = Some(0);
-        expiry.version_ms = Some(1_000);
+        let expiry = Expiry {
+            // A form uses the version that is the latest when it is submitted.
+            latest_ms: Some(0),
+            version_ms: Some(1_000),
+            ..Default::default()
+        };
         Self { registry, client: Client::new(expiry).into(), created: Instant::now(), last_outage: RefCell::default() }
     }
 
@@ -260,6 +262,5 @@ pub(crate) fn title(schema_type: SchemaType) -> &'static str {
         SchemaType::Avro => "Avro",
         SchemaType::Json => "JSON Schema",
         SchemaType::Protobuf => "Protobuf",
-        other => other.name(),
     }
 }

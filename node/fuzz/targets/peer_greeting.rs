@@ -1,9 +1,9 @@
 //! Both sides of the greeting between brokers. Each side accepts exactly the expected bytes.
 #![no_main]
 
-// The greeting is private to the node. This crate stands in for the core and Connect, which take long to build.
+// The greeting is private to the node. This crate stands in for the broker and Connect, which take long to build.
+extern crate self as tidelog_broker;
 extern crate self as tidelog_connect;
-extern crate self as tidelog_core;
 
 #[path = "../../service/src/advertise.rs"]
 mod advertise;

@@ -22,7 +22,6 @@ pub fn escape_block(text: &str) -> String {
 
 /// A stylesheet or a script.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Asset<'a> {
     /// The URL of a file.
     Link(&'a str),

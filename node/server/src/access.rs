@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_core::security::Endpoint;
+use tidelog_broker::security::Endpoint;
 use tidelog_service::claim::Signer;
 
 use crate::audit::AuditFile;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 
 use crate::advertise::Advertise;
 

@@ -4,9 +4,9 @@ use std::io;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 
-use tidelog_core::compute::Job;
-use tidelog_core::effect::Input;
-use tidelog_core::id::JobId;
+use tidelog_broker::compute::Job;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::JobId;
 
 use crate::inbox::Inbox;
 use crate::limits::COMPUTE_THREADS;

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, FlockOperation, RenameFlags};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tidelog_core::broker::Boot;
-use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_broker::broker::Boot;
+use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_service::durability::sync_all;
 use tidelog_service::warn;
 
@@ -38,7 +38,7 @@ const LOCK: &str = "lock";
 /// Entries that do not prevent formatting: leftovers of an interrupted format and of `mkfs`, and those that macOS
 /// creates in folders and volumes.
 const IGNORED: [&str; 7] = [META_NEW, LOCK, "lost+found", ".DS_Store", ".fseventsd", ".Spotlight-V100", ".Trashes"];
-/// The largest boot counter. [`FileId`](tidelog_core::id::FileId) has 28 bits for it.
+/// The largest boot counter. [`FileId`](tidelog_protocol::id::FileId) has 28 bits for it.
 const BOOTS_MAX: u64 = (1 << 28) - 1;
 /// The most bytes read from `meta.json`. A valid file is far smaller.
 const META_BYTES_MAX: u64 = 64 * 1024;
@@ -72,9 +72,6 @@ pub struct DiskFull {
     /// The bytes available, if the operating system reports them.
     pub free: Option<u64>,
 }
-
-#[doc(hidden)]
-pub use DiskFull as NoRoom;
 
 impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -155,12 +152,6 @@ impl DataDir {
         }
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `open_waiting_for_space`")]
-    pub fn open_when_there_is_room(path: &Path, node: NodeId, wait: impl FnMut(&DiskFull)) -> Result<Self, StartError> {
-        Self::open_waiting_for_space(path, node, wait)
-    }
-
     /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
@@ -188,13 +179,11 @@ impl DataDir {
 }
 
 /// Whether a broker has used this directory.
-#[doc(hidden)]
 pub fn is_formatted(path: &Path) -> bool {
     path.join(META).exists()
 }
 
 /// A data directory that a restore is writing. No node starts on it until [`Self::finish`] has written `meta.json`.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct RestoringDir {
     path: PathBuf,

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidelog_core::disk::{DiskResult, DiskSpace};
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, OpId};
+use tidelog_broker::disk::{DiskResult, DiskSpace};
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{FileKind, OpId};
 
 use crate::disk::Report;
 use crate::disk::space::fill_ballast;

@@ -1,14 +1,14 @@
 //! Startup errors. Each prints as one line with the cause and a hint.
 //!
 //! They concern the broker's environment: flags, ports and the data directory. Problems that the broker finds in its
-//! stored data are a [`Halt`](tidelog_core::halt::Halt), which [`Ended`](crate::driver::Ended) reports.
+//! stored data are a [`Halt`](tidelog_broker::halt::Halt), which [`Ended`](crate::driver::Ended) reports.
 
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 
 /// The reason a node could not start.
 #[derive(Debug)]

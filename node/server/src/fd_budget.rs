@@ -113,7 +113,7 @@ impl fmt::Display for FdBudget {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::membership::MEMBERS_MAX;
+    use tidelog_broker::membership::MEMBERS_MAX;
 
     use super::*;
     use crate::cluster::VOTERS_MAX;

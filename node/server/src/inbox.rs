@@ -4,10 +4,10 @@
 //! network thread first reads the other connections that are ready, so that their requests share a step.
 
 use bytes::Bytes;
-use tidelog_core::broker::{MetricsScan, Status};
-use tidelog_core::disk::DiskResult;
-use tidelog_core::effect::{Input, PreparedInput};
-use tidelog_core::id::{ConnId, NodeId, OpId};
+use tidelog_broker::broker::{MetricsScan, Status};
+use tidelog_broker::disk::DiskResult;
+use tidelog_broker::effect::{Input, PreparedInput};
+use tidelog_protocol::id::{ConnId, NodeId, OpId};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
 

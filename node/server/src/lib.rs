@@ -1,4 +1,4 @@
-//! The broker's host: runs the state machine of [`tidelog_core`] on sockets, disks and clocks.
+//! The broker's host: runs the state machine of [`tidelog_broker`] on sockets, disks and clocks.
 //!
 //! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 //!
@@ -23,7 +23,6 @@ pub mod record;
 
 mod audit;
 mod buffer_pool;
-mod compat;
 mod inbox;
 mod link;
 mod net;

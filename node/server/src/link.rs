@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::Response;
+use tidelog_protocol::id::RequestId;
+use tidelog_protocol::kafka::Response;
 use tokio::sync::{Mutex, Notify, mpsc};
 
 use crate::limits::RESPONSES_UNSENT_MAX;
@@ -162,7 +162,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
-    use tidelog_core::kafka::{ApiKey, ErrorCode, RequestHeader, api_versions_response};
+    use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestHeader, api_versions_response};
 
     use super::*;
 

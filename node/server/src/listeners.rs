@@ -20,7 +20,6 @@ pub struct NetworkOptions {
     pub rest_shares: usize,
     pub peers: PeerSettings,
     /// The listeners other than the default one leave new connections waiting until this is true.
-    #[doc(hidden)]
     pub gate: Option<watch::Receiver<bool>>,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,

@@ -1,6 +1,6 @@
 //! Lets other services in the broker's process read its state without a Kafka connection.
 
-use tidelog_core::broker::Status;
+use tidelog_broker::broker::Status;
 use tokio::sync::watch;
 
 use crate::inbox::{Inbox, Message};

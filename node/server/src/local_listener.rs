@@ -1,6 +1,6 @@
 //! Finds the listener for a Kafka client in the broker's own process: the console or a Connect worker.
 
-use tidelog_core::sasl::Mechanism;
+use tidelog_sasl::Mechanism;
 
 use crate::client::Protocol;
 use crate::listeners::BoundListener;

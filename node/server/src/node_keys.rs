@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 use tidelog_service::claim::{Claim, PublicKey};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;

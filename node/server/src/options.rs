@@ -3,17 +3,16 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use tidelog_core::broker::{self, Boot, Config, Defaults, GroupSettings, Settings};
-use tidelog_core::controller::configs::Overrides;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::{self, Boot, Config, Defaults, GroupSettings, Settings};
+use tidelog_broker::controller::configs::Overrides;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Duration;
 use tidelog_service::warn;
 
+use crate::advertise::Advertise;
 use crate::cluster::Cluster;
-#[doc(hidden)]
-pub use crate::compat::Advertise;
 use crate::error::StartError;
 use crate::record::Recorder;
 

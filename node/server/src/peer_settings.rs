@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-use tidelog_core::id::NodeId;
-use tidelog_core::membership::{MembershipSettings, NodeRole, PeerAddress};
+use tidelog_broker::membership::{MembershipSettings, NodeRole, PeerAddress};
+use tidelog_protocol::id::NodeId;
 use tidelog_service::warn;
 
 use crate::advertise::Advertise;

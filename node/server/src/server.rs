@@ -14,8 +14,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tidelog_core::broker::{self, Broker, Config, Status};
-use tidelog_core::halt::Halt;
+use tidelog_broker::broker::{self, Broker, Config, Status};
+use tidelog_broker::halt::Halt;
 use tidelog_service::caller::Access;
 use tidelog_service::durability::is_data_discarded;
 use tidelog_service::http::Handler;

@@ -11,10 +11,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::time::{Duration, Instant};
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::OpId;
-use tidelog_core::store::names::{COUNTER_FOLDER, Kind, Object, ObjectHash};
-use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_broker::effect::Input;
+use tidelog_broker::store::names::{COUNTER_FOLDER, Kind, Object, ObjectHash};
+use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_protocol::id::OpId;
 use tidelog_service::warn;
 use tidelog_store::Store;
 
@@ -146,7 +146,6 @@ fn execute(store: &Store, command: StoreCommand) -> StoreResult {
             .list(&prefix, page.as_deref())
             .map(|page| StoreOutput::Listed { objects: page.objects, next: page.next }),
         StoreCommand::Delete { name } => store.delete(&name).map(|()| StoreOutput::Done),
-        _ => return Err(StoreError::Failed("the host does not know this command".to_owned())),
     };
     result.map_err(|error| match error {
         tidelog_store::Error::Missing => StoreError::Missing,

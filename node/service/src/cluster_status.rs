@@ -99,7 +99,6 @@ pub fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
 }
 
 /// Returns whether the cluster was restored from a backup and has not been resumed. It serves clients all the same.
-#[doc(hidden)]
 pub async fn is_paused(run: impl AsyncFnOnce(Operation) -> Result<Outcome, Failure>) -> Result<bool, Failure> {
     match run(call::describe_pause().into_operation()).await {
         Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. }) => Ok(false),

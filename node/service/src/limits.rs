@@ -41,10 +41,8 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a health check waits for the driver.
 pub const HEALTH_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a scrape may take to read the broker's metrics. Prometheus's default timeout is ten seconds.
-#[doc(hidden)]
 pub const METRICS_SCAN_MAX: Duration = Duration::from_secs(7);
 /// The driver interrupts a scan of the metrics after this long, to handle other messages.
-#[doc(hidden)]
 pub const METRICS_SLICE_MAX: tidelog_protocol::time::Duration = tidelog_protocol::time::Duration::from_millis(2);
 /// The maximum size of the request line of a hand-written health check.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 8 * 1024;
@@ -53,11 +51,9 @@ pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 /// The maximum number of the console's connections: half from browsers, and half to brokers and the Connect worker. A
 /// low open file limit reduces it.
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub const CONSOLE_CONNECTIONS_MAX: usize = 256;
 /// The maximum number of connections to the Connect REST API, and to the schema registry. A low open file limit
 /// reduces it.
-#[doc(hidden)]
 pub const REST_CONNECTIONS_MAX: usize = 256;
 /// The capacity of a command's queues for network events and for lines of stdin.
 pub const CLIENT_INPUTS_MAX: usize = 64;
@@ -129,17 +125,3 @@ pub const CLIENT_ASSIGNMENT_MAX: Duration = Duration::from_secs(15);
 pub const CLIENT_BROKER_MAX: Duration = Duration::from_secs(5);
 /// The default memory limit of `tidelog consume --table`.
 pub const CLIENT_TABLE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-
-// Released names of the constants above.
-#[doc(hidden)]
-pub use CLIENT_DRAIN_TIMEOUT as CLIENT_FAREWELL_MAX;
-#[doc(hidden)]
-pub use DISK_FULL_LOG_INTERVAL as ROOM_TOLD_EVERY;
-#[doc(hidden)]
-pub use DISK_FULL_POLL_INTERVAL as ROOM_LOOK_EVERY;
-#[doc(hidden)]
-pub use DRAIN_TIMEOUT as FAREWELL_MAX;
-#[doc(hidden)]
-pub use PEER_DRAIN_TIMEOUT as PEER_FAREWELL_MAX;
-#[doc(hidden)]
-pub use PEER_HANDSHAKE_TIMEOUT as PEER_GREETING_MAX;

@@ -3,7 +3,6 @@
 //! Operators name targets in `--log` and `/admin/loggers`, so a target is always a path below `tidelog`: the module
 //! `tidelog_server::net` logs as `tidelog::net`. Use these macros in place of those of `tracing`.
 
-#[doc(hidden)]
 pub use tracing;
 
 /// The part of a module path that is replaced, and its replacement. Any other crate keeps its name.
@@ -19,7 +18,6 @@ const PREFIXES: [(&str, &str); 8] = [
 ];
 
 /// A log target that is computed at compile time.
-#[doc(hidden)]
 pub struct Target {
     bytes: [u8; 64],
     length: usize,
@@ -55,7 +53,6 @@ impl Target {
     }
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! event {
     ($level:ident, $($event:tt)+) => {{

@@ -40,7 +40,6 @@ const RETRY_AFTER_MAX: StdDuration = StdDuration::from_secs(120);
 
 /// The reason that the settings for a registry cannot be used. It contains no secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SettingsError {
     #[error("the schema registry's URL is invalid: use http://HOST:PORT or https://HOST:PORT, separated by commas")]
     Url,

@@ -29,7 +29,6 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
 
 /// A service that has topics of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Owner {
     /// The schema registry.
     Registry,

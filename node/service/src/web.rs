@@ -18,7 +18,6 @@ const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 static IS_LOOPBACK_DIRECT: AtomicBool = AtomicBool::new(false);
 
 /// Makes all clients of this process ignore the proxy variables for `http://127.0.0.1`, where its own services are.
-#[doc(hidden)]
 pub fn bypass_proxy_for_loopback() {
     IS_LOOPBACK_DIRECT.store(true, Ordering::Relaxed);
 }

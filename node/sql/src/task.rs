@@ -91,8 +91,7 @@ impl Host {
 
     /// Runs until the worker ends the attempt. Returns a failure if the task cannot report it itself.
     async fn drive(&mut self, Attempt { client, security, mut inbox, replies }: Attempt) -> Option<(Class, String)> {
-        let mut settings = Settings::default();
-        settings.seed = u64::from_ne_bytes(random());
+        let settings = Settings { seed: u64::from_ne_bytes(random()), ..Default::default() };
         let mut task = match QueryTask::new(&self.connector, &client, self.registry.is_some(), settings) {
             Ok(task) => task,
             Err(error) => return Some((Class::Config, format!("cannot read the stored query: {error}"))),

@@ -4,11 +4,8 @@
 //! and can be repeated safely. After a response with `Retry-After`, calls wait that long, up to a minute. The hidden
 //! modules are shared with tidelog's connectors, and are not stable.
 
-#[doc(hidden)]
 pub mod azure_delete;
-#[doc(hidden)]
 pub mod listing;
-#[doc(hidden)]
 pub mod transport;
 
 mod aws;
@@ -43,7 +40,6 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The reason why a call failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The store exists, and reports that the object does not.
     #[error("the object does not exist")]
@@ -55,7 +51,6 @@ pub enum Error {
 
 /// One page of a listing.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct Page {
     /// The whole name and the size of each object, in the order of the names. There may be none before the last page.
     pub objects: Vec<(String, u64)>,
@@ -90,7 +85,6 @@ impl Store {
     }
 
     /// Like [`Self::open_or_create`], but the files of a folder are never synced.
-    #[doc(hidden)]
     pub fn open_temporary(config: &StoreConfig) -> Self {
         let mut store = Self::open_or_create(config);
         if let Location::Folder(root) = &config.location {
@@ -100,7 +94,6 @@ impl Store {
     }
 
     /// Like [`Self::open`], but calls are repeated with backoff until the store has been busy for a minute.
-    #[doc(hidden)]
     pub fn open_with_retries(config: &StoreConfig) -> Self {
         Self::new(config, false, Throttle::with_retries())
     }

@@ -1,8 +1,8 @@
 //! The salts that unknown users get.
 
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::SaslAuthenticateRequest;
-use tidelog_core::security::Secret;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::SaslAuthenticateRequest;
+use tidelog_protocol::security::Secret;
 use tidelog_testkit::Scratch;
 
 use super::fixture::{Node, handshake, scram};
@@ -15,8 +15,7 @@ fn salt_depends_on_the_key_file_and_not_on_the_cluster() {
         let node = Node::start(&scratch, "tidelog.scram.decoy.key.file=key");
         let mut client = node.connect("SASL_PLAINTEXT");
         client.call(1, handshake(&scram("unknown", "")));
-        let mut request = SaslAuthenticateRequest::default();
-        request.auth_bytes = Secret::new("n,,n=unknown,r=nonce");
+        let request = SaslAuthenticateRequest { auth_bytes: Secret::new("n,,n=unknown,r=nonce") };
         let Some(ResponseBody::SaslAuthenticate(response)) = client.call(2, request) else { panic!("no response") };
         response.auth_bytes.expose().split(|byte| *byte == b',').nth(1).unwrap().to_vec()
     });

@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::messages::{
     AlterUserScramCredentialsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
     ScramCredentialUpsertion,
 };
-use tidelog_core::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response, encode_request};
-use tidelog_core::sasl::{ClientExchange, Credentials, salt_password};
-use tidelog_core::security::{ScramMechanism, Secret};
+use tidelog_protocol::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response, encode_request};
+use tidelog_protocol::security::{ScramMechanism, Secret};
+use tidelog_sasl::{ClientExchange, Credentials, salt_password};
 use tidelog_testkit::{Command, Process, Scratch, connect, eventually};
 
 use crate::common::{await_address, tidelog};
@@ -163,8 +163,7 @@ impl Connection {
     pub(super) fn exchange(&mut self, credentials: &Credentials) -> Result<i64, i16> {
         let (mut exchange, mut message) = ClientExchange::start(credentials, b"nonce");
         loop {
-            let mut request = SaslAuthenticateRequest::default();
-            request.auth_bytes = message;
+            let request = SaslAuthenticateRequest { auth_bytes: message };
             let Some(ResponseBody::SaslAuthenticate(response)) = self.call(2, request) else { panic!("no response") };
             if response.error_code != 0 {
                 return Err(response.error_code);
@@ -179,9 +178,13 @@ impl Connection {
     /// Stores a user with [`PASSWORD`], and returns the salted password.
     pub(super) fn create_user(&mut self, name: &str) -> Secret {
         let salted = salt_password(ScramMechanism::Sha512, &Secret::new(PASSWORD), b"salt", 4096);
-        let mut user = ScramCredentialUpsertion::default();
-        (user.name, user.mechanism, user.iterations) = (name.to_owned(), ScramMechanism::Sha512.code(), 4096);
-        (user.salt, user.salted_password) = ("salt".into(), salted.clone());
+        let user = ScramCredentialUpsertion {
+            name: name.to_owned(),
+            mechanism: ScramMechanism::Sha512.code(),
+            iterations: 4096,
+            salt: "salt".into(),
+            salted_password: salted.clone(),
+        };
         let mut request = AlterUserScramCredentialsRequest::default();
         request.upsertions.push(user);
         let Some(ResponseBody::AlterUserScramCredentials(response)) = self.call(0, request) else { panic!() };
@@ -195,9 +198,7 @@ fn assert_closed(error: &std::io::Error) {
 }
 
 pub(super) fn handshake(credentials: &Credentials) -> SaslHandshakeRequest {
-    let mut request = SaslHandshakeRequest::default();
-    request.mechanism = credentials.mechanism().name().to_owned();
-    request
+    SaslHandshakeRequest { mechanism: credentials.mechanism().name().to_owned() }
 }
 
 pub(super) fn plain(user: &str, password: &str) -> Credentials {

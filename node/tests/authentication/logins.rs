@@ -1,12 +1,12 @@
 //! PLAIN and SCRAM, with and without TLS.
 
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, MetadataRequest,
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Scratch, wait_until};
 
 use super::fixture::{AUTHENTICATION_FAILED, Node, PASSWORD, bearer, handshake, plain, scram};

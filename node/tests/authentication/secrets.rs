@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
-use tidelog_core::kafka::messages::{DeleteGroupsRequest, IncrementalAlterConfigsRequest};
+use tidelog_protocol::kafka::messages::{DeleteGroupsRequest, IncrementalAlterConfigsRequest};
 use tidelog_testkit::{Scratch, wait_until};
 
 use super::fixture::{Node, PASSWORD, command, plain, scram};

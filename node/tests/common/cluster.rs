@@ -9,16 +9,16 @@ use tidelog::cluster::Cluster;
 use tidelog::error::StartError;
 use tidelog::options::Options;
 use tidelog::server::{Ended, Server, start};
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::broker::GroupStatus;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, MetadataRequest,
     MetadataRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 use tidelog_testkit::{Scratch, eventually, free_address};
 
 use super::{Client, options};

@@ -16,12 +16,12 @@ use bytes::Bytes;
 use tidelog::driver::Machine;
 use tidelog::options::Options;
 use tidelog::server::{Server, start_with};
-use tidelog_core::broker::Status;
-use tidelog_core::effect::{Effects, Input};
-use tidelog_core::kafka::{
+use tidelog_broker::broker::Status;
+use tidelog_broker::effect::{Effects, Input};
+use tidelog_protocol::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_response, encode_request, messages,
 };
-use tidelog_core::time::Now;
+use tidelog_protocol::time::Now;
 use tidelog_testkit::{Command, Process, connect};
 
 /// The binary under test.
@@ -171,7 +171,7 @@ pub(crate) fn api_versions() -> RequestBody {
 /// A successful ApiVersions response.
 pub(crate) fn api_versions_response(header: &RequestHeader) -> Response {
     assert_eq!(header.api_key, ApiKey::ApiVersions);
-    let none = tidelog_core::kafka::ErrorCode::None;
-    let body = tidelog_core::kafka::api_versions_response(header.api_version, none);
+    let none = tidelog_protocol::kafka::ErrorCode::None;
+    let body = tidelog_protocol::kafka::api_versions_response(header.api_version, none);
     Response::to(header, body)
 }

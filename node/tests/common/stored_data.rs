@@ -7,8 +7,8 @@ use std::io::Write;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_core::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_testkit::{Command, Scratch, eventually, free_address};
 
 use super::Client;

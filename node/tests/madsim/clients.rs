@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tidelog::client::{Driver, Ending};
-use tidelog_core::client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{self, Timestamp};
+use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record};
 use tidelog_properties::History;
 use tidelog_properties::history::{self, Op, OpId, Poll, Process, Seen, Send, Which};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{self, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use crate::machines::{address, brokers};

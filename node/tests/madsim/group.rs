@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tidelog::client::Driver;
-use tidelog_core::client::{GroupConfig, GroupProtocol, OffsetSpec, Operation, Outcome};
-use tidelog_core::rng::Rng;
-use tidelog_core::time;
+use tidelog_client::{GroupConfig, GroupProtocol, OffsetSpec, Operation, Outcome};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

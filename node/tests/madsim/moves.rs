@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tidelog::client::Driver;
-use tidelog_core::client::{Operation, Outcome, PartitionOperation, Reassignment};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
+use tidelog_client::{Operation, Outcome, PartitionOperation, Reassignment};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
 use tokio::time::sleep;
 
 use crate::clients::{PARTITIONS, TOPIC, config};

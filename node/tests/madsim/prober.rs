@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidelog::simulated::TcpStream;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::{ApiKey, FrameReader, decode_response};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::{ApiKey, FrameReader, decode_response};
+use tidelog_protocol::rng::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tidelog_core::broker::Settings;
-use tidelog_core::client::GroupProtocol;
-use tidelog_core::id::NodeId;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::Settings;
+use tidelog_client::GroupProtocol;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::rng::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

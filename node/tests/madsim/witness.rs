@@ -10,12 +10,12 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tidelog::driver::{Ended, Machine};
-use tidelog_core::broker::{Broker, Status};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::time::Now;
+use tidelog_broker::broker::{Broker, Status};
+use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_properties::{Responses, Whitebox};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::time::Now;
 
 /// See the module. Copies are the same witness.
 #[derive(Clone, Default)]

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use tidelog_config::definition::{self, Absent};
-use tidelog_core::connect::builtin::Registry;
+use tidelog_connect::builtin::Registry;
 use tidelog_sdk::protocol::{self, Manifest};
 
 use super::{Page, code, escape};

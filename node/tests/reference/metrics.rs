@@ -1,6 +1,6 @@
 //! Renders `metrics.md` from the tables of routes and metrics.
 
-use tidelog_core::broker::Metrics;
+use tidelog_broker::broker::Metrics;
 use tidelog_server::metrics::METRICS;
 use tidelog_service::metrics::Metric;
 use tidelog_worker::metrics as connect;

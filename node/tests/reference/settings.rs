@@ -1,6 +1,6 @@
 //! Renders `broker-settings.md` from the tables that the settings parser uses.
 
-use tidelog_core::controller::configs::{DEFINITIONS, unsupported};
+use tidelog_broker::controller::configs::{DEFINITIONS, unsupported};
 
 use super::{Page, code, escape};
 use tidelog_server::kafka_settings::groups::GROUP_SETTINGS;

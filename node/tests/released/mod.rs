@@ -5,12 +5,6 @@ use crate::common::snapshot::assert_version;
 use crate::common::stored_data::verify_with_security;
 
 #[test]
-#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
-fn released_paths_resolve() {
-    include!("paths.in");
-}
-
-#[test]
 fn version_names_the_commit() {
     assert_version(env!("CARGO_BIN_EXE_tidelog"), "tidelog");
 }

@@ -19,7 +19,7 @@ use std::process::{Output, Stdio};
 use tidelog::advertise::Advertise;
 use tidelog::options::Options;
 use tidelog::server::{Server, start};
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_testkit::{Command, Scratch, free_address};
 
 use crate::common::{options, tidelog};

@@ -27,7 +27,6 @@ pub fn client_config(settings: &TlsSettings) -> Result<ClientConfig, String> {
 
 /// The side of a connection for which stores are used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Role {
     /// A listener.
     Server,
@@ -49,7 +48,6 @@ impl Role {
 
 /// The end of a certificate's validity.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Expiry {
     /// In seconds since the Unix epoch.
     pub time: u64,

@@ -59,7 +59,6 @@ pub fn is_setting(key: &str) -> bool {
 
 /// Whether a server requests a certificate from its clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum ClientAuth {
     /// The server requests no certificate.
     #[default]
@@ -72,7 +71,6 @@ pub enum ClientAuth {
 
 /// The checks that a client applies to a server's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Verification {
     /// The certificate is trusted, and is for the host.
     #[default]

@@ -144,7 +144,6 @@ impl TrustStore {
 /// The cause of a [`CertificateError::Other`] for an X.509 version 1 certificate.
 #[derive(thiserror::Error)]
 #[error("is not X.509 version 3; {REISSUE}")]
-#[non_exhaustive]
 pub struct OldVersion;
 
 /// `rustls` prints this form, so it is what the users of connectors read.

@@ -1,12 +1,12 @@
 //! The rights that each request needs. The match has no wildcard arm, so a new API must be added here.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest, ShareFetchTopic};
-use tidelog_core::kafka::{Request, RequestBody};
-use tidelog_core::security::AclOperation::{
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest, ShareFetchTopic};
+use tidelog_protocol::kafka::{Request, RequestBody};
+use tidelog_protocol::security::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
-use tidelog_core::security::{CLUSTER_RESOURCE, ResourceType};
+use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
 
 use super::Topics;
 
@@ -107,7 +107,6 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         }
         Api::DescribeTopicPartitions(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::ListOffsets(it) => each(&it.topics, |it| topic(Describe, &it.name)),
-        Api::ListOffsetsV10(it) => each(&it.topics, |it| topic(Describe, &it.name)),
         Api::OffsetForLeaderEpoch(it) => {
             each(&it.topics, |it| [topic(Describe, &it.topic), cluster(ClusterAction)].concat())
         }
@@ -187,7 +186,6 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::DescribeLogDirs(_)
         | Api::DescribeQuorum(_)
         | Api::DescribeUserScramCredentials(_)
-        | Api::DescribeMoves(_)
         | Api::ListPartitionReassignments(_) => whole(cluster(Describe)),
         Api::DescribeClientQuotas(_) | Api::ListConfigResources(_) => whole(cluster(DescribeConfigs)),
         Api::AlterClientQuotas(_) => whole(cluster(AlterConfigs)),
@@ -202,12 +200,10 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::RemoveRaftVoter(_)
         | Api::AddRaftVoter(_) => whole(cluster(Alter)),
         Api::ApiVersions(_)
-        | Api::ApiVersionsV5(_)
         | Api::ApiVersionsUnsupported
         | Api::SaslHandshake(_)
         | Api::SaslAuthenticate(_)
         | Api::DescribeCluster(_)
-        | Api::DescribeClusterV2(_)
         | Api::ListGroups(_)
         | Api::ListTransactions(_) => Vec::new(),
     }

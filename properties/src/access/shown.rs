@@ -3,10 +3,10 @@
 //! Records and listings are filtered when the response is sent. The other results only have to be free of content if
 //! they are denied, which [`has_content_despite_denial`] checks.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::security::AclOperation::{self, Describe, DescribeConfigs, Read};
-use tidelog_core::security::{CLUSTER_RESOURCE, ResourceType};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::security::AclOperation::{self, Describe, DescribeConfigs, Read};
+use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
 
 use super::ERRORS;
 use super::rights::{AnyOf, cluster, group, right, topic, transaction};
@@ -46,7 +46,6 @@ pub(super) fn rights(body: &ResponseBody) -> Vec<AnyOf> {
             described.chain(it.next_cursor.iter().map(|it| topic(Describe, &it.topic_name))).collect()
         }
         ResponseBody::DescribeCluster(it) => claimed_on_cluster(it.cluster_authorized_operations).collect(),
-        ResponseBody::DescribeClusterV2(it) => claimed_on_cluster(it.cluster_authorized_operations).collect(),
         ResponseBody::CreateTopics(it) => {
             let described = it.topics.iter().filter(|it| it.configs.as_ref().is_some_and(|all| !all.is_empty()));
             described.map(|it| topic(DescribeConfigs, &it.name)).collect()

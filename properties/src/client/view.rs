@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::SEQUENCE_BROKEN;
+use tidelog_client::SEQUENCE_BROKEN;
 
 use crate::history::{History, Op, OpId, Outcome, Poll, Record, Seen, Send, Which, name_of};
 use crate::violation::Violations;

@@ -16,7 +16,6 @@ pub type Config = [u64; 2];
 
 /// The target state of a connector.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum TargetState {
     /// Its tasks run.
     Started,
@@ -28,7 +27,6 @@ pub enum TargetState {
 
 /// A REST request for one connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ConfigRequest {
     /// `POST /connectors`.
     Create(Config),
@@ -48,7 +46,6 @@ pub enum ConfigRequest {
 
 /// The response to a [`ConfigRequest`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ConfigResponse {
     /// The connector was created.
     Created,

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::{NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::messages::{
-    ApiVersionsResponse, ApiVersionsV5Request, DescribeClusterRequest, DescribeClusterResponse,
+use tidelog_protocol::id::{NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
     DescribeQuorumPartitionState, DescribeQuorumReplica, DescribeQuorumRequest, DescribeQuorumResponse,
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponsePartition,
 };
-use tidelog_core::kafka::{ErrorCode, SUPPORTED};
+use tidelog_protocol::kafka::{ErrorCode, SUPPORTED};
 
 use super::{Connection, Fields, Groups, Topic, WrongField, expect_eq, wrong};
 
@@ -92,7 +92,7 @@ impl ClusterInfo {
     pub(super) fn versions_if_expected(
         &self,
         node: NodeId,
-        request: &ApiVersionsV5Request,
+        request: &ApiVersionsRequest,
         response: &ApiVersionsResponse,
     ) -> Result<(), WrongField> {
         let error = match (&request.cluster_id, request.node_id) {

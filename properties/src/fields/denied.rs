@@ -1,8 +1,8 @@
 //! Removes the denied items from a request and its response, so that the other items can be checked.
 //! [`AccessModel`](crate::access::AccessModel) checks the denials.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{ErrorCode, RequestBody, Response, ResponseBody};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, Response, ResponseBody};
 
 use crate::access::authorization_errors;
 

@@ -7,9 +7,9 @@ mod transactions;
 
 use std::sync::LazyLock;
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{WrongField, wrong};
 
@@ -112,7 +112,6 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         ResponseBody::SaslHandshake(response) => vec![response.error_code],
         ResponseBody::ConsumerGroupHeartbeat(response) => vec![response.error_code],
         ResponseBody::ShareGroupHeartbeat(response) => vec![response.error_code],
-        ResponseBody::DescribeClusterV2(response) => vec![response.error_code],
         ResponseBody::CreateAcls(response) => response.results.iter().map(|result| result.error_code).collect(),
         ResponseBody::DeleteAcls(response) => response.filter_results.iter().map(|result| result.error_code).collect(),
         ResponseBody::AlterClientQuotas(response) => response.entries.iter().map(|entry| entry.error_code).collect(),
@@ -312,7 +311,7 @@ fn cluster_requests() -> Vec<Case> {
     };
     let update =
         |feature_updates| UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates, ..Default::default() }.into();
-    let level = tidelog_core::level::FEATURE;
+    let level = tidelog_protocol::level::FEATURE;
     vec![
         (quorum(&[(MISSING, &[0])]), ErrorCode::UnknownTopicOrPartition),
         (quorum(&[(METADATA_LOG, &[1])]), ErrorCode::UnknownTopicOrPartition),
@@ -404,7 +403,7 @@ fn missing_features() -> Vec<Case> {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::kafka::{FrameReader, RequestHeader, SUPPORTED, decode_request, encode_request};
+    use tidelog_protocol::kafka::{FrameReader, RequestHeader, SUPPORTED, decode_request, encode_request};
 
     use super::*;
 
@@ -427,8 +426,9 @@ mod tests {
     fn wrong_or_missing_error_is_reported() {
         let (request, error) = &ALL[0];
         let response = |code: i16| {
-            let topic = tidelog_core::kafka::messages::CreatableTopicResult { error_code: code, ..Default::default() };
-            tidelog_core::kafka::messages::CreateTopicsResponse { topics: vec![topic], ..Default::default() }.into()
+            let topic =
+                tidelog_protocol::kafka::messages::CreatableTopicResult { error_code: code, ..Default::default() };
+            tidelog_protocol::kafka::messages::CreateTopicsResponse { topics: vec![topic], ..Default::default() }.into()
         };
         assert_eq!(check(request, &response(error.code())), Ok(()));
         assert_eq!(check(request, &response(ErrorCode::RequestTimedOut.code())), Ok(()));

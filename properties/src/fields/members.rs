@@ -1,8 +1,10 @@
 //! Checks that group and admin responses have one result per requested item. [`ConsumerGroups`](crate::ConsumerGroups)
 //! checks the contents of group responses.
 
-use tidelog_core::kafka::messages::{DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::kafka::messages::{
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::{WrongField, expect_eq};
 
@@ -14,7 +16,8 @@ pub(super) fn check_results(request: &RequestBody, response: &ResponseBody) -> R
         {
             let keys = response.coordinators.iter().map(|one| &one.key);
             expect_eq("one coordinator per key", keys.eq(&request.coordinator_keys), true)?;
-            let one = |one: &tidelog_core::kafka::messages::Coordinator| (one.error_code == 0) == (one.node_id >= 0);
+            let one =
+                |one: &tidelog_protocol::kafka::messages::Coordinator| (one.error_code == 0) == (one.node_id >= 0);
             expect_eq("either a coordinator or an error for each key", response.coordinators.iter().all(one), true)
         }
         (RequestBody::JoinGroup(_), ResponseBody::JoinGroup(response)) => {

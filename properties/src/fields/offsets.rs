@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::kafka::messages::{
     ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderPartition, OffsetForLeaderPartitionResult,
 };

@@ -1,7 +1,7 @@
 //! Checks DescribeTopicPartitions responses: a page continues at its cursor, leaves nothing out, and keeps its limit.
 
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::{
     DescribeTopicPartitionsPartition, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResult, MetadataResponsePartition,
 };

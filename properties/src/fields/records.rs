@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use tidelog_core::id::{RaftGroupId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::id::{RaftGroupId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{
     FetchRequest, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ProduceRequest, ProduceResponse,
 };
-use tidelog_core::kafka::{ErrorCode, Records};
+use tidelog_protocol::kafka::{ErrorCode, Records};
 
 use super::{Connection, Fields, Groups, Range, Topic, WrongField, expect_eq, wrong};
 

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::controller::configs::{DEFINITIONS, Definition};
-use tidelog_core::id::{NodeId, TopicId};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::messages::{
+use tidelog_broker::controller::configs::{DEFINITIONS, Definition};
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse, DeletableTopicResult,
     DeleteTopicsRequest, DeleteTopicsResponse, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
 };
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::level::FeatureLevel;
 
 use super::{Fields, Groups, Topic, WrongField, expect_eq, wrong};
 

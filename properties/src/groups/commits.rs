@@ -1,7 +1,7 @@
 //! Checks offset commits, and the offsets that OffsetFetch returns.
 
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 
 use super::{Connection, ConsumerGroups, DEFINITE_ERRORS, Write, is_legal, subjects};
 use crate::fields::{Groups as Partitions, Topic};

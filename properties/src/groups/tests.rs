@@ -1,13 +1,13 @@
 //! Tests of the consumer group checker on short request sequences.
 
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::messages::{
     JoinGroupRequest, JoinGroupResponseMember, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetFetchRequest,
     OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopics, SyncGroupRequestAssignment, SyncGroupResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
-use tidelog_core::kafka::{ApiKey, RequestHeader};
+use tidelog_protocol::kafka::{ApiKey, RequestHeader};
 
 use super::*;
 
@@ -106,8 +106,7 @@ impl Fixture {
 #[test]
 fn transactional_commit_is_replaced_by_a_later_commit() {
     let mut fixture = Fixture::default();
-    let mut request = TxnOffsetCommitRequest::default();
-    request.group_id = "g".into();
+    let mut request = TxnOffsetCommitRequest { group_id: "g".into(), ..Default::default() };
     request.topics.resize_with(1, Default::default);
     request.topics[0].partitions.resize_with(1, Default::default);
     request.topics[0].partitions[0].committed_offset = 5;
@@ -200,7 +199,7 @@ fn generation_must_not_repeat() {
 
 #[test]
 fn only_a_group_that_may_have_expired_repeats_a_generation() {
-    use tidelog_core::kafka::messages::{HeartbeatRequest, HeartbeatResponse};
+    use tidelog_protocol::kafka::messages::{HeartbeatRequest, HeartbeatResponse};
     for (has_members, kinds) in [(false, &[][..]), (true, &["generation-repeated"])] {
         let mut fixture = Fixture { checker: ConsumerGroups::default().expiring(), last: 0 };
         fixture.joined("a", 2, &["a"]);
@@ -297,7 +296,7 @@ fn offset_may_be_missing_only_after_its_expiry_was_reported() {
 
 #[test]
 fn changed_subscription_needs_a_new_generation() {
-    use tidelog_core::kafka::messages::JoinGroupRequestProtocol;
+    use tidelog_protocol::kafka::messages::JoinGroupRequestProtocol;
     let mut fixture = Fixture::default();
     let mut join = |generation_id, subscription: &'static str| {
         let protocols = vec![JoinGroupRequestProtocol { name: "range".into(), metadata: subscription.into() }];

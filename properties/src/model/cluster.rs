@@ -1,9 +1,9 @@
 //! Models the requests about the cluster as a whole: brokers, leaders, the controller and features.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
-use tidelog_core::level::FEATURE;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
+use tidelog_protocol::level::FEATURE;
 
 use super::{
     ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, TRANSACTIONS_FROM, code, distinct, fail_if, host, is_internal,
@@ -90,7 +90,13 @@ impl Cluster {
         if result.is_err() {
             return response;
         }
-        let broker = |&broker_id| DescribeClusterBroker { broker_id, host: host(broker_id), port: PORT, rack: None };
+        let broker = |&broker_id| DescribeClusterBroker {
+            broker_id,
+            host: host(broker_id),
+            port: PORT,
+            rack: None,
+            ..Default::default()
+        };
         DescribeClusterResponse {
             cluster_id: self.id.clone(),
             controller_id: self.controller.leader,

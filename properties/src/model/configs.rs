@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
 
 use super::{
     ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, distinct, fail_if, host, is_internal, is_legal, message_for,

@@ -1,7 +1,7 @@
 //! Explains a wrong response by the earlier requests that changed the same partitions or group.
 
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::{ApiKey, Request};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::{ApiKey, Request};
 
 use crate::details::list;
 use crate::requests;

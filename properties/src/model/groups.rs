@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{
     ANY_TEXT, Cluster, Context, Model, OFFSETS_TOPIC, PORT, PREFIX, TRANSACTIONS_FROM, TRANSACTIONS_TOPIC, code,
@@ -357,7 +357,7 @@ impl Model {
                 *group = Group::default();
                 Ok(())
             });
-            DeletableGroupResult { group_id: name.clone(), error_code: code(&deleted) }
+            DeletableGroupResult { group_id: name.clone(), error_code: code(&deleted), ..Default::default() }
         });
         DeleteGroupsResponse { throttle_time_ms: 0, results: results.collect() }
     }

@@ -1,8 +1,8 @@
 //! Models committing, fetching and deleting consumer offsets. Offsets do not expire, and their topics are not deleted.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
 
 use super::groups::NAME_BYTES_MAX;
 use super::{Context, Group, Model, code, fail_if};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::{Batch, Check, Compression, Compressor, Record, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, Records};
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::batch::{Batch, Check, Compression, Compressor, Record, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, Records};
+use tidelog_protocol::time::Timestamp;
 
 use super::configs::{RECORD_BYTES, Set, number, text};
 use super::{

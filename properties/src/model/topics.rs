@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::*;
 
 use super::configs::{self, Set};
 use super::{

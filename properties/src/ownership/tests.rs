@@ -1,5 +1,5 @@
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{
     GroupHeartbeatAssignment, HeartbeatRequest, HeartbeatResponse, OffsetCommitRequestPartition,
     OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
     SyncGroupRequest, SyncGroupResponse,
@@ -16,26 +16,24 @@ fn partitions(_: Topic<'_>, index: i32) -> Option<RaftGroupId> {
 }
 
 fn topics(indexes: &[i32]) -> Vec<GroupHeartbeatTopic> {
-    let mut topic = GroupHeartbeatTopic::default();
-    topic.topic_id = TopicId::ZERO;
-    topic.partitions = indexes.to_vec();
+    let topic = GroupHeartbeatTopic { topic_id: TopicId::ZERO, partitions: indexes.to_vec() };
     vec![topic]
 }
 
 /// Reports a heartbeat with an epoch and the owned partitions, and its response with an epoch and the assignment.
 fn heartbeat(checker: &mut Ownership, member: &str, sent: (i32, &[i32]), received: (i32, &[i32])) {
-    let mut request = ConsumerGroupHeartbeatRequest::default();
-    request.group_id = "g".to_owned();
-    request.member_id = member.to_owned();
-    request.member_epoch = sent.0;
-    request.topic_partitions = Some(topics(sent.1));
-    request.subscribed_topic_names = Some(vec!["t".to_owned()]);
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: "g".to_owned(),
+        member_id: member.to_owned(),
+        member_epoch: sent.0,
+        topic_partitions: Some(topics(sent.1)),
+        subscribed_topic_names: Some(vec!["t".to_owned()]),
+        ..Default::default()
+    };
     checker.requested(KEY, &request.into(), false, &partitions);
-    let mut assignment = GroupHeartbeatAssignment::default();
-    assignment.topic_partitions = topics(received.1);
-    let mut response = ConsumerGroupHeartbeatResponse::default();
-    response.member_epoch = received.0;
-    response.assignment = Some(assignment);
+    let assignment = GroupHeartbeatAssignment { topic_partitions: topics(received.1) };
+    let response =
+        ConsumerGroupHeartbeatResponse { member_epoch: received.0, assignment: Some(assignment), ..Default::default() };
     checker.responded(KEY, &response.into(), &partitions);
 }
 

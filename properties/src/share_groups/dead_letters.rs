@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::Consumed;
-use tidelog_core::id::RaftGroupId;
+use tidelog_client::Consumed;
+use tidelog_protocol::id::RaftGroupId;
 
 use super::{ShareGroups, losses};
 
@@ -42,7 +42,6 @@ fn headers(letter: &Consumed) -> Option<[&str; 6]> {
 
 impl ShareGroups {
     /// Checks the dead letters of one partition's records.
-    #[doc(hidden)]
     pub fn check_dead_letters(&mut self, name: &str, partition: RaftGroupId, logs: DeadLetterLogs<'_>) {
         let group = self.groups.entry(name.to_owned()).or_default();
         let (Some(limit), false) = (self.delivery_limit, group.is_unchecked) else { return };

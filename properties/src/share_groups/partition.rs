@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use tidelog_core::client::AcknowledgeType;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
+use tidelog_client::AcknowledgeType;
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId};
 
 use crate::ownership::RequestKey;
 use crate::violation::Violations;

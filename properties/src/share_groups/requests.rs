@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::AcknowledgeType;
-use tidelog_core::id::{RaftGroupId, TopicId};
-use tidelog_core::kafka::messages::{AcknowledgementBatch, ShareFetchTopic};
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_client::AcknowledgeType;
+use tidelog_protocol::id::{RaftGroupId, TopicId};
+use tidelog_protocol::kafka::messages::{AcknowledgementBatch, ShareFetchTopic};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use crate::fields::{Groups as Partitions, Topic};
 

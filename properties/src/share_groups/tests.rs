@@ -1,6 +1,6 @@
-use tidelog_core::client::AcknowledgeType::{self, Accept, Release, Renew};
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::messages::{
+use tidelog_client::AcknowledgeType::{self, Accept, Release, Renew};
+use tidelog_protocol::id::RequestId;
+use tidelog_protocol::kafka::messages::{
     AcknowledgementBatch, AcquiredRecords, ShareFetchPartition, ShareFetchPartitionResponse, ShareFetchRequest,
     ShareFetchTopic, ShareFetchTopicResponse,
 };
@@ -26,31 +26,27 @@ enum Event {
 }
 use Event::{Acknowledge, Close, FaultsEnd, Fetch, Finish, Gap, Wait};
 
-fn build<T: Default>(fill: impl FnOnce(&mut T)) -> T {
-    let mut value = T::default();
-    fill(&mut value);
-    value
-}
-
 fn exchange(checker: &mut ShareGroups, (member, epoch): (u64, i32), code: Option<i8>, count: i16) {
     let key = (NODE, ConnId(member), RequestId(0));
-    let batch = code.map(|code| build::<AcknowledgementBatch>(|it| it.acknowledge_types = vec![code]));
-    let partition = build::<ShareFetchPartition>(|it| it.acknowledgement_batches.extend(batch));
-    let request = build::<ShareFetchRequest>(|it| {
-        it.group_id = Some("g".to_owned());
-        it.member_id = Some(member.to_string());
-        it.share_session_epoch = epoch;
-        it.max_records = 1;
-        it.topics = vec![build::<ShareFetchTopic>(|it| it.partitions = vec![partition])];
-    });
+    let batch = code.map(|code| AcknowledgementBatch { acknowledge_types: vec![code], ..Default::default() });
+    let partition = ShareFetchPartition { acknowledgement_batches: batch.into_iter().collect(), ..Default::default() };
+    let request = ShareFetchRequest {
+        group_id: Some("g".to_owned()),
+        member_id: Some(member.to_string()),
+        share_session_epoch: epoch,
+        max_records: 1,
+        topics: vec![ShareFetchTopic { partitions: vec![partition], ..Default::default() }],
+        ..Default::default()
+    };
     checker.requested(key, &request.into(), &|_, _| Some(PARTITION));
     checker.at(checker.now.stamp, checker.now.clock);
-    let acquired = (count > 0).then(|| build::<AcquiredRecords>(|it| it.delivery_count = count));
-    let data = build::<ShareFetchPartitionResponse>(|it| it.acquired_records.extend(acquired));
-    let response = build::<ShareFetchResponse>(|it| {
-        it.acquisition_lock_timeout_ms = LOCK_MS as i32;
-        it.responses = vec![build::<ShareFetchTopicResponse>(|it| it.partitions = vec![data])];
-    });
+    let acquired = (count > 0).then(|| AcquiredRecords { delivery_count: count, ..Default::default() });
+    let data = ShareFetchPartitionResponse { acquired_records: acquired.into_iter().collect(), ..Default::default() };
+    let response = ShareFetchResponse {
+        acquisition_lock_timeout_ms: LOCK_MS as i32,
+        responses: vec![ShareFetchTopicResponse { partitions: vec![data], ..Default::default() }],
+        ..Default::default()
+    };
     checker.responded(key, &response.into(), &|_, _| Some(PARTITION));
 }
 

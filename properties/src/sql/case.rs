@@ -1,7 +1,7 @@
 //! A query together with its input.
 
 use serde_json::{Value, json};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::check::{self, Observed};
 use super::draw::{Drawer, FOREIGN_KEY};
@@ -79,7 +79,6 @@ impl Case {
 
     /// Like [`Self::draw_varied`], with formulas, joins of three inputs, table functions, results that are too large,
     /// more NULLs, and other formats of `NAME_in0`. A foreign-key join follows if `kinds` has a join of tables.
-    #[doc(hidden)]
     pub fn draw_extended(kinds: &[&'static str], seed: u64, name: &str, start: i64, count: usize) -> Vec<Self> {
         let mut kinds = kinds.to_vec();
         if kinds.contains(&"table-table") {

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use serde_json::{Value, json};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::expr::Expr;
 use super::formats::Format;

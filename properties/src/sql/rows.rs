@@ -14,7 +14,6 @@ pub(super) const FUTURE: i64 = 7_260_000_000_000;
 
 /// An input of a query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Topic {
     /// The name of the topic, and of its stream or table.
     pub name: String,
@@ -35,7 +34,6 @@ pub struct Topic {
 
 impl Topic {
     /// Returns this topic, and the one that its records come from.
-    #[doc(hidden)]
     pub fn with_source(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.source.as_deref())
     }
@@ -48,7 +46,6 @@ impl Topic {
 
 /// When an input record was committed. The later the variant, the more results are allowed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-#[non_exhaustive]
 pub enum Arrival {
     /// Before the query was created.
     BeforeQuery,

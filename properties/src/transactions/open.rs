@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::messages::DescribedTransaction;
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::messages::DescribedTransaction;
 
 use super::Partition;
 use crate::violation::Violations;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::controller::ORIGIN_WINDOW;
-use tidelog_core::controller::command::Origin;
-use tidelog_core::event::CommandOutcome;
-use tidelog_core::id::{Index, RaftGroupId};
+use tidelog_broker::controller::ORIGIN_WINDOW;
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::event::CommandOutcome;
+use tidelog_protocol::id::{Index, RaftGroupId};
 
 use super::group::At;
 use crate::violation::Violations;

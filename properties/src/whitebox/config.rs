@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use tidelog_core::id::{Index, NodeId, ReplicaId};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Config {

@@ -10,8 +10,8 @@ mod recovering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_protocol::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 use super::config::Config;
 use super::latest::{self, LatestEvents};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, ReplicaId};
+use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, ReplicaId};
 
 use super::group::At;
 use crate::violation::Violations;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{NodeId, RaftGroupId, ReplicaId, Term};
 
 use super::config::Config;
 use crate::Fact;

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
+use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 
 /// The term of an entry, or `None` while it is ambiguous after a crash.
 pub(super) type Slot = Option<Term>;

@@ -1,8 +1,8 @@
 //! Of DescribeCluster, DescribeQuorum, ApiVersions, InitProducerId, AddRaftVoter and OffsetForLeaderEpoch.
 
-use tidelog_core::id::{Index, NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
 
 use super::{Mutation, TOPIC, assert_checked, assert_violations, broker, round_trip};
 
@@ -11,7 +11,13 @@ use super::{Mutation, TOPIC, assert_checked, assert_violations, broker, round_tr
 fn a_cluster_without_brokers_may_come_to_nothing() {
     let request = RequestBody::DescribeCluster(DescribeClusterRequest { endpoint_type: 1, ..Default::default() });
     let response = |cluster_id: &str, brokers: &[i32]| {
-        let one = |id: &i32| DescribeClusterBroker { broker_id: *id, host: "h".to_owned(), port: 9_092, rack: None };
+        let one = |id: &i32| DescribeClusterBroker {
+            broker_id: *id,
+            host: "h".to_owned(),
+            port: 9_092,
+            rack: None,
+            ..Default::default()
+        };
         let (cluster_id, controller_id) = (cluster_id.to_owned(), brokers.first().copied().unwrap_or(-1));
         let brokers = brokers.iter().map(one).collect();
         let rest = DescribeClusterResponse::default();
@@ -34,7 +40,13 @@ fn a_cluster_without_brokers_may_come_to_nothing() {
 #[test]
 fn of_describe_cluster() {
     let request = RequestBody::DescribeCluster(DescribeClusterRequest { endpoint_type: 1, ..Default::default() });
-    let one = |broker_id| DescribeClusterBroker { broker_id, host: "h".to_owned(), port: 9_092, rack: None };
+    let one = |broker_id| DescribeClusterBroker {
+        broker_id,
+        host: "h".to_owned(),
+        port: 9_092,
+        rack: None,
+        ..Default::default()
+    };
     let right = DescribeClusterResponse {
         endpoint_type: 1,
         cluster_id: "c".to_owned(),
@@ -234,8 +246,7 @@ fn of_offset_for_leader_epoch() {
 
 #[test]
 fn of_api_versions_for_another_broker() {
-    let mut request = ApiVersionsV5Request::default();
-    (request.cluster_id, request.node_id) = (Some("c".to_owned()), 3);
+    let request = ApiVersionsRequest { cluster_id: Some("c".to_owned()), node_id: 3, ..Default::default() };
     let right = ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
     assert_checked(&request.into(), &right, ResponseBody::ApiVersions, &[("accepted", |it| it.error_code = 0)]);
 }
@@ -243,19 +254,26 @@ fn of_api_versions_for_another_broker() {
 #[test]
 fn of_describe_topic_partitions() {
     fn cursor(partition_index: i32) -> Option<PartitionCursor> {
-        let mut cursor = PartitionCursor::default();
-        (cursor.topic_name, cursor.partition_index) = ("t".to_owned(), partition_index);
+        let cursor = PartitionCursor { topic_name: "t".to_owned(), partition_index };
         Some(cursor)
     }
-    let mut request = DescribeTopicPartitionsRequest::default();
-    (request.cursor, request.response_partition_limit) = (cursor(1), 1);
-    let mut partition = DescribeTopicPartitionsPartition::default();
-    (partition.partition_index, partition.leader_id, partition.leader_epoch) = (1, 2, 3);
-    (partition.replica_nodes, partition.isr_nodes) = (vec![2], vec![2]);
-    let mut topic = DescribeTopicPartitionsResult::default();
-    (topic.name, topic.topic_id, topic.partitions) = (Some("t".to_owned()), TOPIC, vec![partition]);
-    let mut right = DescribeTopicPartitionsResponse::default();
-    (right.topics, right.next_cursor) = (vec![topic], cursor(2));
+    let request =
+        DescribeTopicPartitionsRequest { cursor: cursor(1), response_partition_limit: 1, ..Default::default() };
+    let partition = DescribeTopicPartitionsPartition {
+        partition_index: 1,
+        leader_id: 2,
+        leader_epoch: 3,
+        replica_nodes: vec![2],
+        isr_nodes: vec![2],
+        ..Default::default()
+    };
+    let topic = DescribeTopicPartitionsResult {
+        name: Some("t".to_owned()),
+        topic_id: TOPIC,
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let right = DescribeTopicPartitionsResponse { topics: vec![topic], next_cursor: cursor(2), ..Default::default() };
     assert_checked(
         &request.into(),
         &right,

@@ -4,11 +4,13 @@
 mod cluster;
 mod topics;
 
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, ErrorCode, Records, Request, RequestBody, RequestHeader, Response, ResponseBody};
 use tidelog_properties::fields::Fields;
 use tidelog_properties::violation::kinds;
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{
+    ApiKey, ErrorCode, Records, Request, RequestBody, RequestHeader, Response, ResponseBody,
+};
 
 const GROUP: RaftGroupId = RaftGroupId(7);
 const CONNECTION: (NodeId, ConnId) = (NodeId(2), ConnId(4));
@@ -186,8 +188,8 @@ fn fetch_obeys_its_isolation_level_once_transactions_are_in_use() {
     let aborted: Mutation<FetchResponse> =
         ("an aborted transaction", |it| data(it).aborted_transactions = Some(vec![AbortedTransaction::default()]));
     let unstable: Mutation<FetchResponse> = ("a record at the last stable offset", |it| {
-        let mut batch = tidelog_core::kafka::batch::Builder::new();
-        batch.push(tidelog_core::time::Timestamp(0), None, None, &[]);
+        let mut batch = tidelog_protocol::kafka::batch::Builder::new();
+        batch.push(tidelog_protocol::time::Timestamp(0), None, None, &[]);
         let at_offset_8 = [&8_i64.to_be_bytes(), &batch.build()[8..]].concat();
         (data(it).records, data(it).last_stable_offset) = (Some(Records(vec![at_offset_8.into()])), 8);
     });

@@ -1,9 +1,9 @@
 //! Of CreateTopics, DeleteTopics and DescribeConfigs.
 
-use tidelog_core::controller::configs::DEFINITIONS;
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_broker::controller::configs::DEFINITIONS;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::{Mutation, TOPIC, assert_checked, assert_violations, broker, round_trip};
 

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 
 /// A disturbance with its subject.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

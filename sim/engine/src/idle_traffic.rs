@@ -4,17 +4,17 @@
 //! simpler: they have no faults and no oracles, and every message and disk operation takes a millisecond.
 
 use bytes::Bytes;
-use tidelog_core::broker::Options;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{
+use tidelog_broker::broker::Options;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{ConnId, RequestId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FindCoordinatorRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use tidelog_core::kafka::{Records, RequestBody, RequestHeader, decode_request, encode_request};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::kafka::{Records, RequestBody, RequestHeader, decode_request, encode_request};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Timestamp;
 
 use crate::machine::host::Host;
 use crate::scenario::lab::cluster::node_settings;
@@ -32,7 +32,6 @@ const MEASURED_SECONDS: u64 = 2;
 
 /// The traffic that one broker receives from the others per second, on average.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct IdleTraffic {
     /// The number of envelopes.
     pub messages: u64,
@@ -85,7 +84,7 @@ fn led_partitions(host: &Host) -> Vec<(i32, bool)> {
 #[expect(clippy::large_enum_variant, reason = "most events are inputs")]
 enum Due {
     Input(Input),
-    Disk(tidelog_core::id::OpId),
+    Disk(tidelog_protocol::id::OpId),
     Alarm,
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::Shape;
 use tidelog_sim::lab::Experiment;
 
@@ -96,7 +96,7 @@ impl Plant {
 /// Enables the planted bug or control with this name.
 #[cfg(feature = "mutants")]
 pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
-    use tidelog_core::mutants::{CONTROLS, REGISTRY};
+    use tidelog_protocol::mutants::{CONTROLS, REGISTRY};
     let known = || REGISTRY.iter().map(|(_, name, _)| *name).chain(CONTROLS.iter().map(|control| control.name));
     Mutants::named(name).ok_or_else(|| {
         format!(

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
+use tidelog_protocol::mutants::{CONTROLS, Mutants, REGISTRY};
 use tidelog_sim::shrink::Case;
 use tidelog_sim::{Feature, Outcome, Scenario, Verdict};
 

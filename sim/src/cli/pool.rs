@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Options, Outcome, Plan, Shape, Without, World, catch_panic};
 
 /// Runs a world to completion, and turns a panic into a verdict.

@@ -111,7 +111,7 @@ const COVERAGE_SEEDS_MIN: usize = 100;
 
 /// The situations that the code under test marks. Reports list them even if they never occurred.
 pub(crate) fn marked_situations() -> impl Iterator<Item = &'static str> {
-    tidelog_core::coverage::ALL.iter().copied().chain(tidelog_sim::Tally::defensive_branches())
+    tidelog_broker::coverage::ALL.iter().copied().chain(tidelog_sim::Tally::defensive_branches())
 }
 
 /// Lists the situations and the defensive branches that none of `seeds` seeds reached. Empty if too few seeds ran.
@@ -122,7 +122,7 @@ pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
         let is_listed = !names.is_empty() && seeds >= COVERAGE_SEEDS_MIN as u64;
         if is_listed { format!("{heading}: {}\n", names.join(", ")) } else { String::new() }
     };
-    line("situations that never occurred", tidelog_core::coverage::ALL.to_vec())
+    line("situations that never occurred", tidelog_broker::coverage::ALL.to_vec())
         + &line("defensive branches that no seed reached", tidelog_sim::Tally::defensive_branches().collect())
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::lab::{self, LabSpec, Measure, SavedRun};
 use tidelog_sim::shrink::{self, Attempt, Case, Failing, Fingerprint};

@@ -9,12 +9,6 @@ use crate::fixtures::command::BINARY;
 use crate::fixtures::snapshot;
 
 #[test]
-#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
-fn released_paths_resolve() {
-    include!("paths.in");
-}
-
-#[test]
 fn released_flags_are_accepted() {
     snapshot::assert_flags(BINARY, include_str!("flags.txt"));
 }

@@ -39,7 +39,7 @@ fn lasting_faults_of_links_expose_their_planted_bugs() {
     let bugs =
         [("heartbeats-behind-batches", "full_link"), ("lookup-abandoned", "slow_names"), ("deaf-broker-up", "deaf")];
     for (bug, kind) in bugs {
-        let mutants = tidelog_core::mutants::Mutants::named(bug).expect("in the registry");
+        let mutants = tidelog_protocol::mutants::Mutants::named(bug).expect("in the registry");
         let outcome = run((lasting(kind), Plan::default()), Options { mutants, ..Options::default() });
         assert!(!outcome.findings.is_empty(), "{bug}");
     }
@@ -63,7 +63,7 @@ fn damage_is_found_by_the_read_that_it_was_aimed_at() {
     scenario.consumers[0].seeks = 300;
     let outcome = passing(scenario);
     assert!(outcome.tally.faults.contains_key("damaged_read"), "{:?}", outcome.tally.faults);
-    assert!(outcome.tally.marks.contains_key(tidelog_core::coverage::READ_DAMAGED), "{:?}", outcome.tally.marks);
+    assert!(outcome.tally.marks.contains_key(tidelog_broker::coverage::READ_DAMAGED), "{:?}", outcome.tally.marks);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Directed runs for the oracles that check the reported cluster state and writes on full disks.
 
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Fault, LivenessCheck, Options, Outcome, Plan, SECOND, Target, TimedFault, Verdict, World};
 
 use crate::fixtures::plain;

@@ -193,7 +193,7 @@ fn planted_bugs_are_found() {
         ("bulk-ungated", older_feature_level(), "bulk-file-early"),
     ];
     let missed = cases.into_iter().filter_map(|(name, inputs, rules)| {
-        let mutants = tidelog_core::mutants::Mutants::named(name).expect("in the registry");
+        let mutants = tidelog_protocol::mutants::Mutants::named(name).expect("in the registry");
         let found = run(inputs, Options { mutants, ..Options::default() }).findings.into_iter().next();
         found
             .as_ref()
@@ -207,6 +207,6 @@ fn planted_bugs_are_found() {
 #[test]
 #[should_panic(expected = "an extent is one whole batch")]
 fn planted_location_of_a_truncated_entry_is_found() {
-    let mutants = tidelog_core::mutants::Mutants::named("location-ignores-term").expect("in the registry");
+    let mutants = tidelog_protocol::mutants::Mutants::named("location-ignores-term").expect("in the registry");
     run(truncations(), Options { mutants, ..Options::default() });
 }

@@ -1,7 +1,7 @@
 //! Consumer groups of KIP-848 and share groups work through failovers, and their oracles catch the planted bugs.
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Fault, Options, Outcome, SECOND, Target, Verdict};
 
 use crate::fixtures::{plain, plan, run};

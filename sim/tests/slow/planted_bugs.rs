@@ -1,7 +1,7 @@
 //! The simulator catches planted bugs. These tests need `--features mutants`.
 #![cfg(feature = "mutants")]
 
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Fault, NetworkFaults, Options, Outcome, Plan, SECOND, Target, Verdict};
 
 use crate::fixtures::{self, plain, plan};

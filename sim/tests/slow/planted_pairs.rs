@@ -2,7 +2,7 @@
 #![cfg(feature = "mutants")]
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Options, SECOND, Verdict};
 
 use crate::fixtures::{plain, plan, run};

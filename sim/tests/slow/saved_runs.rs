@@ -42,7 +42,7 @@ fn planted_bugs_fail_with_their_fingerprints_and_with_details() {
     for path in paths(0, 1) {
         let text = fs::read_to_string(&path).expect("the file is readable");
         let Some(SavedFailure { what, mutant: Some(name), .. }) = SavedFailure::read(&text) else { continue };
-        let mutants = tidelog_core::mutants::Mutants::named(&name).expect("the planted bug exists");
+        let mutants = tidelog_protocol::mutants::Mutants::named(&name).expect("the planted bug exists");
         let (scenario, plan) = failure::parse(&text).expect("the file is a saved run");
         let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });
         world.run();

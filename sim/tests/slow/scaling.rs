@@ -1,7 +1,7 @@
 //! Replicas move, nodes join and leave, and partitions are recovered, while clients keep working.
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Fault, IdleTraffic, Options, Outcome, Plan, SECOND, Scenario, Target};
 
 use crate::fixtures::{plain, plan, run};

@@ -1,7 +1,7 @@
 //! Schema registries and their clients, and REST proxies, work while they are killed, paused and stalled.
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Options, Outcome, SECOND, Verdict};
 
 use crate::fixtures::{plain, plan, run};

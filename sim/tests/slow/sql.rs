@@ -1,8 +1,8 @@
 //! SQL queries give their exact results while servers crash and their local stores fail.
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
 use tidelog_properties::sql::KINDS;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::{Options, Outcome, SECOND, Verdict};
 
 use crate::fixtures::{plain, plan, run};

@@ -1,7 +1,7 @@
 //! Tiered storage works through faults of the store and of the brokers, and its oracle catches the planted bugs.
 
 use serde_json::{Value, json};
-use tidelog_core::mutants::Mutants;
+use tidelog_protocol::mutants::Mutants;
 use tidelog_sim::lab::Measure;
 use tidelog_sim::{Fault, Options, Outcome, SECOND, Target, Verdict};
 

@@ -9,7 +9,6 @@ use crate::store::StoreCommand;
 
 /// The content of a store.
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct Catalog {
     /// The complete backups, oldest first.
     pub backups: Vec<(BackupId, Summary)>,

@@ -40,7 +40,6 @@ use crate::time::Duration;
 
 /// The reason why a command has failed. Each has a message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Error {
     /// The command cannot work with these arguments, rights or formats.
     Refused(String),

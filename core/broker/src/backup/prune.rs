@@ -15,7 +15,6 @@ use crate::time::Duration;
 
 /// The result of [`prune`].
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct Pruned {
     /// The deleted backups and runs.
     pub deleted: Vec<BackupId>,

@@ -75,7 +75,6 @@ pub struct DiskUsage {
 
 /// The content of a Raft entry that removes records from a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Cleanup {
     /// Deletes the records below this offset, for retention or DeleteRecords.
     LogStart(Offset),
@@ -125,13 +124,11 @@ impl<'a> Inspection<'a> {
     }
 
     /// Returns whether nothing is deleted, because some broker has yet to register its retention settings.
-    #[doc(hidden)]
     pub fn awaits_retention_settings(self) -> bool {
         self.image().is_some_and(crate::controller::retention::is_undecided)
     }
 
     /// Returns whether a backup keeps the proposals of a Raft group out of its log.
-    #[doc(hidden)]
     pub fn holds_proposals(self, group: RaftGroupId) -> bool {
         self.broker.replicas.get(group).is_some_and(|replica| replica.raft.holds_proposals)
     }
@@ -155,7 +152,6 @@ impl<'a> Inspection<'a> {
     }
 
     /// Returns the links that the broker reports as broken, each as its sender and its receiver.
-    #[doc(hidden)]
     pub fn broken_links(self) -> Vec<(NodeId, NodeId)> {
         self.broker.view().broken_links()
     }
@@ -250,12 +246,6 @@ impl<'a> Inspection<'a> {
         self.broker.replicas.is_compaction_behind()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_compaction_behind`")]
-    pub fn is_behind_goal(self) -> bool {
-        self.is_compaction_behind()
-    }
-
     /// Audits all replicas and their files. `content` returns the bytes of a file on the broker's disk, or `None` if it
     /// does not exist.
     pub fn audit(self, content: impl Fn(FileId) -> Option<Bytes>) -> Audit {
@@ -343,7 +333,6 @@ impl<'a> Inspection<'a> {
     }
 
     /// Returns whether the broker has yet to erase removed records from its journal or its bulk files.
-    #[doc(hidden)]
     pub fn is_erasing(self) -> bool {
         let Broker { options, storage, replicas, .. } = self.broker;
         options.erases_removed_records && storage.journal.as_ref().is_some_and(|it| erasure::is_pending(replicas, it))
@@ -370,7 +359,6 @@ impl<'a> Inspection<'a> {
     }
 
     /// Returns the Raft group whose running replica uses a segment, an index or a state blob.
-    #[doc(hidden)]
     pub fn owner_of(self, file: FileId) -> Option<RaftGroupId> {
         self.broker.replicas.iter().find(|(_, replica)| replica.has_file(file)).map(|(group, _)| group)
     }
@@ -391,11 +379,5 @@ impl<'a> Inspection<'a> {
     /// appear and disappear.
     pub fn has_file_io(self) -> bool {
         self.broker.storage.has_file_io()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `has_file_io`")]
-    pub fn moves_files(self) -> bool {
-        self.has_file_io()
     }
 }

@@ -10,7 +10,6 @@ use crate::raft::damage_batch;
 use crate::replica::raft_between_steps;
 
 /// The Raft log that a leader with other voters has in memory.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct LeaderMemory<'a> {
     broker: &'a mut Broker,

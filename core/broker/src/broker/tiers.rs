@@ -14,7 +14,6 @@ use crate::store::names::{Count, Object};
 
 /// The offsets that divide a replica's log between the disk and the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Tiers {
     /// The number of forced recoveries in the replica's history.
     pub recoveries: u64,
@@ -34,7 +33,6 @@ pub struct Tiers {
     pub next_offset: Offset,
 }
 
-#[doc(hidden)]
 impl Inspection<'_> {
     /// Returns the tiers of a running replica, unless it waits for a repair.
     pub fn tiers(self, group: RaftGroupId) -> Option<Tiers> {

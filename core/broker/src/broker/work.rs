@@ -7,7 +7,6 @@ use crate::replica::Part;
 
 /// The reason for a disk operation or a background job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Work {
     /// The Raft group whose replica waits for the result, if there is only one.
     pub group: Option<RaftGroupId>,
@@ -17,7 +16,6 @@ pub struct Work {
 
 /// The values of a replica that change when its leader or the set of its files does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ReplicaVersions {
     /// The current term.
     pub term: Term,

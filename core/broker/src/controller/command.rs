@@ -20,7 +20,6 @@ use super::moves::{self, MovesCommand};
 pub use super::origin::Origin;
 use super::tiering;
 pub use super::tiering::TieringCommand;
-#[doc(hidden)]
 pub use super::tiering::counter::CounterCommand;
 use crate::collections::CollectTree;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
@@ -268,7 +267,6 @@ pub struct AlterConfigs {
 /// Changes the dynamic configs of a broker, or their cluster-wide defaults (KIP-226). The changes are validated against
 /// the configs at the time the command is applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct AlterBrokerConfigs {
     /// Identifies the command for deduplication.
     pub origin: Origin,
@@ -326,7 +324,6 @@ pub struct CreatePartitions {
 /// Fences a broker that is down, or unfences it. Only the controller leader proposes it, and never on behalf of another
 /// broker, so it cannot arrive late.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FenceBroker {
     /// The broker id.
     pub node: NodeId,

@@ -16,7 +16,6 @@ mod defaults;
 pub(crate) mod dynamic;
 pub(crate) mod retention;
 pub(crate) mod tiered;
-#[doc(hidden)]
 pub mod unsupported;
 mod values;
 
@@ -74,9 +73,6 @@ pub enum Support {
     /// The feature is not supported. Only the default, which describes tidelog's behaviour, is accepted.
     Fixed,
 }
-
-#[doc(hidden)]
-pub use Support as Standing;
 
 /// The definition of a topic config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -159,7 +155,6 @@ const REPLICA_LIST_BYTES_MAX: usize = i16::MAX as usize;
 
 impl Definition {
     /// Returns the first feature level at which a topic has this config.
-    #[doc(hidden)]
     pub fn level(&self) -> FeatureLevel {
         match self.name {
             retention::BY => FeatureLevel::LAST_COPY,

@@ -140,12 +140,6 @@ impl TopicInfo {
         self.former_deleted.map_or(ProducerId(0), first_producer_id)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `inherited_producers_below`")]
-    pub fn heirs_below(&self) -> ProducerId {
-        self.inherited_producers_below()
-    }
-
     /// For a planted bug: a bound that lets every producer older than the topic start at any sequence number.
     pub(crate) fn producers_older_than_topic(&self) -> ProducerId {
         first_producer_id(self.created_index)
@@ -457,12 +451,6 @@ impl Image {
         let last = self.controllers.values().map(|member| member.replica.0).max().unwrap_or(0);
         self.next_controller = ReplicaId(last + 1);
         self
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `with_initial_members`")]
-    pub fn founded_by(self, level: FeatureLevel, members: impl IntoIterator<Item = (NodeId, Controller)>) -> Self {
-        self.with_initial_members(level, members)
     }
 
     /// Returns the target members of the controller's Raft group.

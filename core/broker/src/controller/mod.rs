@@ -58,8 +58,6 @@ pub(crate) mod tiering;
 pub mod topics;
 
 pub use apply::TopicShape;
-#[doc(hidden)]
-pub use responses as answers;
 
 /// The maximum number of partitions in the cluster.
 pub const PARTITIONS_TOTAL_MAX: u64 = 200_000;

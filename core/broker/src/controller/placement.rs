@@ -12,7 +12,6 @@ use crate::rng::mix;
 
 /// A broker that may receive replicas.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Candidate<'a> {
     /// The broker's id.
     pub id: NodeId,

@@ -32,7 +32,6 @@ pub trait Placement: Send + Sync {
 }
 
 /// The new partitions of a topic.
-#[non_exhaustive]
 pub struct PlacementRequest<'a> {
     /// The topic's name. Those of the internal topics start with `__`.
     pub topic: &'a str,
@@ -66,7 +65,6 @@ impl PlacementRequest<'_> {
 
 /// A replica that must leave its broker.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Replacement<'a> {
     /// The topic's name.
     pub topic: &'a str,

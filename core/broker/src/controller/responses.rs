@@ -287,9 +287,11 @@ pub(crate) fn describe_live_cluster(
                 host: info.host.clone(),
                 port: i32::from(info.port),
                 rack: info.rack.clone(),
+                ..Default::default()
             })
             .collect(),
         cluster_authorized_operations: operations(request.include_cluster_authorized_operations),
+        ..Default::default()
     }
 }
 

@@ -187,8 +187,11 @@ fn internal_topics_are_marked() {
 #[test]
 fn describe_cluster_supports_only_broker_endpoints() {
     let (image, _) = image();
-    let request =
-        |endpoint_type| DescribeClusterRequest { include_cluster_authorized_operations: false, endpoint_type };
+    let request = |endpoint_type| DescribeClusterRequest {
+        include_cluster_authorized_operations: false,
+        endpoint_type,
+        ..Default::default()
+    };
     let result = describe_cluster(&image, Some(NodeId(2)), &request(1));
     assert_eq!((result.error_code, result.controller_id, result.cluster_authorized_operations), (0, 2, i32::MIN));
     let brokers: Vec<(i32, &str, i32)> =

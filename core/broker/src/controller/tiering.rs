@@ -42,7 +42,6 @@ pub(crate) struct TieringState {
 
 /// A command of tiered storage. One without an origin is harmless when it is repeated or late.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum TieringCommand {
     /// Adopts the marker with this random number in its name, unless the cluster has one.
     RecordMarker(u64),

@@ -31,7 +31,6 @@ pub struct ConsumerGroups {
 
 /// Statistics on the transactions that a broker coordinates. The counters start at zero when the broker starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct TransactionMetrics {
     /// The number of transactional ids.
     pub ids: u64,

@@ -51,8 +51,6 @@ use join::NeededForMajority;
 pub(crate) use join::{Hold, Joining};
 pub use message::Message;
 pub(crate) use message::Wire;
-#[doc(hidden)]
-pub use record::{BootstrapRecord as Charter, BootstrapVote as Pledge, InitialVoter as Seat};
 pub use record::{BootstrapRecord, BootstrapVote, InitialVoter, NoRecord, RECORD_BYTES_MAX, Record, Role, Written};
 
 use crate::collections::{SharedSort, VecMap};
@@ -673,10 +671,4 @@ impl Formation {
 }
 
 // Deprecated names, kept for compatibility.
-impl Formation {
-    #[doc(hidden)]
-    #[deprecated(note = "use `take_join_requests`")]
-    pub fn asked(&mut self) -> Vec<(NodeId, DirectoryId, u64)> {
-        self.take_join_requests()
-    }
-}
+impl Formation {}

@@ -375,10 +375,4 @@ impl Formation {
 }
 
 // Deprecated names, kept for compatibility.
-impl Formation {
-    #[doc(hidden)]
-    #[deprecated(note = "use `send_admitted`")]
-    pub fn welcome(&mut self, node: NodeId, admitted: DirectoryId, renews: u64, replica: ReplicaId) {
-        self.send_admitted(node, admitted, renews, replica);
-    }
-}
+impl Formation {}

@@ -21,7 +21,6 @@ pub(super) const ABORTED_BYTES: usize = 32;
 
 /// An aborted transaction in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct AbortedTxn {
     /// The transaction's producer.
     pub producer: ProducerId,

@@ -241,12 +241,6 @@ impl Log {
             .retain(|it| it.end >= position || self.markers.marked.contains(&it.file) || Some(*it) == started);
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `continue_scrub`")]
-    pub fn scrub_on(&mut self) -> bool {
-        self.continue_scrub()
-    }
-
     pub(super) fn poll_scrub(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let is_unlimited = |scrub: &Scrub| {
             scrub.is_urgent || scrub.remaining.front().is_some_and(|it| self.markers.marked.contains(&it.file))

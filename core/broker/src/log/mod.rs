@@ -106,12 +106,6 @@ pub(crate) use segment::{IndexFile, floor};
 pub(crate) use tiers::TierSizes;
 pub(crate) use upload::SealedSegment;
 
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{
-    ChunkRequest as Ask, CompactionNotStarted as NotNow, SnapshotReadId as CopyId, UnexpectedChunk as Unfit,
-};
-
 use checkpoint::{Checkpoint, Recorded};
 use compaction::Compaction;
 use epochs::Epochs;
@@ -546,12 +540,6 @@ impl Log {
             && self.damaged.is_empty()
             && self.queued_snapshot_reads.is_empty()
             && self.removable.is_empty()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_idle`")]
-    pub fn is_at_rest(&self) -> bool {
-        self.is_idle()
     }
 
     /// Schedules all unwritten batches for writing, and retries allocations that failed on a full disk.

@@ -88,12 +88,6 @@ impl Log {
         self.queued_snapshot_reads.push(QueuedRead { copy, file, at, len });
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `read_pinned`")]
-    pub fn copy(&mut self, copy: SnapshotReadId, file: FileId, at: u64, len: u64) {
-        self.read_pinned(copy, file, at, len);
-    }
-
     /// For a planted bug: returns the file that now covers the offsets that `file` covered in the checkpoint.
     fn successor(&self, file: FileId) -> FileId {
         let recorded =

@@ -39,7 +39,6 @@ pub struct Candidate {
 
 /// The result of a read, with what a `read_committed` consumer needs in order to filter it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Fetched {
     /// Consecutive complete batches, possibly split over several slices.
     pub batches: Vec<Bytes>,

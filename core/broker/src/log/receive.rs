@@ -289,12 +289,6 @@ impl SnapshotReceiver {
         self.found_damage = false;
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `abort`")]
-    pub fn give_up(&mut self, reason: &'static str, local: &mut Log) {
-        self.abort(reason, local);
-    }
-
     fn drop_work(&mut self, local: &mut Log) {
         match &mut self.op {
             Some((_, Op::Stale { .. })) | None => {}
@@ -317,12 +311,6 @@ impl SnapshotReceiver {
     /// Returns whether the transfer has failed or was aborted, and all its files are removed.
     pub fn is_cleaned_up(&self) -> bool {
         matches!(self.stage, Stage::Failed(_)) && self.op.is_none() && self.discards.is_empty() && self.items.is_empty()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_cleaned_up`")]
-    pub fn is_over(&self) -> bool {
-        self.is_cleaned_up()
     }
 
     /// Returns whether a transfer that reused local data failed verification. If so, later attempts fetch everything.
@@ -439,12 +427,6 @@ impl SnapshotReceiver {
             .collect()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `chunk_requests`")]
-    pub fn asks(&mut self) -> Vec<ChunkRequest> {
-        self.chunk_requests()
-    }
-
     /// Schedules unanswered chunk requests for resending, and retries an allocation that failed on a full disk.
     pub fn retry(&mut self) {
         self.full = false;
@@ -474,19 +456,6 @@ impl SnapshotReceiver {
         requested.bytes = Some(bytes);
         self.queue_ready_chunks(local, ids);
         Ok(())
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `receive_chunk`")]
-    pub fn piece(
-        &mut self,
-        file: u64,
-        at: u64,
-        bytes: Bytes,
-        local: &mut Log,
-        ids: &mut FileIds,
-    ) -> Result<(), UnexpectedChunk> {
-        self.receive_chunk(file, at, bytes, local, ids)
     }
 
     /// Moves received chunks to the write queue, in file order.

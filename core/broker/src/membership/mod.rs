@@ -18,7 +18,6 @@ pub const WANTED_VOTERS_MAX: u16 = 15;
 
 /// The role of a node in the cluster (Kafka: `process.roles`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum NodeRole {
     /// It holds partitions, and may vote in the controller's Raft group.
     #[default]
@@ -54,7 +53,6 @@ impl fmt::Display for NodeRole {
 
 /// The address at which the other members reach a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct PeerAddress {
     /// A host name or IP address.
     pub host: String,
@@ -78,7 +76,6 @@ impl fmt::Display for PeerAddress {
 
 /// The settings of a node's membership. The default is a founder with both roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct MembershipSettings {
     /// Whether the node joins an existing cluster and never founds one. The configured voters are then only the first
     /// nodes that it contacts, and need not be those that formed the cluster.
@@ -116,7 +113,6 @@ impl MembershipSettings {
 
 /// A step in the offline recovery of a controller that has lost the majority of its voters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ControllerRecovery {
     /// Only report what this node's copy of the metadata holds.
     Inspect,
@@ -126,7 +122,6 @@ pub enum ControllerRecovery {
 
 /// A summary of a node's copy of the metadata before a [`ControllerRecovery`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RecoveryReport {
     /// The cluster.
     pub cluster: ClusterId,
@@ -174,7 +169,6 @@ pub struct Application {
 
 /// The result of a command that concerns the members.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MembershipChange {
     /// The command was in effect already.
     Unchanged,
@@ -216,7 +210,6 @@ pub enum MembershipChange {
 
 /// The nodes that a host must connect to.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct PeerTable {
     /// The cluster of which this node is a member, or zero.
     pub cluster: ClusterId,
@@ -230,7 +223,6 @@ pub struct PeerTable {
 
 /// One member in a [`PeerTable`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct PeerEntry {
     /// Its data directory.
     pub directory: DirectoryId,

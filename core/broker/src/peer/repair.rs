@@ -9,7 +9,6 @@ use crate::segment_range::{STARTS_MAX, SegmentRange};
 
 /// The contents of [`SnapshotBody::Repair`](super::SnapshotBody::Repair).
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum RepairMessage {
     /// A follower reports that it has damaged segments. It repeats this until they are repaired.
     Damaged,

@@ -13,7 +13,6 @@ use crate::time::{Duration, Timestamp};
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct BrokerStatus {
     /// Whether the broker has no disk space for more records.
     pub disk_full: bool,

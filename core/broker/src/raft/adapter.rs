@@ -259,13 +259,7 @@ pub(super) fn outbound(mut message: Message) -> Option<(ReplicaId, RaftMessage)>
 }
 
 // Deprecated names, kept for compatibility.
-impl Offered {
-    #[doc(hidden)]
-    #[deprecated(note = "use `validate`")]
-    pub fn judge(index: Index, offer: &Offer) -> Result<Self, Refused> {
-        Self::validate(index, offer)
-    }
-}
+impl Offered {}
 
 #[cfg(test)]
 mod tests {

@@ -191,13 +191,7 @@ impl Change {
 }
 
 // Deprecated names, kept for compatibility.
-impl Change {
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_complete`")]
-    pub fn is_there(conf: &Conf, target: &[Member]) -> bool {
-        Self::is_complete(conf, target)
-    }
-}
+impl Change {}
 
 #[cfg(test)]
 mod tests {

@@ -55,8 +55,6 @@ pub use adapter::{Offered, Refused};
 pub use change::{Change, Member};
 pub use conf::Conf;
 pub use group::RaftGroup;
-#[doc(hidden)]
-pub use group::RaftGroup as Group;
 pub use types::{Admission, Committed, Output, Recovered, Role, Setup, Token};
 
 /// Returns the digest of a committed entry, as reported in [`crate::event::Event::Appended`].

@@ -140,10 +140,4 @@ pub struct Output {
 }
 
 // Deprecated names, kept for compatibility.
-impl Recovered {
-    #[doc(hidden)]
-    #[deprecated(note = "use `emit_recovered`")]
-    pub fn tell(&self, setup: &Setup, events: &mut Effects) {
-        self.emit_recovered(setup, events);
-    }
-}
+impl Recovered {}

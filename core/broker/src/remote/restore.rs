@@ -23,7 +23,6 @@ pub type Get<'a> = &'a dyn Fn(Object) -> Result<Bytes, StoreError>;
 
 /// Offsets that cannot be restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Loss {
     /// The offsets.
     pub offsets: Range<Offset>,
@@ -33,7 +32,6 @@ pub struct Loss {
 
 /// The reason for a [`Loss`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Cause {
     /// No summary covers the offsets.
     Gap,
@@ -104,7 +102,6 @@ pub struct History {
 
 /// The histories of a partition in one generation.
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct Histories {
     /// Those with the most takeovers and forced recoveries come first, and then the longest. Each has records that the
     /// ones before it lack. There is none if nothing was uploaded, or everything has expired.
@@ -318,7 +315,6 @@ fn is_compacted(segment: Object, original: Object, offsets: Range<Offset>, get: 
 
 /// The committed records of one batch. There is at least one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Committed {
     /// The batch's codec.
     pub compression: Compression,

@@ -75,7 +75,6 @@ pub struct Summary {
 
 /// The reason why a summary cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SummaryError {
     /// Its bytes do not have the hash in its name.
     Damaged,

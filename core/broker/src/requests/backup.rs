@@ -9,7 +9,6 @@ use prost::Message as _;
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::backup_protocol::{Pin, PinnedRange, READ_BYTES_MAX, Request, Response, Step};
 use crate::collections::VecMap;
@@ -17,7 +16,7 @@ use crate::controller::command::{AllocateProducerIds, Command};
 use crate::event::Event;
 use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
-use crate::kafka::messages::DescribeClusterV2Response;
+use crate::kafka::messages::DescribeClusterResponse;
 use crate::slices::SLICE_INTERVAL;
 use crate::time::{Duration, Instant};
 
@@ -102,7 +101,7 @@ fn respond(cx: &mut Cx<'_>, caller: &Caller, response: &Response) {
     // The cluster id keeps the message from being empty, which would mean that the broker has no backups.
     let cluster = cx.view.image().map_or(Bytes::from_static(&[0]), |image| image.cluster().0.to_vec().into());
     let backup = Response { cluster, ..response.clone() }.encode_to_vec().into();
-    cx.respond(caller, build::<DescribeClusterV2Response>(|it| it.backup = backup));
+    cx.respond(caller, DescribeClusterResponse { backup, ..Default::default() });
 }
 
 fn act(cx: &mut Cx<'_>, key: Key, action: PinAction) {
@@ -123,10 +122,11 @@ impl Backups {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, bytes: Bytes) {
         let request = Request::decode(bytes).ok();
         let Some((request, step)) = request.and_then(|it| Some((it, Step::try_from(it.step).ok()?))) else {
-            let response = build::<DescribeClusterV2Response>(|it| {
-                it.error_code = ErrorCode::InvalidRequest.code();
-                it.error_message = Some("This broker does not support the request of this backup.".to_owned());
-            });
+            let response = DescribeClusterResponse {
+                error_code: ErrorCode::InvalidRequest.code(),
+                error_message: Some("This broker does not support the request of this backup.".to_owned()),
+                ..Default::default()
+            };
             return cx.respond(&caller, response);
         };
         match self.begin(cx, key, request, step) {

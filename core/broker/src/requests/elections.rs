@@ -13,7 +13,6 @@ use super::move_commands::{
     unknown_partition,
 };
 use super::pending::{Key, Table, Wait};
-use super::unsupported::build;
 use super::view::View;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
 use crate::collections::{CollectTree, SharedSort};
@@ -145,16 +144,18 @@ fn reports<'a>(
 fn describe_replicas(image: &Image, partition: &PartitionInfo, reports: &Reports<'_>) -> Vec<ElectLeadersReplica> {
     let describe = |(node, _)| {
         let report = reports.get(&node);
-        build::<ElectLeadersReplica>(|it| {
-            it.broker_id = broker_id(node);
-            it.is_running = report.is_some() || !image.is_fenced(node);
-            it.log_end_offset = report.filter(|report| report.is_survivor()).map_or(-1, |report| report.end.0);
-            if let Some((start, end)) = report.and_then(|report| report.gap) {
-                it.gap_start_offset = start.0;
-                it.gap_end_offset = end.0;
-            }
-            it.is_damaged = report.is_some_and(|report| report.is_damaged);
-        })
+        let mut replica = ElectLeadersReplica {
+            broker_id: broker_id(node),
+            is_running: report.is_some() || !image.is_fenced(node),
+            log_end_offset: report.filter(|report| report.is_survivor()).map_or(-1, |report| report.end.0),
+            is_damaged: report.is_some_and(|report| report.is_damaged),
+            ..Default::default()
+        };
+        if let Some((start, end)) = report.and_then(|report| report.gap) {
+            replica.gap_start_offset = start.0;
+            replica.gap_end_offset = end.0;
+        }
+        replica
     };
     image.listed_replicas(partition).map(describe).collect()
 }
@@ -307,13 +308,11 @@ impl Elections {
                     open.insert(partition.group, ((topic_at, at), step));
                     Ok(())
                 });
-                build::<ElectLeadersPartitionResult>(|it| {
-                    it.partition_id = index;
-                    (it.error_code, it.error_message) = error_fields(started);
-                })
+                let (error_code, error_message) = error_fields(started);
+                ElectLeadersPartitionResult { partition_id: index, error_code, error_message, ..Default::default() }
             });
             let results = results.collect();
-            let result = build::<ElectLeadersTopicResult>(|it| (it.topic, it.partition_result) = (topic, results));
+            let result = ElectLeadersTopicResult { topic, partition_result: results };
             response.replica_election_results.push(result);
         }
         let mode = mode.unwrap_or(Mode::Preferred);

@@ -180,14 +180,8 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
 
 impl OffsetLookups {
     /// A positive `timeout_ms` limits the wait for the object store (KIP-1075).
-    pub(super) fn list(
-        &mut self,
-        cx: &mut Cx<'_>,
-        key: Key,
-        caller: Caller,
-        request: ListOffsetsRequest,
-        timeout_ms: i32,
-    ) {
+    pub(super) fn list(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ListOffsetsRequest) {
+        let timeout_ms = request.timeout_ms;
         let partitions = || request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
         let occurrences = count_each(partitions().map(|(topic, it)| (topic, it.partition_index)));
         let version = caller.header.api_version;

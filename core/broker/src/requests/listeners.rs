@@ -43,10 +43,6 @@ pub(super) fn rewrite_addresses(cx: &Cx<'_>, caller: &Caller, body: &mut Respons
             response.brokers.retain_mut(|it| addresses.set(it.broker_id, &mut it.host, &mut it.port));
             addresses.controller(&mut response.controller_id);
         }
-        ResponseBody::DescribeClusterV2(response) => {
-            response.brokers.retain_mut(|it| addresses.set(it.broker_id, &mut it.host, &mut it.port));
-            addresses.controller(&mut response.controller_id);
-        }
         ResponseBody::DescribeQuorum(response) => {
             for node in &mut response.nodes {
                 node.listeners.retain_mut(|it| {

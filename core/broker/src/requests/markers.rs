@@ -13,7 +13,6 @@ use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::resend::Resend;
 use super::transactions::{partition_result, topic_result};
-use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::coordinator::sequence::TxnSequence;
 use crate::coverage;
@@ -130,7 +129,7 @@ impl Markers {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &WriteTxnMarkersRequest) {
         let mut aborts = Aborts { caller, response: WriteTxnMarkersResponse::default(), open: Vec::new() };
         for (marker_at, marker) in request.markers.iter().enumerate() {
-            let mut result = build::<WritableTxnMarkerResult>(|it| it.producer_id = marker.producer_id);
+            let mut result = WritableTxnMarkerResult { producer_id: marker.producer_id, ..Default::default() };
             for (topic_at, topic) in marker.topics.iter().enumerate() {
                 let partitions = topic.partitions.iter().enumerate().map(|(at, index)| {
                     let error = match Abort::of(cx, marker, &topic.name, *index) {

@@ -6,7 +6,6 @@
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, takeover};
 use crate::cluster_time;
 use crate::controller::command::{Command, CounterCommand, TieringCommand};
@@ -252,12 +251,8 @@ fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
     };
     let response: ResponseBody = match caller.header.api_key {
         ApiKey::AddRaftVoter => AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }.into(),
-        ApiKey::RemoveRaftVoter => {
-            build::<RemoveRaftVoterResponse>(|it| (it.error_code, it.error_message) = (error_code, error_message))
-                .into()
-        }
-        _ => build::<UnregisterBrokerResponse>(|it| (it.error_code, it.error_message) = (error_code, error_message))
-            .into(),
+        ApiKey::RemoveRaftVoter => RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }.into(),
+        _ => UnregisterBrokerResponse { error_code, error_message, ..Default::default() }.into(),
     };
     cx.respond(caller, response);
 }
@@ -266,37 +261,39 @@ fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
 pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember> {
     let broken = cx.view.broken_links();
     let describe = |node: NodeId| {
-        build::<DescribeClusterMember>(|it| {
-            it.node_id = node.0.cast_signed();
-            it.roles = image.role(node).to_string();
-            it.rack = image.brokers().get(&node).and_then(|broker| broker.rack.clone());
-            it.peer_address = image.profile(node).and_then(|it| it.address.as_ref()).map(ToString::to_string);
-            // Metadata lists a fenced broker that is in contact with this one, because it may still lead partitions.
-            let is_apart = image.is_fenced(node) && broken.iter().any(|(from, to)| [*from, *to].contains(&node));
-            let is_registered = image.brokers().get(&node).is_some_and(|it| it.boot > 0);
-            it.is_running = is_registered && !cx.view.is_offline(node) && !is_apart;
-            let senders = broken.iter().filter(|(_, to)| *to == node);
-            it.unreachable_from = senders.map(|(from, _)| from.0.cast_signed()).collect();
-            it.is_draining = image.is_draining(node);
-            it.is_disk_full = cx.view.has_full_disk(node);
-            if let Some(store) = cx.view.store(node, cx.now.mono).filter(|it| it.health != StoreHealth::Absent) {
-                store.health.name().clone_into(&mut it.store_health);
-                let (age, error) = store.last_error.unwrap_or_default();
-                it.store_error = error;
-                it.store_error_age_ms = age.as_millis() as i64;
-            }
-            it.problem = cx.view.problem(node).unwrap_or_default();
-            it.warnings = retention::warnings(image, node);
-            let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
-            it.warnings.extend(reading.and_then(|reading| cluster_time::warning(node, reading, cx.now.mono, cx.time)));
-            if cx.view.founds_alone(node) && image.controllers().len() > 1 {
-                it.warnings.push(format!(
-                    "node {node} would found a second cluster if it lost its data directory while no other node can \
+        let mut member = DescribeClusterMember {
+            node_id: node.0.cast_signed(),
+            roles: image.role(node).to_string(),
+            rack: image.brokers().get(&node).and_then(|broker| broker.rack.clone()),
+            peer_address: image.profile(node).and_then(|it| it.address.as_ref()).map(ToString::to_string),
+            ..Default::default()
+        };
+        // Metadata lists a fenced broker that is in contact with this one, because it may still lead partitions.
+        let is_apart = image.is_fenced(node) && broken.iter().any(|(from, to)| [*from, *to].contains(&node));
+        let is_registered = image.brokers().get(&node).is_some_and(|it| it.boot > 0);
+        member.is_running = is_registered && !cx.view.is_offline(node) && !is_apart;
+        let senders = broken.iter().filter(|(_, to)| *to == node);
+        member.unreachable_from = senders.map(|(from, _)| from.0.cast_signed()).collect();
+        member.is_draining = image.is_draining(node);
+        member.is_disk_full = cx.view.has_full_disk(node);
+        if let Some(store) = cx.view.store(node, cx.now.mono).filter(|it| it.health != StoreHealth::Absent) {
+            store.health.name().clone_into(&mut member.store_health);
+            let (age, error) = store.last_error.unwrap_or_default();
+            member.store_error = error;
+            member.store_error_age_ms = age.as_millis() as i64;
+        }
+        member.problem = cx.view.problem(node).unwrap_or_default();
+        member.warnings = retention::warnings(image, node);
+        let reading = if node == cx.config.node { Some(cx.now) } else { cx.view.clock(node) };
+        member.warnings.extend(reading.and_then(|reading| cluster_time::warning(node, reading, cx.now.mono, cx.time)));
+        if cx.view.founds_alone(node) && image.controllers().len() > 1 {
+            member.warnings.push(format!(
+                "node {node} would found a second cluster if it lost its data directory while no other node can \
                      reach it: add --join with the peer address of another node to its flags"
-                ));
-            }
-            it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
-        })
+            ));
+        }
+        member.draining_replicas = if member.is_draining { image.replica_count(node) as i32 } else { 0 };
+        member
     };
     image.controllers().keys().copied().map(describe).collect()
 }

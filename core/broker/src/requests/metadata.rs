@@ -11,7 +11,7 @@ use crate::collections::{CollectTree, SharedSort};
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::responses;
 use crate::id::RaftGroupId;
-use crate::kafka::messages::{ApiVersionsResponse, ApiVersionsV5Request, DescribeClusterRequest, MetadataRequest};
+use crate::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use crate::kafka::{ErrorCode, api_versions_response};
 use crate::mutants::Mutant;
 use crate::time::Instant;
@@ -91,22 +91,23 @@ impl Handler for AutoCreates {
     }
 }
 
-pub(super) fn api_versions(cx: &mut Cx<'_>, caller: &Caller) {
+fn list_versions(cx: &mut Cx<'_>, caller: &Caller) {
     let mut response = api_versions_response(caller.header.api_version, ErrorCode::None);
     features::describe(cx, &mut response);
     cx.respond(caller, response);
 }
 
-/// Sends a client that expects another broker or cluster at this address back to its bootstrap servers (KIP-1242).
-pub(super) fn api_versions_if_expected(cx: &mut Cx<'_>, caller: &Caller, request: &ApiVersionsV5Request) {
+/// Lists the versions, unless the client expects another broker or cluster at this address. That client must return to
+/// its bootstrap servers (KIP-1242).
+pub(super) fn api_versions(cx: &mut Cx<'_>, caller: &Caller, request: &ApiVersionsRequest) {
     let error = match (&request.cluster_id, cx.view.image()) {
         _ if !request.is_valid() => ErrorCode::InvalidRequest,
-        (None, _) => return api_versions(cx, caller),
+        (None, _) => return list_versions(cx, caller),
         _ if u32::try_from(request.node_id) != Ok(cx.config.node.0) => ErrorCode::RebootstrapRequired,
         // The cluster id is not known yet, so neither response would be true.
         (Some(_), None) => return cx.close_as_starting(caller),
         (Some(cluster), Some(image)) if *cluster != image.cluster().to_string() => ErrorCode::RebootstrapRequired,
-        (Some(_), Some(_)) => return api_versions(cx, caller),
+        (Some(_), Some(_)) => return list_versions(cx, caller),
     };
     cx.respond(caller, ApiVersionsResponse { error_code: error.code(), ..Default::default() });
 }
@@ -114,13 +115,4 @@ pub(super) fn api_versions_if_expected(cx: &mut Cx<'_>, caller: &Caller, request
 /// Responds to an unsupported ApiVersions version in version 0, listing the supported versions (KIP-511).
 pub(super) fn api_versions_unsupported(cx: &mut Cx<'_>, caller: &Caller) {
     cx.respond(caller, api_versions_response(0, ErrorCode::UnsupportedVersion));
-}
-
-pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClusterRequest) {
-    let own = cx.planted(Mutant::ControllerIsMe).then_some(cx.config.node);
-    let controller = own.or_else(|| cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node));
-    let Some(image) = cx.view.image() else {
-        return cx.close_as_starting(caller);
-    };
-    cx.respond(caller, responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, request));
 }

@@ -20,10 +20,10 @@ pub(crate) mod backup;
 pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
+mod describe_cluster;
 mod describe_configs;
 mod elections;
 mod features;
-mod fenced_brokers;
 pub(crate) mod fetch;
 mod follower_fetch;
 mod free_space;
@@ -82,7 +82,6 @@ use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::{Batch, Marker};
-use crate::kafka::messages::{ListOffsetsRequest, ListOffsetsV10Request};
 use crate::kafka::{ApiKey, ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
@@ -458,32 +457,20 @@ impl Requests {
             body @ (RequestBody::ShareFetch(_) | RequestBody::ShareAcknowledge(_)) => {
                 handlers.shares.start(cx, key, &caller, &body);
             }
-            RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request, 0),
-            RequestBody::ListOffsetsV10(ListOffsetsV10Request {
-                replica_id,
-                isolation_level,
-                topics,
-                timeout_ms,
-                ..
-            }) => {
-                let request = ListOffsetsRequest { replica_id, isolation_level, topics };
-                handlers.offsets.list(cx, key, caller, request, timeout_ms);
-            }
+            RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request),
             RequestBody::OffsetForLeaderEpoch(request) => {
                 handlers.fetches.stop_waiting(cx, caller.conn);
                 handlers.offsets.epoch_ends(cx, key, caller, request);
             }
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
             RequestBody::DescribeTopicPartitions(request) => topic_partitions::describe(cx, &caller, &request),
-            RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),
-            RequestBody::ApiVersionsV5(request) => metadata::api_versions_if_expected(cx, &caller, &request),
+            RequestBody::ApiVersions(request) => metadata::api_versions(cx, &caller, &request),
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
             RequestBody::DescribeConfigs(request) => handlers.descriptions.start(cx, caller, request),
-            RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),
-            RequestBody::DescribeClusterV2(request) if !request.backup.is_empty() => {
+            RequestBody::DescribeCluster(request) if !request.backup.is_empty() => {
                 handlers.backups.start(cx, key, caller, request.backup);
             }
-            RequestBody::DescribeClusterV2(request) => fenced_brokers::describe_cluster(cx, &caller, &request),
+            RequestBody::DescribeCluster(request) => describe_cluster::describe(cx, &caller, &request),
             RequestBody::CreateTopics(request) => {
                 handlers.topics.create(cx, key, caller, &request);
                 self.changed = true;
@@ -529,7 +516,6 @@ impl Requests {
             }
             RequestBody::AlterPartitionReassignments(request) => handlers.reassignments.start(cx, key, caller, request),
             RequestBody::ListPartitionReassignments(request) => reassignments::list(cx, &caller, &request),
-            RequestBody::DescribeMoves(request) => reassignments::describe(cx, &caller, &request),
             RequestBody::AlterReplicaLogDirs(request) => reassignments::alter_log_dirs(cx, &caller, &request),
             RequestBody::ElectLeaders(request) => handlers.elections.start(cx, key, caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),

@@ -11,7 +11,6 @@ use super::move_commands::{
     MoveCommands, Position, TIMEOUT_MS_MIN, broker_id, error_fields, find_partition, repeated_partition, require_level,
 };
 use super::pending::{Key, Table, Wait};
-use super::unsupported::build;
 use super::view::View;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
 use crate::collections::{CollectTree, group_by_key};
@@ -64,14 +63,10 @@ impl Reassignment {
                     }
                     Ok(())
                 });
-                build::<ReassignablePartitionResponse>(|it| {
-                    it.partition_index = wanted.partition_index;
-                    (it.error_code, it.error_message) = error_fields(result);
-                })
+                let (error_code, error_message) = error_fields(result);
+                ReassignablePartitionResponse { partition_index: wanted.partition_index, error_code, error_message }
             });
-            let mut response = ReassignableTopicResponse::default();
-            response.name.clone_from(&topic.name);
-            response.partitions = partitions.collect();
+            let response = ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect() };
             self.response.responses.push(response);
         }
         changes
@@ -216,8 +211,10 @@ impl Reassignments {
         };
         let now = cx.now.mono;
         let deadline = cx.deadline(request.timeout_ms.max(TIMEOUT_MS_MIN));
-        let mut response = AlterPartitionReassignmentsResponse::default();
-        response.allow_replication_factor_change = request.allow_replication_factor_change;
+        let response = AlterPartitionReassignmentsResponse {
+            allow_replication_factor_change: request.allow_replication_factor_change,
+            ..Default::default()
+        };
         let commands = MoveCommands::new(Kind::Reassignments, key, deadline);
         let mut pending = Reassignment { caller, waiting: None, response, open: BTreeMap::new(), commands };
         let changes = pending.plan(Changes::new(cx.view, image, &request), &request);
@@ -291,64 +288,61 @@ impl Handler for Reassignments {
     }
 }
 
-type Moving<'a> = Vec<(&'a str, Vec<(OngoingPartitionReassignment, RaftGroupId, &'a Move)>)>;
-
 /// Returns the running moves of the requested partitions, or all, by topic.
-fn moving<'a>(view: &dyn View, image: &'a Image, topics: Option<&[ListPartitionReassignmentsTopics]>) -> Moving<'a> {
-    let requested: Option<BTreeSet<RaftGroupId>> = topics.map(|topics| {
+fn moving(
+    view: &dyn View,
+    image: &Image,
+    request: &ListPartitionReassignmentsRequest,
+) -> Vec<OngoingTopicReassignment> {
+    let requested: Option<BTreeSet<RaftGroupId>> = request.topics.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|it| it.partition_indexes.iter().map(|index| (&it.name, *index)));
         partitions.filter_map(|(topic, index)| view.group_of(topic, index)).collect_set()
     });
     let mut moving = Vec::new();
     for (group, running) in image.moves().filter(|(group, _)| requested.as_ref().is_none_or(|it| it.contains(group))) {
         let Some((topic, partition_index, partition)) = image.partition_of(group) else { continue };
-        let listed = OngoingPartitionReassignment {
+        let mut listed = OngoingPartitionReassignment {
             partition_index,
             replicas: image.listed_replicas(partition).map(|(node, _)| broker_id(node)).collect(),
             adding_replicas: partition.nodes().filter(|node| image.is_adding(group, *node)).map(broker_id).collect(),
             removing_replicas: running.removing.iter().map(|(node, _)| broker_id(*node)).collect(),
+            ..Default::default()
         };
-        moving.push((topic.name.as_str(), (listed, group, running)));
+        if request.include_progress {
+            add_progress(view, group, running, &mut listed);
+        }
+        moving.push((topic.name.as_str(), listed));
     }
-    group_by_key(moving)
+    let topics = group_by_key(moving).into_iter();
+    topics.map(|(name, partitions)| OngoingTopicReassignment { name: name.to_owned(), partitions }).collect()
+}
+
+fn add_progress(view: &dyn View, group: RaftGroupId, running: &Move, listed: &mut OngoingPartitionReassignment) {
+    let reports = view.move_reports();
+    let leader = view.leader(group).map(|leader| leader.node);
+    let state = reports.state(leader, group, running.index);
+    let progress = leader.and_then(|leader| reports.progress(leader, group, running.index));
+    running.cause.name().clone_into(&mut listed.cause);
+    listed.state = state.describe();
+    listed.is_stalled = state.is_stalled();
+    listed.remaining_bytes = progress.map_or(-1, |it| i64::try_from(it.remaining_bytes).unwrap_or(i64::MAX));
 }
 
 pub(super) fn list(cx: &mut Cx<'_>, caller: &Caller, request: &ListPartitionReassignmentsRequest) {
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    let topics = moving(cx.view, image, request.topics.as_deref()).into_iter().map(|(name, partitions)| {
-        OngoingTopicReassignment { name: name.to_owned(), partitions: partitions.into_iter().map(|it| it.0).collect() }
-    });
-    cx.respond(caller, ListPartitionReassignmentsResponse { topics: topics.collect(), ..Default::default() });
+    let topics = moving(cx.view, image, request);
+    let mut response = ListPartitionReassignmentsResponse { topics, ..Default::default() };
+    if request.include_progress {
+        add_balancer(cx, image, &mut response);
+    }
+    cx.respond(caller, response);
 }
 
-/// Lists the running moves with their progress, and the state of the balancer.
-pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeMovesRequest) {
-    let Some(image) = cx.view.image() else {
-        return cx.close_as_starting(caller);
-    };
+fn add_balancer(cx: &Cx<'_>, image: &Image, response: &mut ListPartitionReassignmentsResponse) {
     let view = cx.view;
-    let reports = cx.view.move_reports();
-    let describe = |(listed, group, running): (OngoingPartitionReassignment, RaftGroupId, &Move)| {
-        let leader = view.leader(group).map(|leader| leader.node);
-        let state = reports.state(leader, group, running.index);
-        let progress = leader.and_then(|leader| reports.progress(leader, group, running.index));
-        build::<DescribeMovesPartition>(|it| {
-            (it.partition_index, it.replicas) = (listed.partition_index, listed.replicas);
-            (it.adding_replicas, it.removing_replicas) = (listed.adding_replicas, listed.removing_replicas);
-            (it.cause, it.state, it.is_stalled) =
-                (running.cause.name().to_owned(), state.describe(), state.is_stalled());
-            it.remaining_bytes = progress.map_or(-1, |it| i64::try_from(it.remaining_bytes).unwrap_or(i64::MAX));
-        })
-    };
-    let mut response = DescribeMovesResponse::default();
-    for (name, partitions) in moving(view, image, request.topics.as_deref()) {
-        let partitions = partitions.into_iter().map(describe).collect();
-        response
-            .topics
-            .push(build::<DescribeMovesTopic>(|it| (it.name, it.partitions) = (name.to_owned(), partitions)));
-    }
+    let reports = view.move_reports();
     let controller = view.leader(RaftGroupId::CONTROLLER).and_then(|leader| reports.of(leader.node));
     let balancer = controller.map(|status| status.balancer.as_str()).filter(|state| !state.is_empty());
     response.balancer = Some(balancer.unwrap_or("off").to_owned());
@@ -367,12 +361,13 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeMoves
         for name in [LEADER_RATE, FOLLOWER_RATE].into_iter().filter(|name| own.is_some_and(|it| it.contains_key(*name)))
         {
             let rate = image.dynamic_number(Some(*node), name).unwrap_or(0).cast_signed();
-            response.broker_rates.push(build::<DescribeMovesRate>(|it| {
-                (it.broker_id, it.name, it.rate) = (node.0.cast_signed(), name.to_owned(), rate);
-            }));
+            response.broker_rates.push(ReassignmentThrottle {
+                broker_id: node.0.cast_signed(),
+                name: name.to_owned(),
+                rate,
+            });
         }
     }
-    cx.respond(caller, response);
 }
 
 /// A broker has one data directory, so the request succeeds only if the replica is in the requested one already.
@@ -400,11 +395,11 @@ pub(super) fn log_dir_results(
     for (directory, topic) in request.dirs.iter().flat_map(|it| it.topics.iter().map(move |topic| (it, topic))) {
         let partitions = topic.partitions.iter().map(|&index| {
             let code = error_code(&directory.path, &topic.name, index);
-            build::<AlterReplicaLogDirPartitionResult>(|it| (it.partition_index, it.error_code) = (index, code))
+            AlterReplicaLogDirPartitionResult { partition_index: index, error_code: code }
         });
-        response.results.push(build::<AlterReplicaLogDirTopicResult>(|it| {
-            (it.topic_name, it.partitions) = (topic.name.clone(), partitions.collect());
-        }));
+        response
+            .results
+            .push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions: partitions.collect() });
     }
     response
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::unsupported::build;
 use super::{Caller, Cx};
 use crate::collections::{CollectTree, SharedSort, group_by_key};
 use crate::controller::image::Image;
@@ -86,18 +85,18 @@ pub(super) fn describe_tiers(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterT
         let sizes = cx.view.tier_sizes(group)?;
         let replica = cx.view.partition(group).ok()?;
         let (topic, partition, _) = image.partition_of(group)?;
-        Some(build::<DescribeClusterTiers>(|it| {
-            it.topic.clone_from(&topic.name);
-            it.partition_index = partition;
-            it.is_leader = replica.serving_term.is_ok();
-            it.log_start_offset = replica.log_start.0;
-            it.local_start_offset = replica.local_start.0;
-            it.tiered_end_offset = replica.tiered_end.map_or(-1, |end| end.0);
-            it.local_bytes = cx.view.bytes(group).unwrap_or(0).cast_signed();
-            it.remote_bytes = sizes.remote_bytes.cast_signed();
-            it.remote_segments = sizes.remote_segments.cast_signed();
-            it.pending_bytes = sizes.pending_bytes.cast_signed();
-        }))
+        Some(DescribeClusterTiers {
+            topic: topic.name.clone(),
+            partition_index: partition,
+            is_leader: replica.serving_term.is_ok(),
+            log_start_offset: replica.log_start.0,
+            local_start_offset: replica.local_start.0,
+            tiered_end_offset: replica.tiered_end.map_or(-1, |end| end.0),
+            local_bytes: cx.view.bytes(group).unwrap_or(0).cast_signed(),
+            remote_bytes: sizes.remote_bytes.cast_signed(),
+            remote_segments: sizes.remote_segments.cast_signed(),
+            pending_bytes: sizes.pending_bytes.cast_signed(),
+        })
     };
     image.replicas_on(cx.config.node).filter_map(describe).collect()
 }

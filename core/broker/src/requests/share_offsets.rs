@@ -11,7 +11,6 @@ use super::coordinator::{partition_of, partitions_of};
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::resend::Resend;
-use super::unsupported::build;
 use super::{Caller, Cx, Kind, Outcome, Waiter};
 use crate::collections::SharedSort;
 use crate::controller::command::TopicKind;
@@ -58,7 +57,7 @@ impl Query {
     fn plan(&mut self, cx: &mut Cx<'_>, leadership: &Leadership) {
         for position in 0..self.groups.len() {
             let group = &self.groups[position];
-            let mut result = build::<GroupResult>(|it| it.group_id.clone_from(&group.group_id));
+            let mut result = GroupResult { group_id: group.group_id.clone(), ..Default::default() };
             let coordinator =
                 partition_of(cx.view, TopicKind::Offsets, &group.group_id).ok_or(ErrorCode::NotCoordinator);
             match coordinator.and_then(|partition| leadership.of(partition).map(|()| partition)) {
@@ -94,9 +93,7 @@ impl Query {
             name.clone_into(&mut topic.topic_name);
             topic.topic_id = id;
             for index in indexes.into_iter().filter(|index| seen.insert((name, *index))) {
-                let mut partition = PartitionResult::default();
-                partition.partition_index = index;
-                partition.start_offset = -1;
+                let mut partition = PartitionResult { partition_index: index, start_offset: -1, ..Default::default() };
                 if known.get(id).is_some_and(|topic| topic.contains(index)) {
                     partition.error_code = ErrorCode::LeaderNotAvailable.code();
                     let info = image.topic(id).and_then(|topic| topic.partitions.get(index.unsigned_abs() as usize));
@@ -138,7 +135,7 @@ impl Query {
                 !topic.partitions.is_empty()
             });
         }
-        cx.respond(&self.caller, build::<DescribeShareGroupOffsetsResponse>(|it| it.groups = self.results));
+        cx.respond(&self.caller, DescribeShareGroupOffsetsResponse { groups: self.results, ..Default::default() });
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Pages list topics by name. Each page shows the metadata image of its own time, and no topic is created.
 
-use super::unsupported::build;
 use super::view::ViewRoutes;
 use super::{Caller, Cx};
 use crate::collections::sorted_distinct;
@@ -21,7 +20,7 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeTopic
     };
     if !has_valid_cursor(request) {
         let topics = request.topics.iter().map(|topic| failed(&topic.name, ErrorCode::InvalidRequest)).collect();
-        return cx.respond(caller, build::<DescribeTopicPartitionsResponse>(|it| it.topics = topics));
+        return cx.respond(caller, DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
     // Without at least one partition, a client would request the same page forever.
     let broker_limit = cx.options.startup_number("max.request.partition.size.limit").unwrap_or(2_000);
@@ -48,7 +47,7 @@ pub(super) fn remaining_topics<'a>(image: &'a Image, request: &'a DescribeTopicP
 }
 
 pub(super) fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResult {
-    build::<DescribeTopicPartitionsResult>(|it| (it.name, it.error_code) = (Some(name.to_owned()), error.code()))
+    DescribeTopicPartitionsResult { name: Some(name.to_owned()), error_code: error.code(), ..Default::default() }
 }
 
 fn page(
@@ -57,9 +56,7 @@ fn page(
     request: &DescribeTopicPartitionsRequest,
     mut limit: i32,
 ) -> DescribeTopicPartitionsResponse {
-    let cursor = |name: &str, index| {
-        Some(build::<PartitionCursor>(|it| (it.topic_name, it.partition_index) = (name.to_owned(), index)))
-    };
+    let cursor = |name: &str, index| Some(PartitionCursor { topic_name: name.to_owned(), partition_index: index });
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in remaining_topics(image, request) {
         if limit == 0 {
@@ -73,13 +70,16 @@ fn page(
         let end = first + limit.min(count - first);
         limit -= end - first;
         let mut result = match topic {
-            Some(topic) => build::<DescribeTopicPartitionsResult>(|it| {
+            Some(topic) => {
                 let partitions = (0..end).zip(&topic.partitions).skip(first.unsigned_abs() as usize);
                 let describe = |(index, info)| partition(responses::describe_partition(image, routes, index, info));
-                it.name = Some(name.to_owned());
-                it.topic_id = topic.id;
-                it.partitions = partitions.map(describe).collect();
-            }),
+                DescribeTopicPartitionsResult {
+                    name: Some(name.to_owned()),
+                    topic_id: topic.id,
+                    partitions: partitions.map(describe).collect(),
+                    ..Default::default()
+                }
+            }
             None if names::validate(name).is_err() => failed(name, ErrorCode::InvalidTopicException),
             None => failed(name, ErrorCode::UnknownTopicOrPartition),
         };
@@ -96,15 +96,16 @@ fn page(
 
 /// Unlike Metadata, this API has no error for a partition without a leader.
 fn partition(described: MetadataResponsePartition) -> DescribeTopicPartitionsPartition {
-    build::<DescribeTopicPartitionsPartition>(|it| {
-        it.partition_index = described.partition_index;
-        it.leader_id = described.leader_id;
-        it.leader_epoch = described.leader_epoch;
-        it.replica_nodes = described.replica_nodes;
-        it.isr_nodes = described.isr_nodes;
-        it.offline_replicas = described.offline_replicas;
+    DescribeTopicPartitionsPartition {
+        partition_index: described.partition_index,
+        leader_id: described.leader_id,
+        leader_epoch: described.leader_epoch,
+        replica_nodes: described.replica_nodes,
+        isr_nodes: described.isr_nodes,
+        offline_replicas: described.offline_replicas,
         // The lists are nullable, but Java's admin client fails on null.
-        it.eligible_leader_replicas = Some(Vec::new());
-        it.last_known_elr = Some(Vec::new());
-    })
+        eligible_leader_replicas: Some(Vec::new()),
+        last_known_elr: Some(Vec::new()),
+        ..Default::default()
+    }
 }

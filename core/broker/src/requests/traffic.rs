@@ -9,7 +9,6 @@ use crate::kafka::batch::Header;
 
 /// The record batches that clients have written and read through one broker since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Traffic {
     /// The size of the batches that this broker appended as leader.
     pub bytes_in: u64,

@@ -15,13 +15,6 @@ const NO_SASL: &str = "this listener does not use SASL. Check the port and secur
 const NO_CONSUMER_PROTOCOL: &str = "The broker's group.coordinator.rebalance.protocols does not list consumer. Set \
                                     group.protocol=classic in the consumer.";
 
-/// Builds a non-exhaustive message, which has no struct literal outside its crate.
-pub(super) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
-}
-
 /// Logs a rejection that some clients report without its message. The text names no client, so that the host can
 /// suppress repetitions however many clients retry.
 fn log_rejection(cx: &mut Cx<'_>, message: &str) {
@@ -34,11 +27,14 @@ pub(super) fn sasl_handshake(cx: &mut Cx<'_>, caller: &Caller) {
     if caller.session.identity.login == Login::None {
         log_rejection(cx, NO_SASL);
     }
-    cx.respond(caller, build::<SaslHandshakeResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
+    cx.respond(caller, SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() });
 }
 
 pub(super) fn sasl_authenticate(cx: &mut Cx<'_>, caller: &Caller) {
-    cx.respond(caller, build::<SaslAuthenticateResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
+    cx.respond(
+        caller,
+        SaslAuthenticateResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() },
+    );
 }
 
 /// Returns the reason if the request is for a type of group that is off.
@@ -67,12 +63,13 @@ pub(super) fn disabled_group_type(cx: &Cx<'_>, body: &RequestBody) -> Option<Str
 /// Responds with UNSUPPORTED_VERSION to a request for which [`disabled_group_type`] has a reason.
 pub(super) fn group_request(cx: &mut Cx<'_>, caller: &Caller, body: &RequestBody, message: &str) {
     macro_rules! failed {
-        ($type:ty $(, $group_id:expr)?) => {
-            build::<$type>(|it| {
-                it.error_code = ErrorCode::UnsupportedVersion.code();
-                it.error_message = Some(message.to_owned());
-                $(it.group_id = $group_id.clone();)?
-            })
+        ($type:ident $(, $group_id:expr)?) => {
+            $type {
+                error_code: ErrorCode::UnsupportedVersion.code(),
+                error_message: Some(message.to_owned()),
+                $(group_id: $group_id.clone(),)?
+                ..Default::default()
+            }
         };
     }
     let response: ResponseBody = match body {
@@ -86,15 +83,15 @@ pub(super) fn group_request(cx: &mut Cx<'_>, caller: &Caller, body: &RequestBody
         }
         RequestBody::ConsumerGroupDescribe(request) => {
             let groups = request.group_ids.iter().map(|id| failed!(DescribedConsumerGroup, id));
-            build::<ConsumerGroupDescribeResponse>(|it| it.groups = groups.collect()).into()
+            ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() }.into()
         }
         RequestBody::ShareGroupDescribe(request) => {
             let groups = request.group_ids.iter().map(|id| failed!(DescribedShareGroup, id));
-            build::<ShareGroupDescribeResponse>(|it| it.groups = groups.collect()).into()
+            ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() }.into()
         }
         RequestBody::DescribeShareGroupOffsets(request) => {
             let groups = request.groups.iter().map(|of| failed!(DescribeShareGroupOffsetsResponseGroup, of.group_id));
-            build::<DescribeShareGroupOffsetsResponse>(|it| it.groups = groups.collect()).into()
+            DescribeShareGroupOffsetsResponse { groups: groups.collect(), ..Default::default() }.into()
         }
         RequestBody::ShareFetch(_) => failed!(ShareFetchResponse).into(),
         RequestBody::ShareAcknowledge(_) => failed!(ShareAcknowledgeResponse).into(),

@@ -8,7 +8,6 @@ use crate::kafka::{ApiKey, ErrorCode};
 
 /// The advertised address of one listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Endpoint {
     /// The listener's name, in upper case.
     pub listener: String,
@@ -27,7 +26,6 @@ impl Endpoint {
 
 /// The listener and the principal of a connection. The default is `User:ANONYMOUS` on the default listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Identity {
     /// The listener's name, or an empty string for the default listener.
     pub listener: String,
@@ -52,7 +50,6 @@ impl Default for Identity {
 
 /// Whether a client logged in with SASL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Login {
     /// It did not. The principal is anonymous or comes from a certificate.
     None,
@@ -64,7 +61,6 @@ pub enum Login {
 
 /// The security settings of a broker. The default allows every request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct SecuritySettings {
     /// Whether ACLs are enforced (Kafka: `authorizer.class.name`).
     pub authorizer: bool,
@@ -82,7 +78,6 @@ pub struct SecuritySettings {
 
 /// A denied operation, or the result of an administrative change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct AuditRecord {
     /// The client's principal.
     pub principal: String,

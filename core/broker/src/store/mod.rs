@@ -3,7 +3,6 @@
 //! The broker decides all names, retries and deletions. The host makes one attempt at each command, with a deadline. A
 //! command that has failed may still take effect, even much later.
 
-#[doc(hidden)]
 pub mod names;
 mod status;
 
@@ -19,7 +18,6 @@ pub use status::{StoreHealth, StoreMetrics, StoreStatus};
 
 /// A request to the object store. Names are relative to the host's key prefix, and `/` separates their parts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum StoreCommand {
     /// Stores an object durably and atomically, in place of any object with its name. Yields [`StoreOutput::Done`].
     Put {
@@ -52,7 +50,6 @@ pub enum StoreCommand {
 
 /// The output of a successful [`StoreCommand`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum StoreOutput {
     /// The object was stored or deleted.
     Done,
@@ -69,7 +66,6 @@ pub enum StoreOutput {
 
 /// The reason why a [`StoreCommand`] failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum StoreError {
     /// The object of a [`StoreCommand::Get`] does not exist.
     Missing,
@@ -107,7 +103,6 @@ impl ChunkDigest {
 
 /// The settings of a broker that has an object store. Start from [`StoreSettings::default`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct StoreSettings {
     /// The memory budget for summaries and blocks, in bytes (`tidelog.remote.cache.bytes`).
     pub cache_bytes: u64,

@@ -5,7 +5,6 @@ use crate::time::Duration;
 /// What a broker knows about its object store. It uploads and deletes only while the store is [`Self::Usable`] or
 /// [`Self::Failing`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub enum StoreHealth {
     /// It has no store.
     #[default]
@@ -74,7 +73,6 @@ pub(crate) enum AuditState {
 
 /// The state of a broker's object store.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct StoreStatus {
     /// Whether the broker can use it.
     pub health: StoreHealth,
@@ -102,7 +100,6 @@ impl StoreStatus {
 
 /// A broker's use of its object store. The counters start at zero in each incarnation.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct StoreMetrics {
     /// The state of the store.
     pub status: StoreStatus,

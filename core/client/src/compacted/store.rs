@@ -41,7 +41,9 @@ pub type Update = (Bytes, Option<Bytes>);
 /// Whether the caller has something to write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Demand {
+    /// There is nothing to write.
     None,
+    /// A write is waiting.
     Normal,
     /// Other work is blocked until the write succeeds, so retries wait less.
     Urgent,
@@ -50,6 +52,7 @@ pub enum Demand {
 /// The outcome of [`Store::write`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Written {
+    /// The write has taken effect.
     Committed,
     /// The write had no effect, and never will.
     Aborted,
@@ -73,6 +76,7 @@ enum Phase {
 /// A table with compare-and-set writes. The [module](super) states its guarantees.
 #[derive(Debug)]
 pub struct Store {
+    /// The records that the store has read.
     pub table: Table,
     /// The writer's client.
     pub link: Link,

@@ -25,8 +25,11 @@ const CATCH_UP_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     partition: usize,
+    /// The offset of the record in its partition.
     pub offset: i64,
+    /// The record's timestamp.
     pub timestamp: Timestamp,
+    /// The record's value.
     pub value: Bytes,
     /// Whether its [writer header](TopicSpec::writer_header) names another service.
     pub is_foreign: bool,
@@ -120,18 +123,22 @@ impl Table {
         self.tombstones.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Returns the description of the topic.
     pub fn topic(&self) -> &TopicSpec {
         &self.setup.topic
     }
 
+    /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.setup.topic.name
     }
 
+    /// Returns the latest record of a key, unless it is a tombstone.
     pub fn get(&self, key: &str) -> Option<&Entry> {
         self.entries.get(key.as_bytes())
     }
 
+    /// Returns the latest record of each key.
     pub fn entries(&self) -> &BTreeMap<Bytes, Entry> {
         &self.entries
     }
@@ -167,6 +174,7 @@ impl Table {
         Ticket(end, self.ends[end as usize].request())
     }
 
+    /// Whether the table has read up to the end that the ticket stands for.
     pub fn has_reached(&self, Ticket(end, round): Ticket) -> bool {
         round <= self.ends[end as usize].reached()
     }

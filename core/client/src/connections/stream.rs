@@ -105,6 +105,7 @@ impl Stream {
         let body = RequestBody::ApiVersions(ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..Default::default()
         });
         self.send(client_id, ApiKey::ApiVersions, version, &body, Some((RequestTag::Handshake, deadline)))
     }

@@ -25,7 +25,6 @@ const ATTEMPTS_MAX: u32 = 3;
 
 /// Selects the records of a scan. Start from [`Selection::new`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Selection {
     /// The topic name.
     pub topic: String,

@@ -54,14 +54,13 @@ mod tests {
     fn only_acquired_records_are_returned_and_missing_ones_are_released() {
         let mut batch = Builder::new();
         (0..5).for_each(|_| batch.push(Timestamp(1), None, Some(b"v"), &[]));
-        let range = |first_offset, last_offset, delivery_count| {
-            let mut range = AcquiredRecords::default();
-            (range.first_offset, range.last_offset, range.delivery_count) = (first_offset, last_offset, delivery_count);
-            range
+        let range =
+            |first_offset, last_offset, delivery_count| AcquiredRecords { first_offset, last_offset, delivery_count };
+        let data = ShareFetchPartitionResponse {
+            records: batch.build().into(),
+            acquired_records: vec![range(1, 1, 3), range(4, 6, 1)],
+            ..Default::default()
         };
-        let mut data = ShareFetchPartitionResponse::default();
-        data.records = batch.build().into();
-        data.acquired_records = vec![range(1, 1, 3), range(4, 6, 1)];
         let mut budget = usize::MAX;
         let partition = (&("t".to_owned(), 0), TopicId::ZERO);
         let (records, unseen) = select(partition, &data, Duration::ZERO, &mut budget).unwrap();

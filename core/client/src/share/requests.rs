@@ -31,12 +31,14 @@ pub(super) struct RequestBuilder {
 
 impl RequestBuilder {
     pub(super) fn new(member_id: &str, config: &ShareConfig, client: &Config) -> Self {
-        let mut fetch = ShareFetchRequest::default();
-        fetch.group_id = Some(config.group.clone());
-        fetch.member_id = Some(member_id.to_owned());
-        fetch.min_bytes = client.fetch_min_bytes;
-        fetch.max_bytes = client.fetch_max_bytes;
-        fetch.share_acquire_mode = if config.acquires_whole_batches { 0 } else { RECORD_LIMIT };
+        let fetch = ShareFetchRequest {
+            group_id: Some(config.group.clone()),
+            member_id: Some(member_id.to_owned()),
+            min_bytes: client.fetch_min_bytes,
+            max_bytes: client.fetch_max_bytes,
+            share_acquire_mode: if config.acquires_whole_batches { 0 } else { RECORD_LIMIT },
+            ..Default::default()
+        };
         Self { fetch }
     }
 
@@ -55,21 +57,23 @@ impl RequestBuilder {
         request.batch_size = request.max_records;
         request.topics = topics(named);
         for of_topic in forgotten.chunk_by(|a, b| a.0 == b.0) {
-            let mut topic = ShareForgottenTopic::default();
-            topic.topic_id = of_topic[0].0;
-            topic.partitions = of_topic.iter().map(|(_, index)| *index).collect();
+            let topic = ShareForgottenTopic {
+                topic_id: of_topic[0].0,
+                partitions: of_topic.iter().map(|(_, index)| *index).collect(),
+            };
             request.forgotten_topics_data.push(topic);
         }
         Outgoing { extra_timeout: wait, ..Outgoing::new(request) }
     }
 
     pub(super) fn acknowledge(&self, epoch: i32, named: Named) -> Outgoing {
-        let mut request = ShareAcknowledgeRequest::default();
-        request.group_id.clone_from(&self.fetch.group_id);
-        request.member_id.clone_from(&self.fetch.member_id);
-        request.share_session_epoch = epoch;
-        request.is_renew_ack = named.values().flatten().any(|range| range.code == AcknowledgeType::Renew.code());
-        request.topics = topics(named);
+        let request = ShareAcknowledgeRequest {
+            group_id: self.fetch.group_id.clone(),
+            member_id: self.fetch.member_id.clone(),
+            share_session_epoch: epoch,
+            is_renew_ack: named.values().flatten().any(|range| range.code == AcknowledgeType::Renew.code()),
+            topics: topics(named),
+        };
         let version_min = if request.is_renew_ack { VERSION_WITH_RENEWALS } else { 0 };
         Outgoing { version_min, ..Outgoing::new(request) }
     }
@@ -78,23 +82,19 @@ impl RequestBuilder {
 fn topics(named: Named) -> Vec<ShareFetchTopic> {
     let mut partitions = Vec::new();
     for ((id, index), ranges) in named {
-        let mut partition = ShareFetchPartition::default();
-        partition.partition_index = index;
+        let mut partition = ShareFetchPartition { partition_index: index, ..Default::default() };
         for range in ranges {
-            let mut batch = AcknowledgementBatch::default();
-            batch.first_offset = range.first;
-            batch.last_offset = range.last;
-            batch.acknowledge_types = vec![range.code];
+            let batch = AcknowledgementBatch {
+                first_offset: range.first,
+                last_offset: range.last,
+                acknowledge_types: vec![range.code],
+            };
             partition.acknowledgement_batches.push(batch);
         }
         partitions.push((id, partition));
     }
-    let topics = group_by_key(partitions).into_iter().map(|(id, partitions)| {
-        let mut topic = ShareFetchTopic::default();
-        topic.topic_id = id;
-        topic.partitions = partitions;
-        topic
-    });
+    let topics =
+        group_by_key(partitions).into_iter().map(|(id, partitions)| ShareFetchTopic { topic_id: id, partitions });
     topics.collect()
 }
 

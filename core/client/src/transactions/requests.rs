@@ -95,30 +95,35 @@ impl Request {
                 (body.into(), (if identity == NO_IDENTITY { 0 } else { INIT_WITH_EPOCH }, i16::MAX))
             }
             Self::AddPartitions(partitions) => {
-                let mut body = AddPartitionsToTxnRequest::default();
-                body.v3_and_below_transactional_id = transactional_id;
-                (body.v3_and_below_producer_id, body.v3_and_below_producer_epoch) = (producer_id, producer_epoch);
-                body.v3_and_below_topics = txn_topics(partitions);
+                let body = AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_producer_id: producer_id,
+                    v3_and_below_producer_epoch: producer_epoch,
+                    v3_and_below_topics: txn_topics(partitions),
+                    ..Default::default()
+                };
                 (body.into(), (0, ADD_PARTITIONS_BY_CLIENT))
             }
             Self::AddOffsets { group } => {
-                let mut body = AddOffsetsToTxnRequest::default();
-                (body.transactional_id, body.group_id) = (transactional_id, group.clone());
-                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
+                let body =
+                    AddOffsetsToTxnRequest { transactional_id, group_id: group.clone(), producer_id, producer_epoch };
                 (body.into(), (0, i16::MAX))
             }
             Self::CommitOffsets { offsets, group } => {
-                let mut body = TxnOffsetCommitRequest::default();
-                (body.transactional_id, body.group_id) = (transactional_id, group.group.clone());
-                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
-                (body.generation_id, body.member_id) = (group.generation, group.member_id.clone());
-                (body.group_instance_id, body.topics) = (group.instance.clone(), offset_topics(offsets));
+                let body = TxnOffsetCommitRequest {
+                    transactional_id,
+                    group_id: group.group.clone(),
+                    producer_id,
+                    producer_epoch,
+                    generation_id: group.generation,
+                    member_id: group.member_id.clone(),
+                    group_instance_id: group.instance.clone(),
+                    topics: offset_topics(offsets),
+                };
                 (body.into(), of_protocol(COMMIT_WITH_MEMBER))
             }
             Self::EndTxn { commit } => {
-                let mut body = EndTxnRequest::default();
-                (body.transactional_id, body.committed) = (transactional_id, *commit);
-                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
+                let body = EndTxnRequest { transactional_id, committed: *commit, producer_id, producer_epoch };
                 (body.into(), of_protocol(0))
             }
         };
@@ -129,28 +134,25 @@ impl Request {
 /// Groups partitions by topic.
 pub(crate) fn txn_topics(partitions: &[TopicPartition]) -> Vec<TxnTopic> {
     let named = partitions.iter().map(|(name, index)| (name, *index));
-    let topics = group_by_key(named).into_iter().map(|(name, partitions)| {
-        let mut topic = TxnTopic::default();
-        topic.name.clone_from(name);
-        topic.partitions = partitions;
-        topic
-    });
+    let topics = group_by_key(named).into_iter().map(|(name, partitions)| TxnTopic { name: name.clone(), partitions });
     topics.collect()
 }
 
 fn offset_topics(offsets: &[(OffsetToCommit, i32)]) -> Vec<TxnOffsetCommitRequestTopic> {
     let mut partitions = Vec::new();
     for (offset, epoch) in offsets {
-        let mut partition = TxnOffsetCommitRequestPartition::default();
-        (partition.partition_index, partition.committed_offset) = (offset.partition, offset.next.0);
-        partition.committed_leader_epoch = *epoch;
+        let partition = TxnOffsetCommitRequestPartition {
+            partition_index: offset.partition,
+            committed_offset: offset.next.0,
+            committed_leader_epoch: *epoch,
+            ..Default::default()
+        };
         partitions.push((&offset.topic, partition));
     }
-    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| {
-        let mut topic = TxnOffsetCommitRequestTopic::default();
-        topic.name.clone_from(name);
-        topic.partitions = partitions;
-        topic
+    let topics = group_by_key(partitions).into_iter().map(|(name, partitions)| TxnOffsetCommitRequestTopic {
+        name: name.clone(),
+        partitions,
+        ..Default::default()
     });
     topics.collect()
 }

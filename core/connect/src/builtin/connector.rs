@@ -122,7 +122,6 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
 
 /// Identifies a task among the tasks of its connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct TaskIdentity {
     /// The zero-based task number.
     pub index: u32,

@@ -17,12 +17,6 @@ pub use http::{HttpClient, Request, Response, RetryPolicy, Secret, Target};
 use registry::Plugin;
 pub use registry::{ConnectorClass, NameTaken, Registry};
 
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{
-    ConnectorIo as Outside, FileResult as Worked, HttpClient as Web, OpenedFile as Written, RetryPolicy as Patience,
-};
-
 use std::any::Any;
 use std::sync::Arc;
 
@@ -146,12 +140,6 @@ impl Builtin {
         self.connector().retry_policy()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `retry_policy`")]
-    pub fn patience(&self) -> Option<RetryPolicy> {
-        self.retry_policy()
-    }
-
     /// Validates and normalizes a source offset that was submitted through the REST API.
     pub(super) fn validate_offset(
         &self,
@@ -174,12 +162,6 @@ impl Builtin {
     /// Creates the connector instance for a new task attempt.
     pub fn start(&self) -> Connector {
         Connector(self.connector().start())
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `start`")]
-    pub fn begin(&self) -> Connector {
-        self.start()
     }
 }
 

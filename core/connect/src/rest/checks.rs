@@ -37,7 +37,6 @@ enum Purpose {
 
 /// The result of an [`ExternalCheck`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Finding {
     /// The key and the message of each invalid setting. Empty if the configuration is valid.
     Settings(Vec<(String, String)>),

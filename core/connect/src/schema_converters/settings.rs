@@ -341,16 +341,16 @@ fn endpoint(settings: &Reader<'_>) -> RegistryEndpoint {
 
 /// They include the options that several formats have.
 fn avro_options(settings: &Reader<'_>) -> avro::Options {
-    let mut options = avro::Options::default();
-    options.is_enhanced = settings.flag("enhanced.avro.schema.support");
-    options.omits_metadata = !settings.flag("connect.meta.data");
-    options.scrubs_names = settings.flag("scrub.invalid.names");
-    options.ignores_defaults = settings.flag("ignore.default.for.nullables");
-    options.allows_optional_keys = settings.flag("allow.optional.map.keys");
-    options.discards_type_docs = settings.flag("discard.type.doc.default");
-    options.generalizes_sum_types = settings.flag("generalized.sum.type.support");
-    options.keeps_singleton_unions = !settings.flag("flatten.singleton.unions");
-    options
+    avro::Options {
+        is_enhanced: settings.flag("enhanced.avro.schema.support"),
+        omits_metadata: !settings.flag("connect.meta.data"),
+        scrubs_names: settings.flag("scrub.invalid.names"),
+        ignores_defaults: settings.flag("ignore.default.for.nullables"),
+        allows_optional_keys: settings.flag("allow.optional.map.keys"),
+        discards_type_docs: settings.flag("discard.type.doc.default"),
+        generalizes_sum_types: settings.flag("generalized.sum.type.support"),
+        keeps_singleton_unions: !settings.flag("flatten.singleton.unions"),
+    }
 }
 
 fn protobuf_options(settings: &Reader<'_>, shared: avro::Options) -> ProtobufOptions {

@@ -82,7 +82,7 @@ impl Settings {
         self.written.insert(key.trim().to_owned(), value.to_owned());
     }
 
-    #[doc(hidden)]
+    /// Removes a setting, if it is present.
     pub fn remove(&mut self, key: &str) {
         self.written.remove(key);
         self.resolved.remove(key);

@@ -93,12 +93,6 @@ impl Providers {
         self.found = found;
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `set_values`")]
-    pub fn learn(&mut self, found: ProviderValues) {
-        self.set_values(found)
-    }
-
     /// Parses the text between `${` and `}`. Returns `None` if it is not a provider reference.
     fn reference(&self, inner: &str) -> Result<Option<Reference>, String> {
         let Some((name, rest)) = inner.split_once(':') else { return Ok(None) };

@@ -4,7 +4,6 @@ use crate::TaskId;
 
 /// The counters and the lag of a task. A record that is processed again after a restart counts again.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct TaskMetrics {
     /// The records that the brokers or the external system have accepted.
     pub records: u64,
@@ -41,7 +40,6 @@ impl TaskMetrics {
 
 /// The state and the metrics of a task.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TaskStatus {
     /// The task.
     pub id: TaskId,

@@ -150,7 +150,6 @@ impl Task {
     }
 
     /// Moves the defensive branches that the task and its client have reached to `reached`.
-    #[doc(hidden)]
     pub fn take_reached(&mut self, reached: &mut Reached) {
         reached.append(&mut self.reached);
         if let Phase::Active(attempt) = &mut self.phase {

@@ -11,7 +11,6 @@
 
 mod build;
 mod compact;
-#[doc(hidden)]
 pub mod crc;
 mod header;
 mod marker;

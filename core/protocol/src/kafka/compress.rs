@@ -101,12 +101,6 @@ pub fn decompress(codec: Compression, payload: &[u8], limit: usize) -> Result<Ve
     Ok(out)
 }
 
-#[doc(hidden)]
-#[deprecated(note = "use `decompress_strict`")]
-pub fn unfold(codec: Compression, payload: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
-    decompress_strict(codec, payload, limit)
-}
-
 fn malformed(error: impl fmt::Display) -> Error {
     Error::Malformed(error.to_string())
 }

@@ -10,8 +10,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::kafka::api::{ApiKey, RequestBody, ResponseBody, SUPPORTED};
 use crate::kafka::batch::{self, Batch, Compression};
 use crate::kafka::errors::ErrorCode;
-use crate::kafka::messages::{ApiVersion, ApiVersionsResponse, ApiVersionsV5Request, ProduceRequest};
-use crate::kafka::narrow;
+use crate::kafka::messages::{
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, ProduceRequest,
+};
 use crate::kafka::wire::{Flaw, Reader, Records, Writer};
 use crate::limits;
 
@@ -168,7 +169,6 @@ pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
     let body = RequestBody::read(api_key, &mut r).map_err(malformed)?;
     let mut request = Request { header, body, bytes, batches: Vec::new() };
-    narrow::request(&mut request.body);
     normalise(&mut request.body, api_version);
     if let RequestBody::Produce(produce) = &request.body {
         request.batches = validate_batches(produce, api_version);
@@ -249,7 +249,6 @@ impl Response {
 
     /// Like [`Self::encode`], but starts in the capacity of the empty `buffer`, and passes the pieces to `put`. Returns
     /// the capacity that is left.
-    #[doc(hidden)]
     pub fn encode_in(&self, buffer: BytesMut, put: &mut dyn FnMut(Bytes)) -> BytesMut {
         self.write(buffer).finish_frame(put)
     }
@@ -284,7 +283,7 @@ pub fn decode_response(frame: Bytes, api_key: ApiKey, api_version: i16) -> Resul
     }
     r.set_version(api_version, api_key.is_flexible(api_version));
     let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let body = ResponseBody::read(api_key, &mut r).map(narrow::response).map_err(malformed)?;
+    let body = ResponseBody::read(api_key, &mut r).map_err(malformed)?;
     r.finish().map_err(malformed)?;
     Ok(Response { api_key, api_version, correlation_id, body })
 }
@@ -303,11 +302,17 @@ pub fn api_versions_response(_version: i16, error: ErrorCode) -> ApiVersionsResp
     ApiVersionsResponse { error_code: error.code(), api_keys: api_keys.collect(), ..ApiVersionsResponse::default() }
 }
 
-impl ApiVersionsV5Request {
+impl ApiVersionsRequest {
     /// Whether the request names both the cluster and the broker, or neither.
-    #[doc(hidden)]
     pub fn is_valid(&self) -> bool {
         self.cluster_id.is_some() == (self.node_id != -1)
+    }
+}
+
+impl DescribeClusterRequest {
+    /// Whether the response lists fenced brokers too. Each of tidelog's own descriptions implies that.
+    pub fn includes_fenced_brokers(&self) -> bool {
+        self.include_fenced_brokers || self.include_members || self.include_tiers || self.include_pause
     }
 }
 

@@ -2,23 +2,42 @@
 //!
 //! A server splits a stream into frames ([`FrameReader`]), decodes requests ([`decode_request`]) and encodes responses
 //! ([`Response::encode`]). A client uses [`encode_request`] and [`decode_response`]. Each message has one type for all
-//! its versions. The types in [`messages`] are generated from `schema.txt`.
+//! its versions. The build script generates the types in [`messages`] from `schema.txt`.
 
-// Generated, and compared byte for byte by a test.
-#[rustfmt::skip]
-#[expect(clippy::too_many_lines, reason = "one arm for each API")]
-mod api;
 pub mod batch;
 pub mod compress;
 pub mod errors;
 mod frame;
-#[rustfmt::skip]
-pub mod messages;
-mod narrow;
-#[rustfmt::skip]
-mod response_errors;
-#[doc(hidden)]
 pub mod wire;
+
+mod api {
+    use std::ops::RangeInclusive;
+
+    use super::messages::*;
+    use super::wire::{Flaw, Reader, Writer};
+
+    include!(concat!(env!("OUT_DIR"), "/api.rs"));
+}
+
+/// Kafka's request and response types. Each type covers all versions of its message.
+///
+/// Encoding omits the fields that a version lacks, and decoding gives them Kafka's defaults.
+pub mod messages {
+    use bytes::Bytes;
+
+    use super::wire::{Flaw, Reader, Records, Wire, Writer};
+    use crate::id::TopicId;
+    use crate::security::Secret;
+
+    include!(concat!(env!("OUT_DIR"), "/messages.rs"));
+}
+
+mod response_errors {
+    use super::messages::*;
+    use super::{Response, ResponseBody};
+
+    include!(concat!(env!("OUT_DIR"), "/response_errors.rs"));
+}
 
 pub use api::{ApiKey, RequestBody, ResponseBody, SUPPORTED};
 pub use errors::ErrorCode;

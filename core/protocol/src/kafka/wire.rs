@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::id::TopicId;
 
-pub(crate) use crate::security::Secret;
+use crate::security::Secret;
 pub use reader::Reader;
 pub use writer::Writer;
 

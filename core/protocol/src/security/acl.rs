@@ -7,7 +7,6 @@ macro_rules! wire_enum {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $code:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-        #[non_exhaustive]
         pub enum $name {
             $(#[doc = concat!("Number ", stringify!($code), " on the wire.")] $variant = $code,)+
         }

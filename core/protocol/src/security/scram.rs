@@ -13,7 +13,6 @@ pub type ScramCredentials = BTreeMap<String, BTreeMap<ScramMechanism, ScramCrede
 
 /// The hash function of a SCRAM credential.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum ScramMechanism {
     /// `SCRAM-SHA-256`.
     Sha256 = 1,
@@ -54,7 +53,6 @@ impl ScramMechanism {
 
 /// The verifier of one password. It is not enough to log in, but it allows offline guessing.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ScramCredential {
     /// The salt of PBKDF2.
     pub salt: Vec<u8>,

@@ -91,9 +91,13 @@ impl Topic {
                 if error == 0 {
                     self.end_transaction(end.committed);
                 }
-                let mut response = EndTxnResponse::default();
-                (response.error_code, response.producer_id, response.producer_epoch) = (error, PRODUCER_ID, self.epoch);
-                response.into()
+                EndTxnResponse {
+                    error_code: error,
+                    producer_id: PRODUCER_ID,
+                    producer_epoch: self.epoch,
+                    ..Default::default()
+                }
+                .into()
             }
             RequestBody::ListOffsets(list) => {
                 let end = if list.isolation_level == 1 { self.last_stable } else { self.high_watermark() };

@@ -19,7 +19,6 @@ pub struct AvroSchema {
 
 /// A type and its attributes.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Type {
     /// The part of the type that the specification defines.
     pub kind: Kind,
@@ -49,7 +48,6 @@ pub enum Kind {
 
 /// The attributes that records, enums and fixed types have in common.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Named {
     /// The name with its namespace.
     pub full_name: String,
@@ -61,7 +59,6 @@ pub struct Named {
 
 /// A record type.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Record {
     /// Its names.
     pub name: Named,
@@ -73,7 +70,6 @@ pub struct Record {
 
 /// A field of a record.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Field {
     /// The name.
     pub name: Name,
@@ -92,7 +88,6 @@ pub struct Field {
 
 /// An enum type.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Enum {
     /// Its names.
     pub name: Named,

@@ -39,7 +39,6 @@ const INLINE_BYTES_MAX: usize = 32 * 1024;
 
 /// How long answers that can change stay in the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Expiry {
     /// For the latest version of a subject. `None` keeps it until it is evicted.
     pub latest_ms: Option<u64>,
@@ -70,7 +69,6 @@ impl Default for Expiry {
 
 /// A schema that a registry has.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Registered {
     /// The id. It is a GUID only if the query was for one.
     pub id: SchemaId,
@@ -102,7 +100,6 @@ impl Registered {
 /// The registry has rejected a query, or has returned a schema that cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Refusal {
     /// The HTTP status, which is 422 for a schema that cannot be used.
     pub status: u16,
@@ -115,7 +112,6 @@ pub struct Refusal {
 /// The registry has given no verdict: it is unreachable, has failed, is overloaded, or has not accepted the login.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Outage {
     /// The HTTP status, if there was a response.
     pub status: Option<u16>,

@@ -42,7 +42,6 @@ impl Part {
 
 /// A schema to register or to look up.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub struct Submission {
     /// The subject.
     pub subject: String,
@@ -65,7 +64,6 @@ impl Submission {
 
 /// A question whose answer is a registered schema.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Query {
     /// The schema with an id or GUID.
     ById {

@@ -17,7 +17,6 @@ pub type PartId = usize;
 
 /// The types of a schema's values. The first is that of the whole value. They may be recursive.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Layout {
     /// The types.
     pub parts: Vec<Part>,
@@ -25,7 +24,6 @@ pub struct Layout {
 
 /// The type of a part of a value.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Part {
     /// The structure.
     pub form: Form,
@@ -37,7 +35,6 @@ pub struct Part {
 
 /// The structure of a [`Part`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Form {
     /// The schema names no type, or is too large to be followed.
     Any,
@@ -63,7 +60,6 @@ pub enum Form {
 
 /// An object with listed properties.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Object {
     /// In the order of `connect.index`, and then of the text. The conditional ones are last.
     pub properties: Vec<Property>,
@@ -75,7 +71,6 @@ pub struct Object {
 
 /// A property of an [`Object`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Property {
     /// The name.
     pub name: Name,

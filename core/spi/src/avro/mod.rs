@@ -39,7 +39,6 @@ pub const DEFAULT_PRECISION: i32 = 64;
 
 /// The settings that change the mapping.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// `enhanced.avro.schema.support`: enums stay enums, and the fields of a union have full names.
     pub is_enhanced: bool,
@@ -61,7 +60,6 @@ pub struct Options {
 
 /// How the values of one Connect schema are laid out in Avro. It has the shape of that schema.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Encoding {
     /// The type `null`.
     Null,

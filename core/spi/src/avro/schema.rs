@@ -27,7 +27,6 @@ pub const ANYTHING: &str = concat!(
 
 /// The Avro form of a Connect schema.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct Mapping {
     /// The Avro schema.
     pub text: String,

@@ -53,7 +53,6 @@ pub trait Target {
     fn reach_round(&mut self, _input: usize, _partition: u32, _round: u64) {}
 
     /// Learns the times that the writers of a partition had reached at an offset.
-    #[doc(hidden)]
     fn publish(&mut self, _input: usize, _partition: u32, _offset: i64, _times: Times) {}
 
     /// Learns where the next fetch of a partition starts, and whether that is its end.
@@ -81,7 +80,6 @@ pub struct Ticket(pub(super) u64);
 /// Offsets that were deleted before they were read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("offsets {from} to {} of {topic}-{partition} were deleted before they were read", .to - 1)]
-#[non_exhaustive]
 pub struct Gap {
     /// The topic.
     pub topic: String,

@@ -20,7 +20,6 @@ pub enum Endpoint {
 
 /// A request to Flink.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Request {
     /// The server.
     pub endpoint: Endpoint,

@@ -28,7 +28,6 @@ const SECRET_ENDS: [&str; 7] = [
 
 /// How the server reaches Flink, and how Flink reaches the brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The SQL Gateway.
     pub url: String,

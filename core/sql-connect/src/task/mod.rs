@@ -46,7 +46,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An event that the host passes to a task.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// [`Output::wake_at`] has been reached. Early and extra wake-ups are harmless.
     Wake,
@@ -60,7 +59,6 @@ pub enum Input {
 
 /// The work for the host after a step.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Output {
     /// The network effects, in order.
     pub net: Vec<client::Effect>,

@@ -10,7 +10,6 @@ use crate::syntax::Command;
 
 /// The result of [`analyze`](super::analyze).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Analysis {
     /// The action that the host must take.
     pub action: Action,
@@ -38,7 +37,6 @@ pub enum Action {
 /// A change to the catalog. The host performs the parts in the order of the fields, and writes all edits at once,
 /// unless the catalog has changed since the analysis. A statement without effect has no edits.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Change {
     /// A topic that must exist.
     pub topic: Option<TopicSpec>,
@@ -64,7 +62,6 @@ impl Change {
 
 /// The topic of a stream or table.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TopicSpec {
     /// The name.
     pub name: String,
@@ -114,7 +111,6 @@ impl TopicSpec {
 
 /// The record of an `INSERT VALUES`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct NewRecord {
     /// The topic.
     pub topic: String,

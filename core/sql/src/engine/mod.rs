@@ -31,5 +31,4 @@ pub use records::{
 pub use run::{Engine, Settings, Status};
 pub use store::{Change, MemoryStore, Store, StoreError};
 pub use table_copy::{CopyError, TableCopy, TableScan};
-#[doc(hidden)]
 pub use watermark::{Times, Writers};

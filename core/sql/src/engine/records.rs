@@ -62,7 +62,6 @@ impl OutputRecord {
 
 /// A row of a push or pull query.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ResultRow {
     /// One value for each of the plan's [fields](crate::plan::Client::fields).
     pub values: Vec<Value>,
@@ -72,7 +71,6 @@ pub struct ResultRow {
 
 /// The kinds of [`ErrorRecord`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Problem {
     /// The key or value does not have the declared format or types.
     Undecodable,
@@ -99,7 +97,6 @@ impl Problem {
 
 /// The explanation for a skipped record or a failed expression. It may quote a short part of the record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ErrorRecord {
     /// The kind.
     pub problem: Problem,
@@ -135,7 +132,6 @@ impl std::fmt::Display for ErrorRecord {
 
 /// Everything that an engine has produced since the previous step.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Step {
     /// The output of a persistent query.
     pub records: Vec<OutputRecord>,
@@ -151,7 +147,6 @@ pub struct Step {
 
 /// The state of a query outside of its store. The default is that of a new query.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Progress {
     /// The number of the last step. The first one is 1.
     pub step: u64,
@@ -169,17 +164,14 @@ pub struct Progress {
     pub(super) unfinished: Option<(usize, usize, i64)>,
     /// For a stream, the times up to which the output is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub output: Option<Times>,
     /// Whether the query has left out an update of its table. Release 0.4.0 did not record that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub has_merged: Option<bool>,
 }
 
 impl Progress {
     /// Returns the positions before which all results are in the output.
-    #[doc(hidden)]
     pub fn finished(&self) -> Vec<Vec<PartitionProgress>> {
         before(self.inputs.clone(), self.unfinished)
     }
@@ -200,7 +192,6 @@ pub(super) fn before(
 
 /// How far a query has read a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionProgress {
     /// The offset of the next record.
     pub offset: i64,
@@ -213,7 +204,6 @@ pub struct PartitionProgress {
 
 /// The reason that a query cannot continue. The host drops the engine together with its unfinished step.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum QueryError {
     /// The store has failed.
     #[error(transparent)]

@@ -22,7 +22,6 @@ const RECORDS_PER_RUN: usize = 1_000;
 
 /// The settings that the host chooses for an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The size of the cache.
     pub cache_bytes: usize,
@@ -141,7 +140,6 @@ impl Engine {
     }
 
     /// Like [`Self::positions`], before a record of which some results are still missing.
-    #[doc(hidden)]
     pub fn finished_positions(&self) -> Vec<Vec<PartitionProgress>> {
         before(self.positions(), self.unfinished())
     }
@@ -151,20 +149,17 @@ impl Engine {
     }
 
     /// Sets the queries whose times the host [passes on](Self::publish) for an input.
-    #[doc(hidden)]
     pub fn set_writers(&mut self, input: usize, writers: Writers) {
         self.inputs.set_writers(input, writers);
     }
 
     /// Reports that the writers of a partition had reached these times when it ended at or before `offset`.
-    #[doc(hidden)]
     pub fn publish(&mut self, input: usize, partition: u32, offset: i64, times: Times) {
         self.inputs.publish((input, partition as usize), offset, times);
     }
 
     /// Adds the header with the watermarks to a record of a step, if its readers need that. Call it for each record in
     /// order, with the partition that it goes to. `is_insert` is whether the statement is INSERT INTO.
-    #[doc(hidden)]
     pub fn stamp(&mut self, record: &mut OutputRecord, partition: u32, partitions: u32, is_insert: bool) {
         if let Some(stamper) = self.pipeline.sink.stamper() {
             stamper.stamp(record, partition, partitions, is_insert);

@@ -14,7 +14,6 @@ pub(super) const HEADER: &str = "__sql_watermark";
 
 /// The stream times of some partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Times {
     /// The least of those that are not idle.
     pub(super) active: Option<i64>,
@@ -51,7 +50,6 @@ impl Times {
 
 /// The queries that write an input and publish their [`Times`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Writers {
     /// The host knows of none, so the headers decide.
     Unknown,

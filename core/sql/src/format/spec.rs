@@ -39,7 +39,6 @@ pub enum Nullable {
 
 /// The format of a key or a value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Format {
     /// The kind.
     pub kind: FormatKind,

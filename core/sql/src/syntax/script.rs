@@ -4,7 +4,6 @@ use crate::error::Position;
 
 /// The text of one statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Piece<'a> {
     /// The text from its first word, without the semicolon.
     pub text: &'a str,

@@ -26,7 +26,6 @@ pub struct TestCase {
 
 /// The outcome of a [`TestCase`].
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The output, the error records and the warnings up to the end of the test, or up to the error that stopped it.
     pub report: Report,

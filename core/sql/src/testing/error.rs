@@ -5,7 +5,6 @@ use crate::error::SqlError;
 
 /// The reason that a test has stopped or failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TestError {
     /// A statement is invalid.
     #[error(transparent)]

@@ -29,7 +29,6 @@ const READING: &str = "SELECT SET UNSET DEFINE UNDEFINE SHOW LIST DESCRIBE EXPLA
 
 /// How a test runs.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The clock, in milliseconds since 1970. It does not advance.
     pub now: i64,
@@ -41,7 +40,6 @@ pub struct Options {
 
 /// The outcome of a test.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Report {
     /// One line of JSON for each record that a persistent query has written, and for each row of a SELECT.
     pub output: Vec<String>,

@@ -1,8 +1,8 @@
 //! Running groups change between the classic protocol and the consumer protocol.
 
 use bytes::{BufMut, Bytes};
-use tidelog_core::broker::MigrationPolicy;
-use tidelog_core::kafka::batch::{Check, views};
+use tidelog_broker::broker::MigrationPolicy;
+use tidelog_protocol::kafka::batch::{Check, views};
 
 use super::*;
 

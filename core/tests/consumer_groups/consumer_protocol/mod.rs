@@ -7,10 +7,10 @@ mod offsets;
 mod reconciliation;
 mod subscriptions;
 
-use tidelog_core::broker::Bounded;
-use tidelog_core::id::{ConnId, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_broker::broker::Bounded;
+use tidelog_protocol::id::{ConnId, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;
@@ -18,13 +18,6 @@ use crate::support::test_cluster::TestCluster;
 const OK: ErrorCode = ErrorCode::None;
 const SESSION_MS: u64 = 4_000;
 const REBALANCE_MS: u64 = 2_000;
-
-/// Builds a non-exhaustive message.
-fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
-}
 
 fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
@@ -62,17 +55,19 @@ impl Consumer {
 
     /// A heartbeat with the owned partitions. At epoch 0, it joins with a subscription to `t`.
     fn request(&self) -> ConsumerGroupHeartbeatRequest {
-        build::<ConsumerGroupHeartbeatRequest>(|it| {
-            it.group_id = "g".into();
-            it.member_id.clone_from(&self.id);
-            it.member_epoch = self.epoch;
-            it.instance_id.clone_from(&self.instance);
-            it.topic_partitions = Some(self.owned.clone());
-            if self.epoch == 0 {
-                it.rebalance_timeout_ms = REBALANCE_MS as i32;
-                it.subscribed_topic_names = Some(vec!["t".into()]);
-            }
-        })
+        let mut request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: self.id.clone(),
+            member_epoch: self.epoch,
+            instance_id: self.instance.clone(),
+            topic_partitions: Some(self.owned.clone()),
+            ..Default::default()
+        };
+        if self.epoch == 0 {
+            request.rebalance_timeout_ms = REBALANCE_MS as i32;
+            request.subscribed_topic_names = Some(vec!["t".into()]);
+        }
+        request
     }
 
     /// Sends a changed heartbeat on the consumer's connection, without waiting.
@@ -165,7 +160,7 @@ fn dynamic_pair(fixture: &mut GroupFixture) -> (Consumer, Consumer) {
 }
 
 fn described(fixture: &mut GroupFixture) -> DescribedConsumerGroup {
-    let request = build::<ConsumerGroupDescribeRequest>(|it| it.group_ids = vec!["g".into()]);
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     the!(ConsumerGroupDescribe, fixture.ask(1, request)).groups.remove(0)
 }
 

@@ -1,6 +1,6 @@
 //! Committed offsets, and the deletion and expiry of groups.
 
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 
 use super::*;
 

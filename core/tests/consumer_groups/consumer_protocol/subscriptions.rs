@@ -1,7 +1,8 @@
 //! Assignments follow the subscriptions, the topics and the ACLs.
 
-use tidelog_core::effect::Input;
-use tidelog_core::security::{ANONYMOUS, AclOperation, Identity, Login, ResourceType};
+use tidelog_broker::effect::Input;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
 use super::*;
 
@@ -152,16 +153,16 @@ fn pattern_matches_only_the_topics_that_its_sender_may_describe() {
         cluster.options.security.super_users.insert(ANONYMOUS.to_owned());
     });
     let allow = |fixture: &mut GroupFixture, resource: ResourceType, name: &str| {
-        let acl = build::<AclCreation>(|it| {
-            it.resource_type = resource.code();
-            it.resource_pattern_type = 3;
-            it.resource_name = name.into();
-            it.principal = "User:tenant".into();
-            it.host = "*".into();
-            it.operation = AclOperation::Read.code();
-            it.permission_type = 3;
-        });
-        let response = fixture.ask(3, build::<CreateAclsRequest>(|it| it.creations.push(acl)));
+        let acl = AclCreation {
+            resource_type: resource.code(),
+            resource_pattern_type: 3,
+            resource_name: name.into(),
+            principal: "User:tenant".into(),
+            host: "*".into(),
+            operation: AclOperation::Read.code(),
+            permission_type: 3,
+        };
+        let response = fixture.ask(3, CreateAclsRequest { creations: vec![acl] });
         assert_eq!(the!(CreateAcls, response).results[0].error_code, 0);
     };
     let conn = fixture.cluster.open(fixture.node, 9_000);

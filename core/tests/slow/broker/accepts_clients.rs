@@ -1,11 +1,11 @@
 //! When clients may be let in: as soon as they can be told which brokers there are, and not before.
 
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::formation::Membership;
-use tidelog_core::id::{DirectoryId, NodeId, RequestId};
-use tidelog_core::kafka::messages::{ApiVersionsRequest, MetadataRequest};
-use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_request, decode_response};
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::formation::Membership;
+use tidelog_protocol::id::{DirectoryId, NodeId, RequestId};
+use tidelog_protocol::kafka::messages::{ApiVersionsRequest, MetadataRequest};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, ResponseBody, decode_request, decode_response};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::{TestCluster, joined};

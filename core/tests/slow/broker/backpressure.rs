@@ -1,13 +1,13 @@
 //! While a disk is behind, the broker stops reading from connections that produce, and from no others; it refuses nothing, and
 //! all go on when the disk has caught up.
 
-use tidelog_core::broker::Settings;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ConnId, FileKind, NodeId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::broker::Settings;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{ConnId, FileKind, NodeId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{Records, RequestBody, ResponseBody};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;

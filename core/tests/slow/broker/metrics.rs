@@ -1,13 +1,13 @@
 //! The metrics that a broker reports about its traffic, replicas, disk and consumer groups.
 
-use tidelog_core::broker::{Metrics, MetricsScan};
-use tidelog_core::disk::{DiskCommand, DiskSpace};
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::broker::{Metrics, MetricsScan};
+use tidelog_broker::disk::{DiskCommand, DiskSpace};
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;
@@ -129,7 +129,7 @@ fn fetched_records_are_counted_from_memory_and_from_disk() {
     cluster.ready();
     cluster.open(ONE, CONN.0);
     assert!(fetch(&mut cluster, 0) > 1);
-    assert!(cluster.marks.contains_key(&(ONE, tidelog_core::coverage::FETCHED_FROM_DISK)));
+    assert!(cluster.marks.contains_key(&(ONE, tidelog_broker::coverage::FETCHED_FROM_DISK)));
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! What a broker tells its operator: what it waits for, that it has caught up, that its disk is full and has room again, and what else is
 //! amiss. Each is told when it is so, and once.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::event::Event;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_core::peer::{Envelope, MessageKind};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_protocol::id::{FileKind, NodeId, OpId, RaftGroupId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{others, said, serves, strict, topic};

@@ -1,11 +1,11 @@
 //! A request that waits is answered when what it waits for has happened, or can not happen any more: not when its time is up.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{ConnId, FileKind, NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_protocol::id::{ConnId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{others, serves, strict, topic};

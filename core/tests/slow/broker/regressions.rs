@@ -1,14 +1,14 @@
 //! Moments that brokers did not survive once, or answered wrongly: each test is one of them, found by reading.
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Input;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Input;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_protocol::id::{DirectoryId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::{self, batch, fetch};

@@ -1,8 +1,8 @@
 //! A restart replays the journal a few entries at a time, so it needs little more memory than the broker ran with.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ConnId, FileKind, NodeId, RaftGroupId};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{ConnId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{ConnId, FileKind, NodeId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, Records, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::id::{ConnId, FileKind, NodeId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::requests::batch;
 use crate::support::test_cluster::{Seen, TestCluster};

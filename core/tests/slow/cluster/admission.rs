@@ -1,15 +1,15 @@
 //! A broker whose disk was wiped is admitted again at the request of an operator, and only if it asked.
 
-use tidelog_core::formation::Membership;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, DirectoryId, NodeId, TopicId};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::formation::Membership;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, TopicId};
+use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
     DescribeQuorumRequest, DescribeQuorumTopic, InitProducerIdRequest,
 };
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::members::founded;

@@ -1,11 +1,11 @@
 //! Links that fail for good, between one pair of brokers or in one direction.
 
-use tidelog_core::broker::Settings;
-use tidelog_core::effect::Effect;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::MetadataRequest;
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::Settings;
+use tidelog_broker::effect::Effect;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::MetadataRequest;
+use tidelog_protocol::time::Duration;
 
 use crate::support::members::founded;
 use crate::support::peers::{broken_link, others};

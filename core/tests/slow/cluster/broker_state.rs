@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind};
+use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{blank, hear, others, said, serves, strict};

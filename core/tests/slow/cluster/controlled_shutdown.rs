@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::MessageKind;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{others, serves, step, strict, topic};

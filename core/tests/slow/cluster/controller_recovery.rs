@@ -1,12 +1,12 @@
 //! A stopped node becomes the only voter of a controller that has lost its majority.
 
-use tidelog_core::halt::Halt;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::InitProducerIdRequest;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::{ControllerRecovery, NodeRole};
-use tidelog_core::time::Duration;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::{ControllerRecovery, NodeRole};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::InitProducerIdRequest;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::members::{UNREGISTER, founded, recover};
@@ -22,8 +22,8 @@ fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
 
 #[test]
 fn survivor_keeps_the_records_and_reuses_no_producer_id() {
-    let controller = |options: &mut tidelog_core::broker::Options| options.membership.role = NodeRole::Controller;
-    let broker = |options: &mut tidelog_core::broker::Options| options.membership.role = NodeRole::Broker;
+    let controller = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Controller;
+    let broker = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Broker;
     let mut cluster = founded(3, |cluster| controller(&mut cluster.options));
     (4..=6).for_each(|id| cluster.start_joiner(id, None, broker));
     cluster.ready();
@@ -119,7 +119,7 @@ fn recovery_on_two_nodes_halts_one_and_can_be_repeated_on_the_other() {
 
 #[test]
 fn separate_controller_is_not_listed_as_a_broker_if_the_recovery_lost_its_role() {
-    let controller = |options: &mut tidelog_core::broker::Options| options.membership.role = NodeRole::Controller;
+    let controller = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Controller;
     let mut cluster = TestCluster::empty(3);
     controller(&mut cluster.options);
     cluster.loses = |from, _, envelope| from == NodeId(2) && !envelope.commands.is_empty();

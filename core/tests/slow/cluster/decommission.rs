@@ -1,9 +1,9 @@
 //! Nodes leave a cluster, whether they are running or lost.
 
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use crate::support::members::{CANCEL, DECOMMISSION, UNREGISTER, assert_refused, founded};
 use crate::support::test_cluster::{TestCluster, TestNode};

@@ -1,8 +1,8 @@
 //! A broker whose connection ended is taken for down: no client is sent to it, and its groups elect without waiting for long.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, RaftGroupId, Term};
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
+use tidelog_protocol::time::Duration;
 
 use crate::support::test_cluster;
 use crate::support::test_cluster::TestCluster;

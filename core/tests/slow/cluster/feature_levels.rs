@@ -1,15 +1,15 @@
 //! Brokers of two versions in one cluster: nothing is written that the older one does not know, until an operator raises the feature level.
 //! From then on the older version is refused, by the others and by its own disk.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, FileKind, NodeId};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{ConnId, FileKind, NodeId};
+use tidelog_protocol::kafka::messages::{
     ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FeatureUpdateKey, UpdateFeaturesRequest,
 };
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::others;

@@ -1,9 +1,9 @@
 //! A consumer with a `client.rack` fetches from the follower in that rack (KIP-392).
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::PartitionData;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::PartitionData;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::members::founded;
 use crate::support::peers::{broken_link, others};

@@ -2,16 +2,16 @@
 //! for each sender and with the reason.
 
 use bytes::Bytes;
-use tidelog_core::controller::command::{AllocateProducerIds, Command, Origin};
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::formation::Message;
-use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::AddRaftVoterRequest;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::UNCONFIRMED_BROKERS_MAX;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
-use tidelog_core::time::Duration;
+use tidelog_broker::controller::command::{AllocateProducerIds, Command, Origin};
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::formation::Message;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
+use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::AddRaftVoterRequest;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::UNCONFIRMED_BROKERS_MAX;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::peers::{blank, hear, others, said, serves, step, strict};

@@ -2,15 +2,15 @@
 
 #![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 
-use tidelog_core::disk::{DiskCommand, DiskOutput};
-use tidelog_core::formation::{
+use tidelog_broker::disk::{DiskCommand, DiskOutput};
+use tidelog_broker::formation::{
     BootstrapRecord, BootstrapVote, Formation, InitialVoter, Membership, NoRecord, Record, Role, Setup, Written,
 };
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::Duration;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;

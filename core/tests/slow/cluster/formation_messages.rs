@@ -1,17 +1,17 @@
 //! One broker's formation on its own, while the test speaks for the others: whom it believes, what it tells its operator, how much it
 //! remembers of strangers, and what it makes of disks that are odd.
 
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::formation::{
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::formation::{
     BootstrapRecord, BootstrapVote, Formation, InitialVoter, Membership, Message, NoRecord, Record, Report, Role,
     Setup, Written,
 };
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::{UNCONFIRMED_BROKERS_MAX, VOTERS_MAX};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::{UNCONFIRMED_BROKERS_MAX, VOTERS_MAX};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::{Duration, Instant};
 
 use crate::cluster::formation::charter;
 use crate::support::disk::MemoryDisk;

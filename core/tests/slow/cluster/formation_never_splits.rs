@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
-use tidelog_core::formation::{BootstrapRecord, Formation, Membership, Message, Report, Role, Setup};
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, ReplicaId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
+use tidelog_broker::formation::{BootstrapRecord, Formation, Membership, Message, Report, Role, Setup};
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, ReplicaId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::{Duration, Instant};
 
 const EVERY: Duration = Duration::from_millis(100);
 

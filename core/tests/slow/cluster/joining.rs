@@ -1,17 +1,18 @@
 //! New nodes join a running cluster, as brokers or as separate controllers, or are refused with the reason.
 
-use tidelog_core::broker::Options;
-use tidelog_core::effect::Effect;
-use tidelog_core::event::Event;
-use tidelog_core::formation::Membership;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::membership::{NodeRole, PeerAddress};
-use tidelog_core::security::{ANONYMOUS, Endpoint};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::Options;
+use tidelog_broker::effect::Effect;
+use tidelog_broker::event::Event;
+use tidelog_broker::formation::Membership;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::{NodeRole, PeerAddress};
+use tidelog_broker::security::Endpoint;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::security::ANONYMOUS;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::members::{DECOMMISSION, assert_refused, founded};

@@ -1,13 +1,13 @@
 //! Brokers tell each other what they lead, and each sends clients to the newest leader it has heard of: also of partitions of which it
 //! has no replica.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, RaftGroupId, Term};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
-use tidelog_core::limits::STRANGE_ROUTES_MAX;
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
+use tidelog_protocol::limits::STRANGE_ROUTES_MAX;
+use tidelog_protocol::time::Duration;
 
 use crate::support::peers::{blank, hear, others, serves, strict, topic};
 use crate::support::requests::batch;

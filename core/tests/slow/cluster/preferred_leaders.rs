@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{MetadataRequest, MetadataRequestTopic};
-use tidelog_core::peer::MessageKind;
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::MessageKind;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{MetadataRequest, MetadataRequestTopic};
+use tidelog_protocol::time::Duration;
 
 use crate::support::peers::{serves, strict, topic};
 use crate::support::requests::batch;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{NodeId, RaftGroupId, Term};
-use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest};
-use tidelog_core::time::Duration;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::messages::{CreatableTopic, CreateTopicsRequest};
+use tidelog_protocol::time::Duration;
 
 use crate::support::test_cluster;
 use crate::support::test_cluster::TestCluster;

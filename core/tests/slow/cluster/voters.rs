@@ -1,8 +1,8 @@
 //! The controller leader keeps the wanted number of voters, and an operator can change them.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use crate::support::members::{assert_refused, founded};
 

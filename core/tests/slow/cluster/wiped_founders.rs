@@ -1,9 +1,9 @@
 //! A founder that has lost its disk runs no cluster beside the one that has grown from it.
 
-use tidelog_core::formation::Membership;
-use tidelog_core::id::{DirectoryId, FileId, NodeId};
-use tidelog_core::membership::PeerAddress;
-use tidelog_core::time::Duration;
+use tidelog_broker::formation::Membership;
+use tidelog_broker::membership::PeerAddress;
+use tidelog_protocol::id::{DirectoryId, FileId, NodeId};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::members::founded;

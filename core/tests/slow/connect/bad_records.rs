@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::Consumed;
-use tidelog_core::connect::{FromTask, State, TaskInput, TaskMetrics};
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::Consumed;
+use tidelog_connect::{FromTask, State, TaskInput, TaskMetrics};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
+use tidelog_protocol::time::{Duration, Timestamp};
 use tidelog_spi::contract::{Disposition, FromConnector, SourceItem, SourceRecord};
 use tidelog_spi::data::{Datum, Value};
 

@@ -1,9 +1,9 @@
 //! Sinks that read topics with transactions.
 
 use serde_json::{Value, json};
-use tidelog_core::client::{Operation, Outcome};
-use tidelog_core::connect::{TaskInput, ToTask};
-use tidelog_core::time::Duration;
+use tidelog_client::{Operation, Outcome};
+use tidelog_connect::{TaskInput, ToTask};
+use tidelog_protocol::time::Duration;
 
 use super::with_broker::World;
 use crate::support::hosted::HostedClient;

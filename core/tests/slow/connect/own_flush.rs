@@ -1,15 +1,15 @@
 //! Sinks that flush on their own schedule, against a broker in memory.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::builtin::Builtin;
-use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask};
-use tidelog_core::connect::{State, TaskInput, ToTask};
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{
+use tidelog_connect::builtin::Builtin;
+use tidelog_connect::builtin::connector::{Connector, ConnectorTask};
+use tidelog_connect::{State, TaskInput, ToTask};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, DeleteTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector, TopicPartition};
 

@@ -1,13 +1,13 @@
 //! Tasks of one sink share its partitions: against a real broker in memory, with connectors that say what a test wants.
 
 use serde_json::json;
-use tidelog_core::connect::{State, TaskInput, ToTask};
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{
+use tidelog_connect::{State, TaskInput, ToTask};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, DeleteTopicsRequest, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 
 use super::with_broker::{NODE, RECORDS, World, tasks};
 use crate::support::requests::{batch, produce};

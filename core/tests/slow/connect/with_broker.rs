@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client;
-use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask, WorkerEffect};
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::{FrameReader, RequestBody, decode_request};
-use tidelog_core::time::{Duration, Instant};
+use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask, WorkerEffect};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::kafka::{FrameReader, RequestBody, decode_request};
+use tidelog_protocol::time::{Duration, Instant};
 use tidelog_spi::contract::{FromConnector, Refused, ToConnector};
 
 use crate::support::requests::{batch, produce};
@@ -130,8 +129,8 @@ impl World {
                 Some(states) => states.push(state),
                 None => assert_eq!(state, State::Running),
             },
-            TaskEffect::Net(client::Effect::Connect { conn, .. }) if self.away => {
-                return Some(TaskInput::Net(client::Input::Disconnected { conn }));
+            TaskEffect::Net(tidelog_client::Effect::Connect { conn, .. }) if self.away => {
+                return Some(TaskInput::Net(tidelog_client::Input::Disconnected { conn }));
             }
             TaskEffect::Worker(message) => {
                 running.messages.push(message.clone());
@@ -163,13 +162,13 @@ impl World {
                 };
                 return Some(TaskInput::Connector { attempt, said: vec![said] });
             }
-            TaskEffect::Net(client::Effect::Connect { conn, .. }) => {
+            TaskEffect::Net(tidelog_client::Effect::Connect { conn, .. }) => {
                 self.conns += 1;
                 running.streams.insert(ConnId(self.conns), (conn, FrameReader::new()));
                 self.cluster.open(NODE, self.conns);
-                return Some(TaskInput::Net(client::Input::Connected { conn }));
+                return Some(TaskInput::Net(tidelog_client::Input::Connected { conn }));
             }
-            TaskEffect::Net(client::Effect::Transmit { conn, bytes }) => {
+            TaskEffect::Net(tidelog_client::Effect::Transmit { conn, bytes }) => {
                 let stream = running.streams.iter_mut().find(|(_, (theirs, _))| *theirs == conn);
                 let (name, (_, reader)) = stream.expect("it is connected");
                 bytes.iter().for_each(|bytes| reader.feed(bytes));
@@ -180,7 +179,7 @@ impl World {
                     self.asked.insert((*name, id as i32), header.correlation_id);
                 }
             }
-            TaskEffect::Kill { .. } | TaskEffect::Net(client::Effect::Disconnect { .. })
+            TaskEffect::Kill { .. } | TaskEffect::Net(tidelog_client::Effect::Disconnect { .. })
                 if running.closed || self.states.is_some() => {}
             effect => panic!("no attempt ends: {effect:?}"),
         }
@@ -199,7 +198,7 @@ impl World {
                 let nth = self.tasks.iter().position(|running| running.streams.contains_key(&name));
                 let Some(nth) = nth else { continue };
                 let conn = self.tasks[nth].streams[&name].0;
-                self.step(nth, TaskInput::Net(client::Input::Received { conn, bytes }));
+                self.step(nth, TaskInput::Net(tidelog_client::Input::Received { conn, bytes }));
             }
             for nth in 0..self.tasks.len() {
                 if self.tasks[nth].wake_at.take_if(|at| *at <= self.cluster.now.mono).is_some() {
@@ -214,7 +213,7 @@ impl World {
         (self.away, self.states) = (away, Some(Vec::new()));
         for nth in 0..self.tasks.len() {
             for (_, (conn, _)) in std::mem::take(&mut self.tasks[nth].streams) {
-                self.step(nth, TaskInput::Net(client::Input::Disconnected { conn }));
+                self.step(nth, TaskInput::Net(tidelog_client::Input::Disconnected { conn }));
             }
         }
     }

@@ -1,9 +1,9 @@
 //! The moves that the controller starts by itself.
 
-use tidelog_core::client::{Reassignment, call};
-use tidelog_core::disk::DiskSpace;
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
+use tidelog_broker::disk::DiskSpace;
+use tidelog_broker::effect::Input;
+use tidelog_client::{Reassignment, call};
+use tidelog_protocol::id::NodeId;
 
 use super::support::{Fixture, MANY, SEND_RATE};
 use crate::support::hosted::HostedClient;

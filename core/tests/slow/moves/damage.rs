@@ -1,8 +1,8 @@
 //! A move removes a replica only while an intact one remains, and waits with its reason if it cannot copy one.
 
-use tidelog_core::client::Reassignment;
-use tidelog_core::id::{FileKind, NodeId};
-use tidelog_core::peer::{RepairMessage, SnapshotBody};
+use tidelog_broker::peer::{RepairMessage, SnapshotBody};
+use tidelog_client::Reassignment;
+use tidelog_protocol::id::{FileKind, NodeId};
 
 use super::support::{Fixture, MANY};
 

@@ -1,12 +1,12 @@
 //! Damage in the journals of several brokers at once. It may make records unavailable, but no broker deletes them.
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileKind, NodeId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::membership::ControllerRecovery;
-use tidelog_core::peer::{Envelope, MessageKind};
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::ControllerRecovery;
+use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_protocol::id::{FileKind, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};

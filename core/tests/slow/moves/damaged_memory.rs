@@ -1,8 +1,8 @@
 //! A batch that is damaged in its leader's memory is neither stored nor acknowledged, and its partition continues.
 
-use tidelog_core::broker::LeaderMemory;
-use tidelog_core::id::{Index, NodeId};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_broker::broker::LeaderMemory;
+use tidelog_protocol::id::{Index, NodeId};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::support::Fixture;
 use crate::support::requests::{batch, produce};

@@ -1,8 +1,8 @@
 //! Objects that are damaged at rest replace no local copy, and are reported if they were the last one.
 
-use tidelog_core::id::{NodeId, Offset};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::store::{StoreCommand, StoreHealth};
+use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::support::Fixture;
 use super::tiered::{ENABLE, RECORDS, with_store};

@@ -1,10 +1,10 @@
 //! Moves while brokers are down, behind or out of disk space.
 
-use tidelog_core::client::{Election, Reassignment, call};
-use tidelog_core::disk::DiskSpace;
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_broker::disk::DiskSpace;
+use tidelog_broker::effect::Input;
+use tidelog_client::{Election, Reassignment, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::support::{Fixture, MANY, RECORD_BYTES, SEND_RATE, assert_error, freeze_image};
 

@@ -1,8 +1,8 @@
 //! The controller is recovered from a node whose copy of the metadata lacks a move.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::membership::ControllerRecovery;
+use tidelog_broker::membership::ControllerRecovery;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::recovery::{RECOVER, RESTART_EMPTY};
 use super::support::{Fixture, MANY, SEND_RATE, assert_error};

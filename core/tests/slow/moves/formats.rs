@@ -1,14 +1,14 @@
 //! The formats of feature levels 9 and later stay readable. Add files for a new version instead of changing these.
 
 use bytes::Bytes;
-use tidelog_core::controller::command::{Command, CommandError, CreateTopic};
-use tidelog_core::controller::image::{Controller, Image};
-use tidelog_core::controller::moves::Cause;
-use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::formation::{Message, NoRecord, Record, Role, Written};
-use tidelog_core::id::{DirectoryId, NodeId, Offset, RaftGroupId, ReplicaId, Term};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{BadEnvelope, Envelope};
+use tidelog_broker::controller::command::{Command, CommandError, CreateTopic};
+use tidelog_broker::controller::image::{Controller, Image};
+use tidelog_broker::controller::moves::Cause;
+use tidelog_broker::controller::snapshot::SnapshotError;
+use tidelog_broker::formation::{Message, NoRecord, Record, Role, Written};
+use tidelog_broker::peer::{BadEnvelope, Envelope};
+use tidelog_protocol::id::{DirectoryId, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::support::codec::unhex;
 use crate::support::controller::{CLUSTER, Cluster, assigned, register};

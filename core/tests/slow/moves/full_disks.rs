@@ -1,6 +1,6 @@
 //! Moves away from a broker whose disk is full.
 
-use tidelog_core::id::{FileKind, NodeId};
+use tidelog_protocol::id::{FileKind, NodeId};
 
 use super::support::{Fixture, MANY, RECORD_BYTES, SEND_RATE, freeze_replica};
 use crate::support::disk::MemoryDisk;

@@ -1,8 +1,8 @@
 //! Replication factors follow the cluster's growth, unless an operator has chosen them.
 
-use tidelog_core::client::{Operation, Reassignment, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
+use tidelog_client::{Operation, Reassignment, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
 
 use super::support::Fixture;
 

@@ -1,11 +1,11 @@
 //! The balancer rebuilds the replicas of a lost broker, and relieves a full disk.
 
-use tidelog_core::disk::DiskSpace;
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
-use tidelog_core::level::{FEATURE, FeatureLevel};
+use tidelog_broker::disk::DiskSpace;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
 
 use super::support::{Fixture, MANY};
 

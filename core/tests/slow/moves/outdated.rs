@@ -1,10 +1,10 @@
 //! Brokers whose state is outdated after an operator's mistake or a forced recovery.
 
 use bytes::Bytes;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::time::Duration;
 
 use super::recovery::{RECOVER, RESTART_EMPTY};
 use super::support::{Fixture, assert_error};

@@ -1,11 +1,11 @@
 //! Forced recovery of partitions that have lost their majority.
 
-use tidelog_core::client::{Election, Operation, Reassignment};
-use tidelog_core::effect::Input;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::messages::{ElectLeadersRequest, ElectLeadersTopic};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::Envelope;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_client::{Election, Operation, Reassignment};
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersTopic};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::support::{Fixture, MANY, assert_error, freeze_image, freeze_replica};
 use crate::support::disk::MemoryDisk;
@@ -71,8 +71,7 @@ fn recovery_survives_a_restart_of_the_survivor_at_any_moment() {
     for delay_ms in [0, 20, 40, 300] {
         let lost = fixture.stop([2]);
         fixture.pass(1_000);
-        let mut request = ElectLeadersRequest::default();
-        request.election_type = 1;
+        let mut request = ElectLeadersRequest { election_type: 1, ..Default::default() };
         let conn = fixture.cluster.connect_to(NodeId(3));
         fixture.cluster.send(NodeId(3), conn, 2, &request.into());
         fixture.until("the recovery starts", |it| it.is_moving());
@@ -154,9 +153,7 @@ fn drop_commands<const NODE: u32>(envelope: &mut Envelope) {
 }
 
 fn restart_empty_request() -> ElectLeadersRequest {
-    let mut request = ElectLeadersRequest::default();
-    request.election_type = 101;
-    request
+    ElectLeadersRequest { election_type: 101, ..Default::default() }
 }
 
 /// Requests an empty restart from broker 2 or 3, whose command does not reach the controller for now.
@@ -208,9 +205,7 @@ fn late_recovery_is_rejected_if_another_one_has_restarted_the_partition() {
 
 /// Returns an unclean election for partition 0 of `t`, which restarts it empty if it has no survivor.
 fn election_request() -> ElectLeadersRequest {
-    let mut topic = ElectLeadersTopic::default();
-    topic.topic = "t".to_owned();
-    topic.partitions = vec![0];
+    let mut topic = ElectLeadersTopic { topic: "t".to_owned(), partitions: vec![0] };
     let mut request = restart_empty_request();
     request.topic_partitions = Some(vec![topic]);
     request

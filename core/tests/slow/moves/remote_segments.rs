@@ -1,12 +1,12 @@
 //! The uploads, reads and deletions of remote segments, on whole brokers.
 
 use bytes::Bytes;
-use tidelog_core::client::OffsetSpec;
-use tidelog_core::client::scan::{Scan, Selection};
-use tidelog_core::id::{NodeId, Offset};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::messages::{AbortedTransaction, PartitionData};
-use tidelog_core::store::StoreCommand;
+use tidelog_broker::store::StoreCommand;
+use tidelog_client::OffsetSpec;
+use tidelog_client::scan::{Scan, Selection};
+use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::messages::{AbortedTransaction, PartitionData};
 
 use super::support::{Fixture, RECORD_BYTES};
 use super::tiered::{ENABLE, FETCH_WAIT, RECORDS, with_store};

@@ -1,12 +1,12 @@
 //! The requests that an operator can send, and the errors for invalid ones.
 
-use tidelog_core::client::{Election, Reassignment, call};
-use tidelog_core::event::Event;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_broker::event::Event;
+use tidelog_client::{Election, Reassignment, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, MANY, RECEIVE_RATE, RECORD_BYTES, SEND_RATE, assert_error};
 use crate::support::requests::batch;
@@ -14,10 +14,8 @@ use crate::support::test_cluster::Seen;
 
 /// A request that moves partition 0 of `t`.
 fn move_request(brokers: &[i32]) -> AlterPartitionReassignmentsRequest {
-    let mut partition = ReassignablePartition::default();
-    partition.replicas = Some(brokers.to_vec());
-    let mut topic = ReassignableTopic::default();
-    topic.name = "t".into();
+    let mut partition = ReassignablePartition { replicas: Some(brokers.to_vec()), ..Default::default() };
+    let mut topic = ReassignableTopic { name: "t".into(), ..Default::default() };
     topic.partitions.push(partition);
     let mut request = AlterPartitionReassignmentsRequest::default();
     request.topics.push(topic);
@@ -144,7 +142,7 @@ fn deleting_the_topic_ends_its_move() {
     fixture.configure(SEND_RATE, Some("1"));
     fixture.move_to(&[2]);
     fixture.until_state("copying");
-    let delete = tidelog_core::client::Operation::DeleteTopic { name: "t".into() };
+    let delete = tidelog_client::Operation::DeleteTopic { name: "t".into() };
     fixture.client().ok(&mut fixture.cluster, delete);
     for node in [NodeId(1), NodeId(2)] {
         fixture.cluster.assert_files_accounted_for(node);
@@ -202,7 +200,7 @@ fn moves_need_the_feature_level() {
     (1..=2).for_each(|node| fixture.cluster.restart(NodeId(node)));
     fixture.cluster.ready();
     fixture.pass(1_000);
-    let upgrade = tidelog_core::client::Operation::Upgrade { level: FeatureLevel::NEWEST };
+    let upgrade = tidelog_client::Operation::Upgrade { level: FeatureLevel::NEWEST };
     fixture.client().ok(&mut fixture.cluster, upgrade);
     fixture.move_to(&[2]);
     fixture.assert_ends_on(&[2]);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::id::{NodeId, Offset};
-use tidelog_core::kafka::ErrorCode::{InvalidRequest, KafkaStorageError};
-use tidelog_core::kafka::messages::{DeleteTopicsRequest, UnregisterBrokerRequest};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::remote::restore::{Committed, Histories, Loss};
-use tidelog_core::store::names::{Count, Folder, Kind, Object, parse_in_topic};
-use tidelog_core::store::{StoreCommand, StoreError, StoreHealth};
+use tidelog_broker::remote::restore::{Committed, Histories, Loss};
+use tidelog_broker::store::names::{Count, Folder, Kind, Object, parse_in_topic};
+use tidelog_broker::store::{StoreCommand, StoreError, StoreHealth};
+use tidelog_protocol::id::{NodeId, Offset};
+use tidelog_protocol::kafka::ErrorCode::{InvalidRequest, KafkaStorageError};
+use tidelog_protocol::kafka::messages::{DeleteTopicsRequest, UnregisterBrokerRequest};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::support::Fixture;
 use super::tiered::{ENABLE, RECORDS, with_store};
@@ -285,9 +285,7 @@ fn takeover_without_progress_is_withdrawn() {
     fixture.until_store(StoreHealth::Ahead);
     fixture.pass(1_000);
     fixture.cluster.store.is_full = true;
-    let mut request = UnregisterBrokerRequest::default();
-    request.broker_id = -1;
-    request.action = 3;
+    let mut request = UnregisterBrokerRequest { broker_id: -1, action: 3 };
     let conn = fixture.cluster.connect_to(ONE);
     fixture.cluster.send(ONE, conn, 0, &request.into());
     fixture.pass(1_000);
@@ -346,7 +344,7 @@ fn upgraded_cluster_adopts_its_store_but_not_an_empty_one() {
     fixture.cluster.newest.clear();
     fixture.cluster.restart(ONE);
     fixture.cluster.ready();
-    let upgrade = tidelog_core::client::Operation::Upgrade { level: FeatureLevel::STORE_COUNTER };
+    let upgrade = tidelog_client::Operation::Upgrade { level: FeatureLevel::STORE_COUNTER };
     fixture.client().ok(&mut fixture.cluster, upgrade);
     let objects = std::mem::take(&mut fixture.cluster.store.objects);
     fixture.cluster.restart(ONE);

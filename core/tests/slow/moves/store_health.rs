@@ -1,10 +1,10 @@
 //! The health of an object store is that of each kind of request, and decides which replica leads.
 
-use tidelog_core::client::{Election, GroupOperation, Operation, ShareConfig, ShareConsumerOperation, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::store::{StoreCommand, StoreHealth};
-use tidelog_core::time::Duration;
+use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_client::{Election, GroupOperation, Operation, ShareConfig, ShareConsumerOperation, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, assert_error};
 use super::tiered::RECORDS;

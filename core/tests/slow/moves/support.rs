@@ -1,16 +1,16 @@
 //! A cluster with the topic `t`, and an operator who uses the client.
 
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::client::call::{self, Call, Output};
-use tidelog_core::client::{Election, Moves, Operation, PartitionOperation, PartitionResult, Reassignment};
-use tidelog_core::controller::image::Image;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::batch::{Check, Marker, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::GroupStatus;
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_client::call::{self, Call, Output};
+use tidelog_client::{Election, Moves, Operation, PartitionOperation, PartitionResult, Reassignment};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::batch::{Check, Marker, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::hosted::HostedClient;
 use crate::support::peers::strict;

@@ -1,16 +1,16 @@
 //! Tiered topics on whole brokers: their configs, their moves and recoveries, and what brokers report about them.
 
 use bytes::Bytes;
-use tidelog_core::broker::{Metrics, MetricsScan};
-use tidelog_core::client::{Election, PartitionTiers, Reassignment, call};
-use tidelog_core::id::{FileId, NodeId, Offset};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::ControllerRecovery;
-use tidelog_core::peer::{BadEnvelope, BrokerStatus, Envelope};
-use tidelog_core::store::{StoreCommand, StoreHealth};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::{Metrics, MetricsScan};
+use tidelog_broker::membership::ControllerRecovery;
+use tidelog_broker::peer::{BadEnvelope, BrokerStatus, Envelope};
+use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_client::{Election, PartitionTiers, Reassignment, call};
+use tidelog_protocol::id::{FileId, NodeId, Offset};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, RECORD_BYTES};
 use crate::support::codec::unhex;
@@ -109,9 +109,11 @@ impl Fixture {
         timeout_ms: i32,
     ) -> ListOffsetsPartitionResponse {
         let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
-        let mut request = ListOffsetsV10Request::default();
-        request.topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
-        request.timeout_ms = timeout_ms;
+        let mut request = ListOffsetsRequest {
+            topics: vec![ListOffsetsTopic { name: "t".into(), partitions }],
+            timeout_ms,
+            ..Default::default()
+        };
         let leader = self.cluster.topic_leader("t");
         let ResponseBody::ListOffsets(response) = self.cluster.request(leader, version, request) else {
             unreachable!()

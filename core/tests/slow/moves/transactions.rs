@@ -1,8 +1,8 @@
 //! Transactions whose partitions or coordinators move, or are recovered.
 
-use tidelog_core::client::{Operation, Reassignment, TransactionProtocol, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Operation, Reassignment, TransactionProtocol, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};
@@ -113,7 +113,7 @@ fn transaction_that_a_recovered_coordinator_has_lost_can_be_aborted() {
     let mut fixture = Fixture::new(3, &[1], 0);
     open_transaction(&mut fixture, &[3]);
     let _lost = fixture.stop([3]);
-    let election = tidelog_core::client::Election::Unclean { is_dry_run: false, may_be_empty: true };
+    let election = tidelog_client::Election::Unclean { is_dry_run: false, may_be_empty: true };
     assert_error(&fixture.request(call::elect(election, None))[0], ErrorCode::None, "");
     abort_open_transaction(&mut fixture);
     let mut producer = HostedClient::producer(&mut fixture.cluster, 12, "id", None);

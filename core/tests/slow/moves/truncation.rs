@@ -1,12 +1,12 @@
 //! Consumers of a partition whose forced recovery has lost records that they had read (KIP-320).
 
-use tidelog_core::client::{
+use tidelog_client::{
     Assignment, Failure, GroupConfig, GroupMetadata, GroupProtocol, OffsetSpec, OffsetToCommit, Operation,
     Reassignment, call,
 };
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};

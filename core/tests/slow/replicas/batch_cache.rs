@@ -1,7 +1,7 @@
 //! All partitions of a broker share one memory budget for their recent batches.
 
-use tidelog_core::id::Offset;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

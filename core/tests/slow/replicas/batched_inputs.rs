@@ -1,10 +1,10 @@
 //! Inputs that are queued together share one step.
 
-use tidelog_core::disk::{DiskCommand, DiskSpace};
-use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
-use tidelog_core::id::{NodeId, RequestId};
-use tidelog_core::kafka::{ApiKey, RequestHeader, decode_request, encode_request};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::{DiskCommand, DiskSpace};
+use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
+use tidelog_protocol::id::{NodeId, RequestId};
+use tidelog_protocol::kafka::{ApiKey, RequestHeader, decode_request, encode_request};
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::requests::{batch, produce};

@@ -1,14 +1,14 @@
 //! Large batches stay in the journal's bulk files. They must read like any others, and their space must be freed.
 
 use bytes::Bytes;
-use tidelog_core::coverage;
-use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{FileId, FileKind, NodeId};
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::coverage;
+use tidelog_broker::disk::{DiskCommand, DiskError};
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_protocol::id::{FileId, FileKind, NodeId};
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::support::*;
 use crate::support::peers::strict;

@@ -1,8 +1,8 @@
 //! A leader says which batch begins a segment: the first that would make the active one longer or older than its topic allows.
 
-use tidelog_core::id::FileKind;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::FileKind;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

@@ -1,11 +1,11 @@
 //! No file of a running broker holds a removed record for longer than `file.delete.delay.ms`.
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{FileId, FileKind, NodeId};
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::id::{FileId, FileKind, NodeId};
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::support::*;
 use crate::support::peers::strict;

@@ -1,6 +1,6 @@
 //! A leader mutes producers so that an in-sync follower stays in the in-memory window, but only for a bounded time.
 
-use tidelog_core::id::ConnId;
+use tidelog_protocol::id::ConnId;
 
 use super::support::*;
 use crate::support::requests::batch;

@@ -1,8 +1,8 @@
 //! What keeps old files of the journal in use and cannot go into a checkpoint is written again at its end, if that frees more than it takes.
 
-use tidelog_core::coverage;
-use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
-use tidelog_core::peer::MessageKind;
+use tidelog_broker::coverage;
+use tidelog_broker::peer::MessageKind;
+use tidelog_protocol::id::{FileKind, NodeId, RaftGroupId};
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

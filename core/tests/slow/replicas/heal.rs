@@ -1,12 +1,12 @@
 //! A replica with damaged files while its group goes on: what it applies, asks for and declines until it has healed.
 
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{FileKind, Index, NodeId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};
-use tidelog_core::peer::{Envelope, MessageKind, SnapshotBody};
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::peer::{Envelope, MessageKind, SnapshotBody};
+use tidelog_protocol::id::{FileKind, Index, NodeId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};
 
 use super::support::*;
 use crate::support::test_cluster::{Seen, TestCluster};

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
-use tidelog_core::log::Manifest;
-use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
-use tidelog_core::raft::Conf;
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::log::Manifest;
+use tidelog_broker::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
+use tidelog_broker::raft::Conf;
+use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::time::Duration;
 
 use crate::support::test_cluster::TestCluster;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{FileId, FileKind, Index};
-use tidelog_core::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS};
-use tidelog_core::log::Manifest;
-use tidelog_core::peer::SnapshotBody;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Effect;
+use tidelog_broker::log::Manifest;
+use tidelog_broker::peer::SnapshotBody;
+use tidelog_protocol::id::{FileId, FileKind, Index};
+use tidelog_protocol::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS};
 
 use super::support::*;
 use crate::support::test_cluster::{Seen, TestCluster};

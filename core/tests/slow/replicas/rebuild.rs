@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::DescribeLogDirsRequest;
-use tidelog_core::peer::{RepairMessage, SegmentRange, SnapshotBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{RepairMessage, SegmentRange, SnapshotBody};
+use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::DescribeLogDirsRequest;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::disk::{MemoryDisk, SECTOR};

@@ -1,13 +1,13 @@
 //! What replicas do when little happens, and what they keep meanwhile: heartbeats by lists, entries in memory, marks and records.
 
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Input};
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, Offset, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::SnapshotBody;
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::SnapshotBody;
+use tidelog_protocol::id::{Index, Offset, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::requests::fetch;

@@ -1,9 +1,9 @@
 //! The scrub keeps its position across restarts, repeats its passes, and reports their age.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileKind};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{FileId, FileKind};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::disk::MemoryDisk;

@@ -1,14 +1,14 @@
 //! A follower that needs more than is in memory copies files: whole, across crashes, from one leader and then another, and
 //! no more than it lacks.
 
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
-use tidelog_core::peer::{Envelope, RepairMessage, SnapshotBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{Envelope, RepairMessage, SnapshotBody};
+use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
+use tidelog_protocol::limits::COPY_PIECE_BYTES_MAX;
+use tidelog_protocol::time::Duration;
 
 use crate::support::peers::{others, said, serves, strict, topic};
 use crate::support::requests::batch;

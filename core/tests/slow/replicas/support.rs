@@ -2,16 +2,16 @@
 
 pub(super) use crate::support::disk::writes_journal;
 pub(super) use crate::support::requests::start_at;
-use tidelog_core::broker::{GroupStatus, Metrics, MetricsScan, Settings};
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::LEASE_ELECTIONS;
-use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::broker::{GroupStatus, Metrics, MetricsScan, Settings};
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
+use tidelog_protocol::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::LEASE_ELECTIONS;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::{batch, produce};

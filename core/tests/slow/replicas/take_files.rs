@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileId, FileKind, Index, Offset, Term};
-use tidelog_core::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
-use tidelog_core::log::Manifest;
-use tidelog_core::peer::{Offer, SnapshotBody};
-use tidelog_core::raft::Conf;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::log::Manifest;
+use tidelog_broker::peer::{Offer, SnapshotBody};
+use tidelog_broker::raft::Conf;
+use tidelog_protocol::id::{FileId, FileKind, Index, Offset, Term};
+use tidelog_protocol::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
 
 use super::support::*;
 use crate::support::test_cluster::TestCluster;

@@ -1,9 +1,9 @@
 //! Damage to the only replica of a partition is reported until the operator deletes the damaged data.
 
-use tidelog_core::id::FileKind;
-use tidelog_core::kafka::messages::DescribeLogDirsRequest;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::FileKind;
+use tidelog_protocol::kafka::messages::DescribeLogDirsRequest;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::disk::MemoryDisk;

@@ -1,9 +1,9 @@
 //! Brokers on disks of a known size. Deleting data must always make a full one writable again.
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, NodeId};
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{FileKind, NodeId};
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::peers::strict;

@@ -1,15 +1,15 @@
 //! Group configs are validated, stored in the metadata image, and limited by each broker's settings.
 
 use bytes::Bytes;
-use tidelog_core::controller::command::{Command, CommandError};
-use tidelog_core::controller::image::{Applied, Image};
-use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::id::{Index, NodeId};
-use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::controller::command::{Command, CommandError};
+use tidelog_broker::controller::image::{Applied, Image};
+use tidelog_broker::controller::snapshot::SnapshotError;
+use tidelog_protocol::id::{Index, NodeId};
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::FeatureLevel;
 
-use super::{GROUP, OFFSETS, OK, Queues, build, code, unwrap};
+use super::{GROUP, OFFSETS, OK, Queues, code, unwrap};
 use crate::support::codec::unhex;
 use crate::support::controller::{CLUSTER, register};
 
@@ -24,7 +24,7 @@ fn describe(queues: &mut Queues, group: &str, name: &str) -> (String, i8) {
 }
 
 fn list(queues: &mut Queues, resource_type: i8) -> Result<Vec<String>, i16> {
-    let request = build::<ListConfigResourcesRequest>(|it| it.resource_types.push(resource_type));
+    let request = ListConfigResourcesRequest { resource_types: vec![resource_type] };
     let response = unwrap!(ListConfigResources, queues.0.request(OFFSETS, 1, request));
     let names = response.config_resources.into_iter().map(|resource| resource.resource_name);
     if response.error_code == 0 { Ok(names.collect()) } else { Err(response.error_code) }
@@ -95,7 +95,7 @@ fn lower_levels_name_the_upgrade() {
     assert_eq!(code(response.error_code), UnsupportedVersion);
     assert!(response.error_message.unwrap().contains("need feature level 11"));
     // Admin clients fall back to DescribeGroups after this error.
-    let request = build::<ConsumerGroupDescribeRequest>(|it| it.group_ids.push("g".into()));
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     let group = unwrap!(ConsumerGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
     assert_eq!((code(group.error_code), &*group.group_id), (UnsupportedVersion, "g"));
 }

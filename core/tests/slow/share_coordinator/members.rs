@@ -1,13 +1,13 @@
 //! Members join, are assigned initialized partitions, and leave.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::*;
 
-use super::{OFFSETS, OK, Queues, assigned, build, code, unwrap};
+use super::{OFFSETS, OK, Queues, assigned, code, unwrap};
 
 fn describe(queues: &mut Queues, group: &str) -> DescribedShareGroup {
-    let request = build::<ShareGroupDescribeRequest>(|it| it.group_ids.push(group.into()));
+    let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
     unwrap!(ShareGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0)
 }
 

@@ -4,13 +4,13 @@ mod configs;
 mod members;
 mod offsets;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody};
 
 use crate::support::requests;
 use crate::support::test_cluster::TestCluster;
-use crate::transactions::support::{Fixture, OFFSETS, OK, build, code, unwrap};
+use crate::transactions::support::{Fixture, OFFSETS, OK, code, unwrap};
 
 /// The type of a group among config resources.
 const GROUP: i8 = 32;
@@ -74,12 +74,13 @@ impl Queues {
     }
 
     fn heartbeat(&mut self, group: &str, member: &str, epoch: i32, topics: &[&str]) -> ShareGroupHeartbeatResponse {
-        let request = build::<ShareGroupHeartbeatRequest>(|it| {
-            it.group_id = group.into();
-            it.member_id = member.into();
-            it.member_epoch = epoch;
-            it.subscribed_topic_names = Some(topics.iter().map(|topic| (*topic).to_owned()).collect());
-        });
+        let request = ShareGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: member.into(),
+            member_epoch: epoch,
+            subscribed_topic_names: Some(topics.iter().map(|topic| (*topic).to_owned()).collect()),
+            ..Default::default()
+        };
         unwrap!(ShareGroupHeartbeat, self.0.request(OFFSETS, 1, request))
     }
 
@@ -97,8 +98,8 @@ impl Queues {
 
     /// Lists a group's partitions as `TOPIC-INDEX START+LAG`, or with their errors.
     fn offsets(&mut self, group: &str) -> Vec<String> {
-        let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| it.group_id = group.into());
-        let request = build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group));
+        let group = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), ..Default::default() };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
         let group = unwrap!(DescribeShareGroupOffsets, self.0.request(OFFSETS, 1, request)).groups.remove(0);
         assert_eq!(code(group.error_code), OK);
         let lines = group.topics.iter().flat_map(|topic| {
@@ -114,19 +115,17 @@ impl Queues {
 
     /// Returns the first error of the response.
     fn alter(&mut self, group: &str, (topic, index): (&str, i32), start: i64) -> ErrorCode {
-        let mut request = build::<AlterShareGroupOffsetsRequest>(|it| it.group_id = group.into());
-        request.topics.push(build(|it: &mut AlterShareGroupOffsetsRequestTopic| it.topic_name = topic.into()));
-        let mut partition = AlterShareGroupOffsetsRequestPartition::default();
-        partition.partition_index = index;
-        partition.start_offset = start;
+        let mut request = AlterShareGroupOffsetsRequest { group_id: group.into(), ..Default::default() };
+        request.topics.push(AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), ..Default::default() });
+        let mut partition = AlterShareGroupOffsetsRequestPartition { partition_index: index, start_offset: start };
         request.topics[0].partitions.push(partition);
         let response = unwrap!(AlterShareGroupOffsets, self.0.request(OFFSETS, 0, request));
         code(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code))
     }
 
     fn delete_offsets(&mut self, group: &str, topic: &str) -> ErrorCode {
-        let mut request = build::<DeleteShareGroupOffsetsRequest>(|it| it.group_id = group.into());
-        request.topics.push(build(|it: &mut DeleteShareGroupOffsetsRequestTopic| it.topic_name = topic.into()));
+        let mut request = DeleteShareGroupOffsetsRequest { group_id: group.into(), ..Default::default() };
+        request.topics.push(DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() });
         let response = unwrap!(DeleteShareGroupOffsets, self.0.request(OFFSETS, 0, request));
         code(response.responses.first().map_or(response.error_code, |topic| topic.error_code))
     }

@@ -1,14 +1,14 @@
 //! Start offsets are altered and deleted through intents that outlive their coordinator.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::{
     DeleteTopicsRequest, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic,
 };
 
 use super::{OFFSETS, OK, Queues};
-use crate::transactions::support::{build, unwrap};
+use crate::transactions::support::unwrap;
 
 #[test]
 fn offsets_change_only_without_members() {
@@ -38,15 +38,14 @@ fn partition_that_is_listed_repeatedly_is_described_once() {
     let mut queues = Queues::single();
     queues.produce(NodeId(1), ("t", 0), 5, 1);
     assert_eq!(queues.alter("g", ("t", 0), 2), OK);
-    let topic = build::<DescribeShareGroupOffsetsRequestTopic>(|it| {
-        it.topic_name = "t".into();
-        it.partitions = vec![0; 4_000];
-    });
-    let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| {
-        it.group_id = "g".into();
-        it.topics = Some(vec![topic.clone(), topic]);
-    });
-    let request = build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group));
+    let topic = DescribeShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![0; 4_000],
+        ..Default::default()
+    };
+    let group =
+        DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: Some(vec![topic.clone(), topic]) };
+    let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
     let group = unwrap!(DescribeShareGroupOffsets, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
     assert_eq!(partitions.map(|it| (it.start_offset, it.lag)).collect::<Vec<_>>(), [(2, 3)]);

@@ -1,8 +1,9 @@
 //! ACLs and quotas of share sessions.
 
-use tidelog_core::effect::Input;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::security::{ANONYMOUS, AclOperation, Identity, Login, ResourceType};
+use tidelog_broker::effect::Input;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 
 use super::support::*;
 use crate::support::disk::writes_journal;
@@ -15,20 +16,27 @@ fn log_in(queue: &mut Queue, id: &str, principal: &str) -> Member {
 }
 
 fn allow_reading(queue: &mut Queue, resource: ResourceType, name: &str) {
-    let acl = build::<AclCreation>(|it| {
-        (it.resource_type, it.resource_pattern_type, it.resource_name) = (resource.code(), 3, name.into());
-        (it.principal, it.host) = ("User:*".into(), "*".into());
-        (it.operation, it.permission_type) = (AclOperation::Read.code(), 3);
-    });
-    queue.request("t", 3, build::<CreateAclsRequest>(|it| it.creations.push(acl)));
+    let acl = AclCreation {
+        resource_type: resource.code(),
+        resource_pattern_type: 3,
+        resource_name: name.into(),
+        principal: "User:*".into(),
+        host: "*".into(),
+        operation: AclOperation::Read.code(),
+        permission_type: 3,
+    };
+    queue.request("t", 3, CreateAclsRequest { creations: vec![acl] });
 }
 
 fn deleting_acls(resource: ResourceType) -> DeleteAclsRequest {
-    let filter = build::<DeleteAclsFilter>(|it| {
-        it.resource_type_filter = resource.code();
-        [it.pattern_type_filter, it.operation, it.permission_type] = [1; 3];
-    });
-    build::<DeleteAclsRequest>(|it| it.filters.push(filter))
+    let filter = DeleteAclsFilter {
+        resource_type_filter: resource.code(),
+        pattern_type_filter: 1,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    DeleteAclsRequest { filters: vec![filter] }
 }
 
 fn secured() -> Queue {
@@ -88,12 +96,15 @@ fn session_belongs_to_its_principal() {
 fn fetch_above_its_quota_acquires_nothing() {
     let mut queue = Queue::with_batches(&[]);
     (0..2).for_each(|_| queue.append_values("t", &[&"x".repeat(2_000)], 1));
-    let quota = build::<ClientQuotaAlteration>(|it| {
-        it.entity.push(EntityData { entity_type: "user".into(), entity_name: None });
-        let rate = 1_000_f64.to_bits().cast_signed();
-        it.ops.push(build::<ClientQuotaOperation>(|it| (it.key, it.value) = ("consumer_byte_rate".into(), rate)));
-    });
-    queue.request("t", 1, build::<AlterClientQuotasRequest>(|it| it.entries.push(quota)));
+    let quota = ClientQuotaAlteration {
+        entity: vec![EntityData { entity_type: "user".into(), entity_name: None }],
+        ops: vec![ClientQuotaOperation {
+            key: "consumer_byte_rate".into(),
+            value: 1_000_f64.to_bits().cast_signed(),
+            remove: false,
+        }],
+    };
+    queue.request("t", 1, AlterClientQuotasRequest { entries: vec![quota], ..Default::default() });
     let [mut a, mut b] = ["a", "b"].map(|id| queue.member(id));
     assert_eq!(queue.fetch(&mut a, 10, &[]), "0-0x1");
     let request = b.waiting_fetch(10, &[]);

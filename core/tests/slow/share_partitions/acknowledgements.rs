@@ -1,6 +1,6 @@
 //! Acknowledgements, lock expiry and the delivery limit.
 
-use tidelog_core::id::{NodeId, TopicId};
+use tidelog_protocol::id::{NodeId, TopicId};
 
 use super::support::*;
 use crate::support::disk::writes_journal;

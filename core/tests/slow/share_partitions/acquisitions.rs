@@ -1,9 +1,9 @@
 //! Which records a fetch acquires, and when.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::Timestamp;
 
 use super::support::*;
 use crate::support::disk::writes_journal;
@@ -227,9 +227,12 @@ fn start_offset_is_fixed_before_a_member_gets_its_assignment() {
         batch.push(Timestamp(1), None, Some(b"old"), &[]);
         batch.push(Timestamp(queue.cluster.now.wall.0 - 60_000), None, Some(b"recent"), &[]);
         queue.append_batch("t", batch.build());
-        let mut heartbeat = build::<ShareGroupHeartbeatRequest>(|it| {
-            (it.group_id, it.member_id, it.subscribed_topic_names) = ("g".into(), "a".into(), Some(vec!["t".into()]));
-        });
+        let mut heartbeat = ShareGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "a".into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        };
         let is_assigned = (0..20).any(|_| {
             let response = unwrap!(ShareGroupHeartbeat, queue.request(OFFSETS, 1, heartbeat.clone()));
             assert_eq!(code(response.error_code), OK);

@@ -2,15 +2,15 @@
 
 use std::sync::OnceLock;
 
-use tidelog_core::broker::SharePartitionMetrics;
-use tidelog_core::effect::Input;
-use tidelog_core::event::Event;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::level::{FeatureLevel, UPGRADE_HINT};
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Timestamp;
+use tidelog_broker::broker::SharePartitionMetrics;
+use tidelog_broker::effect::Input;
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::level::{FeatureLevel, UPGRADE_HINT};
+use tidelog_protocol::time::Timestamp;
 
 use super::faults::{fill, move_topic};
 use super::support::*;

@@ -1,9 +1,9 @@
 //! Leader changes, restarts, moves, full disks and deleted topics.
 
-use tidelog_core::client::{Election, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::time::Duration;
+use tidelog_client::{Election, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::time::Duration;
 
 use super::support::*;
 use crate::support::hosted::HostedClient;
@@ -40,9 +40,9 @@ fn move_to(queue: &mut Queue, brokers: &[i32]) {
 }
 
 pub(super) fn move_topic(queue: &mut Queue, name: &str, brokers: &[i32]) {
-    let partition = build::<ReassignablePartition>(|it| it.replicas = Some(brokers.to_vec()));
-    let topic = build::<ReassignableTopic>(|it| (it.name, it.partitions) = (name.into(), vec![partition]));
-    queue.request("t", 1, build::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(topic)));
+    let partition = ReassignablePartition { replicas: Some(brokers.to_vec()), ..Default::default() };
+    let topic = ReassignableTopic { name: name.into(), partitions: vec![partition] };
+    queue.request("t", 1, AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() });
     queue.pass(2_000);
 }
 

@@ -1,7 +1,7 @@
 //! Share sessions: their epochs, their end, and their limits.
 
-use tidelog_core::id::{NodeId, TopicId};
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::messages::*;
 
 use super::support::*;
 use crate::support::disk::writes_journal;
@@ -60,9 +60,7 @@ fn end_of_a_session_releases_its_records() {
 
     let mut forgetting = member.waiting_fetch(2, &[]);
     let topic_id = queue.topic_id("t");
-    forgetting
-        .forgotten_topics_data
-        .push(build::<ShareForgottenTopic>(|it| (it.topic_id, it.partitions) = (topic_id, vec![0])));
+    forgetting.forgotten_topics_data.push(ShareForgottenTopic { topic_id, partitions: vec![0] });
     assert_eq!(queue.call(&member, forgetting), "");
     let mut other = queue.member("b");
     assert_eq!(queue.wait(&mut other, 2, &[]), "pending");

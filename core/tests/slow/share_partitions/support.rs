@@ -2,18 +2,18 @@
 
 use std::ops::{Deref, DerefMut};
 
-use tidelog_core::broker::Bounded;
-use tidelog_core::effect::Input;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, Index, NodeId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_broker::broker::Bounded;
+use tidelog_broker::effect::Input;
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{ConnId, Index, NodeId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use crate::support::requests::{batch, produce};
 use crate::support::test_cluster::{Seen, TestCluster};
 use crate::transactions::support::{Fixture, OFFSETS};
-pub(super) use crate::transactions::support::{OK, build, code, unwrap};
+pub(super) use crate::transactions::support::{OK, code, unwrap};
 
 pub(super) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;
@@ -35,16 +35,14 @@ pub(super) struct Member {
 }
 
 pub(super) fn topic(topic_id: TopicId, partition_index: i32, batches: &[Batch<'_>]) -> ShareFetchTopic {
-    let batch = |(first, last, types): &Batch<'_>| {
-        build::<AcknowledgementBatch>(|it| {
-            (it.first_offset, it.last_offset, it.acknowledge_types) = (*first, *last, types.to_vec());
-        })
+    let batch = |(first, last, types): &Batch<'_>| AcknowledgementBatch {
+        first_offset: *first,
+        last_offset: *last,
+        acknowledge_types: types.to_vec(),
     };
-    let partition = build::<ShareFetchPartition>(|it| {
-        it.partition_index = partition_index;
-        it.acknowledgement_batches = batches.iter().map(batch).collect();
-    });
-    build::<ShareFetchTopic>(|it| (it.topic_id, it.partitions) = (topic_id, vec![partition]))
+    let partition =
+        ShareFetchPartition { partition_index, acknowledgement_batches: batches.iter().map(batch).collect() };
+    ShareFetchTopic { topic_id, partitions: vec![partition] }
 }
 
 impl Member {
@@ -55,14 +53,19 @@ impl Member {
 
     /// A fetch that does not wait. As in a real session, only the first request must name the partition.
     pub(super) fn fetch(&mut self, max_records: i32, batches: &[Batch<'_>]) -> ShareFetchRequest {
-        build::<ShareFetchRequest>(|it| {
-            (it.group_id, it.member_id) = (Some("g".into()), Some(self.id.clone()));
-            it.share_session_epoch = self.next_epoch();
-            (it.min_bytes, it.max_records, it.batch_size) = (1, max_records, max_records);
-            if it.share_session_epoch == 0 || !batches.is_empty() {
-                it.topics.push(topic(self.topic, 0, batches));
-            }
-        })
+        let mut request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.next_epoch(),
+            min_bytes: 1,
+            max_records,
+            batch_size: max_records,
+            ..Default::default()
+        };
+        if request.share_session_epoch == 0 || !batches.is_empty() {
+            request.topics.push(topic(self.topic, 0, batches));
+        }
+        request
     }
 
     pub(super) fn waiting_fetch(&mut self, max_records: i32, batches: &[Batch<'_>]) -> ShareFetchRequest {
@@ -72,12 +75,13 @@ impl Member {
     }
 
     pub(super) fn acknowledge(&mut self, batches: &[Batch<'_>]) -> ShareAcknowledgeRequest {
-        build::<ShareAcknowledgeRequest>(|it| {
-            (it.group_id, it.member_id) = (Some("g".into()), Some(self.id.clone()));
-            it.share_session_epoch = self.next_epoch();
-            it.is_renew_ack = batches.iter().any(|(.., types)| types.contains(&RENEW));
-            it.topics.push(topic(self.topic, 0, batches));
-        })
+        ShareAcknowledgeRequest {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.next_epoch(),
+            is_renew_ack: batches.iter().any(|(.., types)| types.contains(&RENEW)),
+            topics: vec![topic(self.topic, 0, batches)],
+        }
     }
 }
 
@@ -160,23 +164,18 @@ impl Queue {
 
     /// Sets the group's start offset.
     pub(super) fn reset(&mut self, topic: &str, offset: i64) {
-        let partition = build::<AlterShareGroupOffsetsRequestPartition>(|it| it.start_offset = offset);
-        let topic = build::<AlterShareGroupOffsetsRequestTopic>(|it| {
-            (it.topic_name, it.partitions) = (topic.into(), vec![partition]);
-        });
-        let request = build::<AlterShareGroupOffsetsRequest>(|it| (it.group_id, it.topics) = ("g".into(), vec![topic]));
+        let partition = AlterShareGroupOffsetsRequestPartition { start_offset: offset, ..Default::default() };
+        let topic = AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), partitions: vec![partition] };
+        let request = AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic] };
         let response = unwrap!(AlterShareGroupOffsets, self.request(OFFSETS, 0, request));
         assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, 0), "{response:?}");
     }
 
     /// Returns the group's start offset and lag in `t`.
     pub(super) fn progress(&mut self) -> (i64, i64) {
-        let topic =
-            build::<DescribeShareGroupOffsetsRequestTopic>(|it| (it.topic_name, it.partitions) = ("t".into(), vec![0]));
-        let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| {
-            (it.group_id, it.topics) = ("g".into(), Some(vec![topic]))
-        });
-        let request = build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group));
+        let topic = DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0] };
+        let group = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: Some(vec![topic]) };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
         let response = unwrap!(DescribeShareGroupOffsets, self.request(OFFSETS, 1, request));
         let partition = &response.groups[0].topics[0].partitions[0];
         (partition.start_offset, partition.lag)

@@ -1,14 +1,14 @@
 //! Files of one broker are damaged by hand: it does not vote from forgotten state, serves no wrong byte, and repairs what other
 //! replicas have.
 
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::{Envelope, SnapshotBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId};
+use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -2,15 +2,15 @@
 //! nothing under its former replica ids any more, is given new ones, and copies everything anew. Nothing that was acknowledged
 //! is lost.
 
-use tidelog_core::coverage;
-use tidelog_core::formation::Message;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::Duration;
+use tidelog_broker::coverage;
+use tidelog_broker::formation::Message;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
+use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -1,12 +1,12 @@
 //! A broker that starts on a full disk serves what needs no room, refuses writes, and goes on by itself when there is room:
 //! whichever allocation is the first to be refused, and however often it is started so.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::formation::Membership;
-use tidelog_core::id::{ConnId, FileKind, NodeId};
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::time::Duration;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::formation::Membership;
+use tidelog_protocol::id::{ConnId, FileKind, NodeId};
+use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

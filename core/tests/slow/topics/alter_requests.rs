@@ -1,12 +1,12 @@
 //! What an operator is answered who changes a topic: its configuration, the number of its partitions, where its log starts.
 
-use tidelog_core::controller::COMMAND_BYTES_MAX;
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
-use tidelog_core::time::Duration;
+use tidelog_broker::controller::COMMAND_BYTES_MAX;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -1,11 +1,11 @@
 //! Defaults for topic configs that change at runtime, and what a broker reports about its configs.
 
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::batch::{Compression, Compressor, validate};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::batch::{Compression, Compressor, validate};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

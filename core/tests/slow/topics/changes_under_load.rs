@@ -1,13 +1,13 @@
 //! Topics change under their clients: configs, partitions, and where their logs start; what is too old goes, on every replica, and nothing else.
 
 use bytes::Bytes;
-use tidelog_core::controller::command::{AlterConfigs, Change, Command, CreatePartitions, RaiseLevel};
-use tidelog_core::id::{ConnId, FileKind, NodeId, Offset, ProducerId};
-use tidelog_core::kafka::batch::{Builder, Check, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::controller::command::{AlterConfigs, Change, Command, CreatePartitions, RaiseLevel};
+use tidelog_protocol::id::{ConnId, FileKind, NodeId, Offset, ProducerId};
+use tidelog_protocol::kafka::batch::{Builder, Check, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::controller::{Cluster, assert_rejected};
 use crate::support::disk::MemoryDisk;

@@ -2,15 +2,15 @@
 //! it cannot follow.
 
 use bytes::Bytes;
-use tidelog_core::broker::GroupAudit;
-use tidelog_core::coverage;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{Envelope, RaftEntry};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::GroupAudit;
+use tidelog_broker::coverage;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{Envelope, RaftEntry};
+use tidelog_protocol::id::{FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::batch;

@@ -1,10 +1,10 @@
 //! A deletion depends only on the cluster's settings, and on a time that a majority accepts.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::{FEATURE, FeatureLevel};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests::{batch, set_config};

@@ -1,10 +1,10 @@
 //! The controller keeps a bounded number of tombstones of deleted topics.
 
-use tidelog_core::controller::TOMBSTONE_GROUPS_MAX;
-use tidelog_core::controller::command::{Command, DeleteTopic};
-use tidelog_core::controller::image::Applied;
-use tidelog_core::id::Index;
-use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_broker::controller::TOMBSTONE_GROUPS_MAX;
+use tidelog_broker::controller::command::{Command, DeleteTopic};
+use tidelog_broker::controller::image::Applied;
+use tidelog_protocol::id::Index;
+use tidelog_protocol::limits::TOPIC_PARTITIONS_MAX;
 
 use crate::support::controller::*;
 

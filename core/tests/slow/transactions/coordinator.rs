@@ -1,11 +1,11 @@
 //! Epochs, retries and illegal requests.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::TRANSACTIONAL_ID_BYTES_MAX;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
+use tidelog_protocol::time::Duration;
 
 use super::support::{Fixture, OK, Producer, STATE, code, init_request, unwrap};
 

@@ -1,12 +1,13 @@
 //! Failovers, lost messages, delayed requests, deleted topics and full disks.
 
-use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::ErrorCode::{self, *};
-use tidelog_core::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest};
-use tidelog_core::peer::TxnMessage;
+use tidelog_broker::peer::TxnMessage;
+use tidelog_protocol::id::{ConnId, NodeId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest};
 
 use super::offsets::commit_request;
-use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, init_request, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, init_request, unwrap};
 use crate::support::peers::broken_link;
 use crate::support::requests::{batch, produce};
 
@@ -124,10 +125,12 @@ fn standby_takes_over_on_its_older_connection() {
     assert_eq!(init_on(&mut fixture, standby_conn).err(), Some(ConcurrentTransactions));
     let standby = init_on(&mut fixture, standby_conn).unwrap();
     assert_eq!(init_on(&mut fixture, abandoned).err(), Some(ConcurrentTransactions), "it does not fence the standby");
-    let add = build::<AddOffsetsToTxnRequest>(|it| {
-        (it.transactional_id, it.group_id) = ("a".into(), "g".into());
-        (it.producer_id, it.producer_epoch) = (standby.id, standby.epoch);
-    });
+    let add = AddOffsetsToTxnRequest {
+        transactional_id: "a".into(),
+        group_id: "g".into(),
+        producer_id: standby.id,
+        producer_epoch: standby.epoch,
+    };
     assert_eq!(unwrap!(AddOffsetsToTxn, fixture.cluster.ask(node, standby_conn, 1, add)).error_code, 0);
     assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), UnknownTopicOrPartition);
     assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), OK);

@@ -1,19 +1,26 @@
 //! Consumer offsets in transactions.
 
-use tidelog_core::id::{NodeId, TopicId};
-use tidelog_core::kafka::ErrorCode::{self, *};
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::*;
 
-use super::support::{Fixture, OFFSETS, OK, Producer, STATE, build, code, unwrap};
+use super::support::{Fixture, OFFSETS, OK, Producer, STATE, code, unwrap};
 
 pub(super) fn commit_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest {
-    let partition = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = offset);
-    build::<TxnOffsetCommitRequest>(|it| {
-        (it.transactional_id, it.group_id) = (producer.name.into(), "g".into());
-        (it.producer_id, it.producer_epoch) = (producer.id, producer.epoch);
-        it.topics =
-            vec![build::<TxnOffsetCommitRequestTopic>(|it| (it.name, it.partitions) = ("t".into(), vec![partition]))];
-    })
+    let partition = TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
+    TxnOffsetCommitRequest {
+        transactional_id: producer.name.into(),
+        group_id: "g".into(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        topics: vec![TxnOffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
 }
 
 fn commit_by_id(producer: Producer, offset: i64, id: TopicId) -> TxnOffsetCommitRequest {
@@ -28,10 +35,12 @@ impl Fixture {
     }
 
     pub(super) fn add_offsets(&mut self, producer: Producer) {
-        let request = build::<AddOffsetsToTxnRequest>(|it| {
-            (it.transactional_id, it.group_id) = (producer.name.into(), "g".into());
-            (it.producer_id, it.producer_epoch) = (producer.id, producer.epoch);
-        });
+        let request = AddOffsetsToTxnRequest {
+            transactional_id: producer.name.into(),
+            group_id: "g".into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+        };
         assert_eq!(unwrap!(AddOffsetsToTxn, self.request(STATE, 3, request)).error_code, 0);
     }
 
@@ -151,13 +160,14 @@ fn pending_offset_survives_a_change_of_group_type_and_member_epochs_fence_produc
     let producer = fixture.init("a", false);
     fixture.add_offsets(producer);
     assert_eq!(fixture.send_offsets(3, commit_request(producer, 5)), OK);
-    let join = build::<ConsumerGroupHeartbeatRequest>(|it| {
-        it.group_id = "g".into();
-        it.member_id = "m".into();
-        it.rebalance_timeout_ms = 1_000;
-        it.subscribed_topic_names = Some(vec!["t".into()]);
-        it.topic_partitions = Some(Vec::new());
-    });
+    let join = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 1_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
     assert_eq!(unwrap!(ConsumerGroupHeartbeat, fixture.request(OFFSETS, 1, join)).member_epoch, 2);
     assert_eq!(fixture.committed(true), Err(UnstableOffsetCommit));
     for (member, epoch, expected) in

@@ -1,14 +1,14 @@
 //! Verification, sequence numbers and the last stable offset.
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::ProduceRequest;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::ProduceRequest;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::support::{Fixture, OK, code, unwrap};
 use crate::support::requests::{batch, produce};
 
-fn error_of(response: ResponseBody) -> tidelog_core::kafka::ErrorCode {
+fn error_of(response: ResponseBody) -> tidelog_protocol::kafka::ErrorCode {
     code(unwrap!(Produce, response).responses[0].partition_responses[0].error_code)
 }
 
@@ -94,7 +94,7 @@ fn pipelined_batches_keep_their_order_while_they_await_verification() {
 fn producer_table_with_two_watermarks_of_one_coordinator_is_rejected() {
     let (version, watermark) = (b"\x08\x02".as_slice(), b"\x22\x04\x08\x01\x10\x57".as_slice());
     let decodes =
-        |parts: &[&[u8]]| tidelog_core::partition::producers::Producers::decode(parts.concat().into()).is_ok();
+        |parts: &[&[u8]]| tidelog_broker::partition::producers::Producers::decode(parts.concat().into()).is_ok();
     assert!(decodes(&[version, watermark]));
     assert!(!decodes(&[version, watermark, watermark]));
 }

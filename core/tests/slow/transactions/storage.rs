@@ -1,10 +1,10 @@
 //! What a `read_committed` consumer reads while the log is deleted, compacted, transferred, repaired or out of space.
 
-use tidelog_core::coverage;
-use tidelog_core::id::{FileKind, NodeId, Offset, ProducerId};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::batch::{Check, StoredView, views};
-use tidelog_core::kafka::messages::*;
+use tidelog_broker::coverage;
+use tidelog_protocol::id::{FileKind, NodeId, Offset, ProducerId};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::batch::{Check, StoredView, views};
+use tidelog_protocol::kafka::messages::*;
 
 use super::support::{Fixture, Producer, STATE, init_request, unwrap};
 use crate::support::read_committed::visible_records;

@@ -1,11 +1,11 @@
 //! A cluster with a transaction coordinator, and producers that send raw requests to it.
 
-use tidelog_core::broker::{Metrics, MetricsScan};
-use tidelog_core::id::{ConnId, NodeId, ProducerId};
-use tidelog_core::kafka::batch::{Builder, Check, Marker, views};
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::broker::{Metrics, MetricsScan};
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId};
+use tidelog_protocol::kafka::batch::{Builder, Check, Marker, views};
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
 use crate::support::requests;
@@ -20,19 +20,12 @@ pub(crate) const TIMEOUT_MS: i32 = 10_000;
 macro_rules! unwrap {
     ($kind:ident, $response:expr) => {
         match $response {
-            tidelog_core::kafka::ResponseBody::$kind(response) => response,
+            tidelog_protocol::kafka::ResponseBody::$kind(response) => response,
             other => panic!("unexpected response: {other:?}"),
         }
     };
 }
 pub(crate) use unwrap;
-
-/// Builds a non-exhaustive message.
-pub(crate) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
-}
 
 pub(crate) fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
@@ -49,18 +42,22 @@ pub(crate) struct Producer {
 
 impl Producer {
     pub(crate) fn add_request(self, topics: &[&str]) -> AddPartitionsToTxnRequest {
-        build::<AddPartitionsToTxnRequest>(|it| {
-            it.v3_and_below_transactional_id = self.name.into();
-            (it.v3_and_below_producer_id, it.v3_and_below_producer_epoch) = (self.id, self.epoch);
-            it.v3_and_below_topics = topics.iter().map(|topic| first_partition(topic)).collect();
-        })
+        AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.name.into(),
+            v3_and_below_producer_id: self.id,
+            v3_and_below_producer_epoch: self.epoch,
+            v3_and_below_topics: topics.iter().map(|topic| first_partition(topic)).collect(),
+            ..Default::default()
+        }
     }
 
     pub(crate) fn end_request(self, committed: bool) -> EndTxnRequest {
-        build::<EndTxnRequest>(|it| {
-            (it.transactional_id, it.committed) = (self.name.into(), committed);
-            (it.producer_id, it.producer_epoch) = (self.id, self.epoch);
-        })
+        EndTxnRequest {
+            transactional_id: self.name.into(),
+            committed,
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+        }
     }
 
     /// A Produce request with one record, whose key and value are `value`.
@@ -73,7 +70,7 @@ impl Producer {
 }
 
 pub(crate) fn first_partition(topic: &str) -> TxnTopic {
-    build::<TxnTopic>(|it| (it.name, it.partitions) = (topic.into(), vec![0]))
+    TxnTopic { name: topic.into(), partitions: vec![0] }
 }
 
 pub(crate) fn init_request(name: &str, current: Option<Producer>, timeout_ms: i32) -> InitProducerIdRequest {
@@ -231,7 +228,7 @@ impl Fixture {
     }
 
     pub(crate) fn describe(&mut self, name: &str) -> DescribedTransaction {
-        let request = build::<DescribeTransactionsRequest>(|it| it.transactional_ids = vec![name.into()]);
+        let request = DescribeTransactionsRequest { transactional_ids: vec![name.into()] };
         unwrap!(DescribeTransactions, self.request(STATE, 0, request)).transaction_states.remove(0)
     }
 

@@ -1,16 +1,20 @@
 //! The APIs for operators.
 
-use tidelog_core::kafka::ErrorCode::{self, *};
-use tidelog_core::kafka::messages::*;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::ErrorCode::*;
+use tidelog_protocol::kafka::messages::*;
 
-use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, first_partition, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, first_partition, unwrap};
 
 fn write_marker(fixture: &mut Fixture, producer: Producer, commit: bool) -> ErrorCode {
-    let marker = build::<WritableTxnMarker>(|it| {
-        (it.producer_id, it.producer_epoch, it.transaction_result) = (producer.id, producer.epoch, commit);
-        it.topics = vec![first_partition("t")];
-    });
-    let request = build::<WriteTxnMarkersRequest>(|it| it.markers = vec![marker]);
+    let marker = WritableTxnMarker {
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        transaction_result: commit,
+        topics: vec![first_partition("t")],
+        ..Default::default()
+    };
+    let request = WriteTxnMarkersRequest { markers: vec![marker] };
     code(unwrap!(WriteTxnMarkers, fixture.request("t", 1, request)).markers[0].topics[0].partitions[0].error_code)
 }
 

@@ -3,9 +3,9 @@
 pub(crate) mod model;
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, ReplicaId, Term};
-use tidelog_core::journal::{Damage, Done, Entry, HardState, Identity, Journal, Mark, Recovered, Settings};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::journal::{Damage, Done, Entry, HardState, Identity, Journal, Mark, Recovered, Settings};
+use tidelog_protocol::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, ReplicaId, Term};
 
 pub(crate) use super::disk::{MemoryDisk, SECTOR, Written};
 

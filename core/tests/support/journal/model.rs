@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use tidelog_core::id::{Index, RaftGroupId};
-use tidelog_core::journal::{Done, Entry, HardState, Mark, Recovered, RecoveredGroup, Ticket};
-use tidelog_core::rng::Rng;
+use tidelog_broker::journal::{Done, Entry, HardState, Mark, Recovered, RecoveredGroup, Ticket};
+use tidelog_protocol::id::{Index, RaftGroupId};
+use tidelog_protocol::rng::Rng;
 
 use super::{Host, MemoryDisk, entries, hard, mark, settings};
 

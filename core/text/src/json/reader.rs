@@ -5,7 +5,6 @@ use super::scan::plain_length;
 /// The text is not JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid JSON at byte {at}: expected {expected}")]
-#[non_exhaustive]
 pub struct SyntaxError {
     /// The offset in the text.
     pub at: usize,
@@ -16,7 +15,6 @@ pub struct SyntaxError {
 /// What a [`SyntaxError`] has not found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages explain them")]
-#[non_exhaustive]
 pub enum Expected {
     #[error("a name in double quotes")]
     Name,
@@ -33,7 +31,6 @@ pub enum Expected {
 /// A position in JSON text or bytes. The reader neither allocates nor recurses. The caller limits the depth, decodes
 /// strings and numbers, and decides about duplicate names and text after the value.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Reader<'a, T: ?Sized = str> {
     /// The whole input.
     pub text: &'a T,

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::call::TopicConfigs;
-use tidelog_core::client::{Failure, Operation};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::TopicConfigs;
+use tidelog_client::{Failure, Operation};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::change::Change;
 use crate::client::operation_error;

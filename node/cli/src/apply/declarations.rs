@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
-use tidelog_core::connect::Settings;
+use tidelog_connect::Settings;
 use tidelog_service::warn;
 
 use super::files::{Search, canonical, warn_skipped};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tidelog_core::client::{GroupOperation, Operation, call};
-use tidelog_core::connect::Settings;
+use tidelog_client::{GroupOperation, Operation, call};
+use tidelog_connect::Settings;
 
 use super::config_changes::{config_changes, overrides, parse_value, rejection};
 use crate::change::{Change, Effect};

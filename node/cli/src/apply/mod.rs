@@ -44,7 +44,6 @@ use topic_plan::TopicPlan;
 
 /// Arguments of `tidelog apply`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct ApplyArgs {
     #[command(flatten)]
     url_source: UrlSource,

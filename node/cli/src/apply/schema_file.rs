@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum as _;
-use tidelog_core::connect::Settings;
+use tidelog_connect::Settings;
 use tidelog_schemas::{Level, SchemaType};
 use tidelog_spi::definition::nearest;
 

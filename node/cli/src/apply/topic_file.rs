@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value as Json;
-use tidelog_core::connect::Settings;
-use tidelog_core::controller::configs::DEFINITIONS;
+use tidelog_broker::controller::configs::DEFINITIONS;
+use tidelog_connect::Settings;
 use tidelog_spi::definition::nearest;
 
 use super::config_changes::{DEFAULT, parse_value};

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::call;
-use tidelog_core::client::{Operation, Reassignment, Topic};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
+use tidelog_client::{Operation, Reassignment, Topic, call};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
 
 use super::config_changes::{config_changes, overrides, rejection};
 use super::topic_file::{DeclaredTopic, PARTITIONS, REPLICATION_FACTOR};

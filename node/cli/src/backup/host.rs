@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tidelog_core::backup::{Done, Error, Failure, Host, Next, Op, Output, Progress};
-use tidelog_core::client::{self, CallId, NodeOperation, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::time::{Instant, Now};
+use tidelog_broker::backup::{Done, Error, Failure, Host, Next, Op, Output, Progress};
+use tidelog_broker::store::StoreCommand;
+use tidelog_client::{CallId, NodeOperation, Operation, Outcome};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::{Instant, Now};
 use tidelog_service::client::{Driver, OperationResult, sleep};
 use tidelog_service::clock::Clock;
 use tidelog_service::durability::sync_all;
@@ -122,7 +122,6 @@ fn request(named: &Named, command: &StoreCommand) -> Done {
             ..Output::default()
         }),
         StoreCommand::Delete { name } => store.delete(name).map(|()| Output::default()),
-        _ => unreachable!("a backup makes no other requests"),
     });
     result.map_err(|error| match error {
         tidelog_store::Error::Missing => Failure::Missing,
@@ -180,10 +179,12 @@ fn broker_result(result: OperationResult) -> Done {
     match result {
         Ok(Outcome::Backup(bytes)) => Ok(Output { bytes, ..Output::default() }),
         Ok(_) => Ok(Output::default()),
-        Err(client::Failure::Definite { error: ErrorCode::ClusterAuthorizationFailed, .. }) => Err(Failure::Refused(
-            "only a super user may create a backup: log in as a principal in the brokers' super.users".to_owned(),
-        )),
-        Err(failure @ client::Failure::Definite { error, .. }) if !error.is_retriable() => {
+        Err(tidelog_client::Failure::Definite { error: ErrorCode::ClusterAuthorizationFailed, .. }) => {
+            Err(Failure::Refused(
+                "only a super user may create a backup: log in as a principal in the brokers' super.users".to_owned(),
+            ))
+        }
+        Err(failure @ tidelog_client::Failure::Definite { error, .. }) if !error.is_retriable() => {
             Err(Failure::Refused(failure_message("create a backup", &failure)))
         }
         Err(failure) => Err(Failure::Failed(failure.to_string())),

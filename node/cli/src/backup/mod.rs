@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tidelog_core::backup::{self, Backup, BackupId, CreateOptions, Error, Host as _, Summary};
-use tidelog_core::client::{Operation, Outcome, PartitionOperation, call};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_broker::backup::{self, Backup, BackupId, CreateOptions, Error, Host as _, Summary};
+use tidelog_client::{Operation, Outcome, PartitionOperation, call};
+use tidelog_protocol::time::{Duration, Timestamp};
 use tidelog_service::host::random;
 use tidelog_service::warn;
 

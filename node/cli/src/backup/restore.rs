@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::backup::{Backup, Error, Restore, Token};
-use tidelog_core::id::NodeId;
-use tidelog_core::membership::MEMBERS_MAX;
+use tidelog_broker::backup::{Backup, Error, Restore, Token};
+use tidelog_broker::membership::MEMBERS_MAX;
+use tidelog_protocol::id::NodeId;
 use tidelog_server::data_dir::RestoringDir;
 use tidelog_server::error::StartError;
 use tidelog_service::host::random;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_core::client::call::{self, Call, Output, Topics};
-use tidelog_core::client::{Failure, OffsetSpec, Topic};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, Call, Output, Topics};
+use tidelog_client::{Failure, OffsetSpec, Topic};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::availability::{Unavailable, missing_coordinators};
 use tokio::time::Instant;
 

@@ -23,7 +23,6 @@ const SECRETS_AND_NAMES: [(&str, &str); 2] =
 
 /// The flags that select a profile and override client properties.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct ProfileArgs {
     /// Read the client properties of this profile [default: TIDELOG_PROFILE, or the current profile]
     #[arg(long, value_name = "NAME", value_parser = profile_name)]

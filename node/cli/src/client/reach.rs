@@ -7,7 +7,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use tidelog_core::client::{Broker, call};
+use tidelog_client::{Broker, call};
 use tidelog_service::client::unreachable::{Unreachable, UnreachableAddresses, explain};
 
 use super::lookup::UNREACHABLE_MAX;

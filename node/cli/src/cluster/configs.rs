@@ -5,8 +5,8 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use tidelog_client::{BrokerConfig, ConfigSource, Operation, PartitionOperation, call};
 use tidelog_config::ConfigErrors;
-use tidelog_core::client::{BrokerConfig, ConfigSource, Operation, PartitionOperation, call};
 
 use crate::client::{ClientArgs, print_json, print_result, reach, request};
 use crate::error::CommandError;
@@ -17,7 +17,6 @@ use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog cluster config`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct ConfigArgs {
     #[command(subcommand)]
     command: ConfigCommand,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use tidelog_core::client::call;
+use tidelog_client::call;
 
 use crate::client::lookup::UNREACHABLE_MAX;
 use tidelog_service::client::Driver;

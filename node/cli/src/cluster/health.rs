@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tidelog_core::client::Partition;
+use tidelog_client::Partition;
 
 use super::damage::Damage;
 use super::members::replica_warnings;

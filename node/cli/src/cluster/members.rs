@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use tidelog_core::client::call::{self, Nodes};
-use tidelog_core::client::{NodeDescription, NodeOperation, Operation};
-use tidelog_core::id::NodeId;
+use tidelog_client::call::{self, Nodes};
+use tidelog_client::{NodeDescription, NodeOperation, Operation};
+use tidelog_protocol::id::NodeId;
 use tidelog_text::escape;
 
 use crate::client::{print_json, request};

@@ -1,7 +1,7 @@
 //! The part of `tidelog cluster status` that only a client can observe, by connecting to the brokers itself.
 
-use tidelog_core::client::{NodeDescription, call};
-use tidelog_core::level::FeatureLevel;
+use tidelog_client::{NodeDescription, call};
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_service::client::Driver;
 use tidelog_service::cluster_status::{BrokerState, ClusterState, UNREACHABLE_AFTER, awaits_admission};
 use tokio::net::TcpStream;

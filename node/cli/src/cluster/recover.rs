@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use serde_json::json;
-use tidelog_core::broker::{self, Broker, Status};
-use tidelog_core::effect::{Effects, Input};
-use tidelog_core::halt::Halt;
-use tidelog_core::id::NodeId;
-use tidelog_core::membership::{ControllerRecovery, RecoveryReport};
-use tidelog_core::time::Now;
+use tidelog_broker::broker::{self, Broker, Status};
+use tidelog_broker::effect::{Effects, Input};
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::{ControllerRecovery, RecoveryReport};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Now;
 use tidelog_text::escape;
 
 use crate::client::print_json;

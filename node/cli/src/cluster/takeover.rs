@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tidelog_core::client::{NodeOperation, Operation, call};
+use tidelog_client::{NodeOperation, Operation, call};
 use tidelog_service::client::Driver;
 use tidelog_service::cluster_status::{has_diverged_store, store_state};
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use serde_json::Value as Json;
-use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
-use tidelog_core::connect::encoded;
-use tidelog_core::time::Duration;
+use tidelog_connect::builtin::{HttpClient as _, Request, Secret};
+use tidelog_connect::encoded;
+use tidelog_protocol::time::Duration;
 
 use crate::client::PropertySource;
 use tidelog_service::web::{UreqClient, json_endpoint};

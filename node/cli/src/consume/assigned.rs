@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use tidelog_core::client::call::{self, Polled};
-use tidelog_core::client::{Failure, IsolationLevel, OffsetSpec, Operation};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, Polled};
+use tidelog_client::{Failure, IsolationLevel, OffsetSpec, Operation};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::bounds::Start;
 use super::follow::{NewPartitions, StallWatch, warn_of_truncations};

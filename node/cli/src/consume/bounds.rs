@@ -2,9 +2,9 @@
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use tidelog_core::client::OffsetSpec;
-use tidelog_core::id::Offset;
-use tidelog_core::time::Timestamp;
+use tidelog_client::OffsetSpec;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Timestamp;
 
 use crate::values;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_core::client::{Failure, OffsetSpec, Operation, Progress, call};
-use tidelog_core::id::Offset;
+use tidelog_client::{Failure, OffsetSpec, Operation, Progress, call};
+use tidelog_protocol::id::Offset;
 use tidelog_service::warn;
 use tokio::time::Instant;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use tidelog_core::client::call::{self, Polled};
-use tidelog_core::client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation};
+use tidelog_client::call::{self, Polled};
+use tidelog_client::{Failure, GroupConfig, GroupProtocol, OffsetSpec, Operation};
 use tokio::time::Instant;
 
 use super::bounds::Start;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io::{self, Write as _};
 
-use tidelog_core::client::{Assignment, Consumed, OffsetSpec, call};
-use tidelog_core::id::Offset;
+use tidelog_client::{Assignment, Consumed, OffsetSpec, call};
+use tidelog_protocol::id::Offset;
 
 use super::source::{Ends, Source, assignment, offsets};
 use super::table::detach;

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use tidelog_core::client::Consumed;
+use tidelog_client::Consumed;
 use tidelog_schemas::Value;
 use tidelog_schemas::client::Part;
 use tidelog_schemas::wire::SchemaId;

@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use tidelog_core::client::call::{self, Acquired};
-use tidelog_core::client::{Acknowledgement, Failure, ShareConfig, ShareConsumerOperation};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_client::call::{self, Acquired};
+use tidelog_client::{Acknowledgement, Failure, ShareConfig, ShareConsumerOperation};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 use tokio::time::Instant;
 
 use super::follow::StallWatch;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Progress, Topic};
-use tidelog_core::id::Offset;
-use tidelog_core::time::Timestamp;
+use tidelog_client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Progress, Topic};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Timestamp;
 use tokio::time::Instant;
 
 use super::ConsumeArgs;

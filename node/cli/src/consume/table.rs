@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
 use bytes::Bytes;
-use tidelog_core::client::{Consumed, OffsetSpec, call};
+use tidelog_client::{Consumed, OffsetSpec, call};
 
 use super::source::{Ends, Source, assignment};
 use super::{ConsumeArgs, poll, printer};

@@ -11,7 +11,6 @@ use tour::Tour;
 
 /// Arguments of `tidelog demo`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct DemoArgs {
     /// Listen on ports that the system chooses [default: each service's usual port, if it is free]
     #[arg(long)]

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use serde_json::json;
-use tidelog_core::client::call::{self, TopicConfigs};
-use tidelog_core::client::{Failure, GroupOperation, Operation};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, TopicConfigs};
+use tidelog_client::{Failure, GroupOperation, Operation};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::client::{operation_error, print_json, request};
 use crate::error::CommandError;

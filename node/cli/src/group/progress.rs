@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{GroupMember, OffsetSpec, call};
+use tidelog_client::{GroupMember, OffsetSpec, call};
 use tidelog_service::availability::Unavailable;
 
 use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, diagnose, list_offsets};

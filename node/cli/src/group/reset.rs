@@ -6,10 +6,10 @@ use std::io::Write;
 use clap::Args;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use serde_json::json;
-use tidelog_core::client::{Failure, GroupOperation, GroupType, OffsetSpec, Operation, call};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Timestamp;
+use tidelog_client::{Failure, GroupOperation, GroupType, OffsetSpec, Operation, call};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Timestamp;
 
 use super::progress::{committed_offsets, member_label};
 use super::share;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use tidelog_core::client::{GroupMember, OffsetSpec, ShareOffset, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{GroupMember, OffsetSpec, ShareOffset, call};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::progress::PartitionProgress;
 use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, diagnose, list_offsets};

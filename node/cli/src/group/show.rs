@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde_json::json;
-use tidelog_core::client::{Failure, GroupDescription, GroupListing, GroupType, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Failure, GroupDescription, GroupListing, GroupType, call};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::availability::OFFSETS_TOPIC;
 use tidelog_service::state_topics::REGISTRY_PROTOCOL;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use tidelog_core::client::call;
-use tidelog_core::kafka::{ApiKey, SUPPORTED};
+use tidelog_client::call;
+use tidelog_protocol::kafka::{ApiKey, SUPPORTED};
 
 use super::connection::ConnectionFlags;
 use super::print;

@@ -1,7 +1,7 @@
 //! `kafka-cluster.sh cluster-id` and `api-versions`, which compose files use as health checks.
 
 use clap::Args;
-use tidelog_core::client::call;
+use tidelog_client::call;
 
 use super::broker_api_versions;
 use super::connection::ConnectionFlags;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use tidelog_core::client::{BrokerConfig, Failure, Operation, Outcome, PartitionOperation, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{BrokerConfig, Failure, Operation, Outcome, PartitionOperation, call};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::client::Driver;
 
 use super::connection::ConnectionFlags;

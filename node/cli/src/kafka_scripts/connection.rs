@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use tidelog_core::client::Config;
-use tidelog_core::time;
+use tidelog_client::Config;
+use tidelog_protocol::time;
 use tidelog_service::config_providers;
 
 use super::properties::Properties;

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::time::Instant;
 
 use clap::Args;
-use tidelog_core::client::call::{Call, Output as _};
-use tidelog_core::client::{Failure, IsolationLevel, OffsetSpec, Operation, PartitionOffset, TierOffsetSpec};
-use tidelog_core::id::Offset;
-use tidelog_core::time::Timestamp;
+use tidelog_client::call::{Call, Output as _};
+use tidelog_client::{Failure, IsolationLevel, OffsetSpec, Operation, PartitionOffset, TierOffsetSpec};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Timestamp;
 use tidelog_service::client::Driver;
 use tidelog_service::limits;
 
@@ -129,7 +129,7 @@ async fn look_up(
     time: Time,
 ) -> BTreeMap<TopicPartition, Lookup> {
     let message = "the partition has no leader that responds".to_owned();
-    let unavailable = Failure::Definite { error: tidelog_core::kafka::ErrorCode::LeaderNotAvailable, message };
+    let unavailable = Failure::Definite { error: tidelog_protocol::kafka::ErrorCode::LeaderNotAvailable, message };
     let mut results = BTreeMap::new();
     let mut led: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for (partition, leader) in leaders {

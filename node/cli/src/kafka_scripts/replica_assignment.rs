@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::{Election, Reassignment, call};
+use tidelog_client::{Election, Reassignment, call};
 use tokio::time::Instant;
 
 use crate::client::{find_topic, request};

@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal as _};
 
 use clap::{ArgGroup, Args};
-use tidelog_core::client::{ConfigEntry, Failure, Operation, Partition, Topic, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{ConfigEntry, Failure, Operation, Partition, Topic, call};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 
 use super::connection::ConnectionFlags;

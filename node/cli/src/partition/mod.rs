@@ -9,8 +9,8 @@ use std::io::Write;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Election, PartitionResult, Reassignment, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Election, PartitionResult, Reassignment, call};
+use tidelog_protocol::kafka::ErrorCode;
 
 use self::recover::RecoverArgs;
 use self::settings::{BalancerArgs, ThrottleArgs};

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidelog_core::client::{Moves, PartitionMove, call};
+use tidelog_client::{Moves, PartitionMove, call};
 use tidelog_service::warn;
 
 use super::{Selection, print_if_empty};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{GroupListing, GroupType, call};
+use tidelog_client::{GroupListing, GroupType, call};
 use tidelog_service::client::Driver;
 use tidelog_service::warn;
 use tidelog_text::escape;

@@ -9,12 +9,10 @@ use std::io::{self, Write};
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::client::call::Cluster;
-use tidelog_core::client::{
-    ActiveProducer, Candidate, Election, Failure, Operation, PartitionResult, TransactionFilter, call,
-};
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, Cluster};
+use tidelog_client::{ActiveProducer, Candidate, Election, Failure, Operation, PartitionResult, TransactionFilter};
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::availability::TRANSACTIONS_TOPIC;
 
 use super::readers::{self, Reader};

@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
-use tidelog_core::client::{Moves, Operation, PartitionOperation, call};
+use tidelog_client::{Moves, Operation, PartitionOperation, call};
 
 use crate::client::{ClientArgs, print_json, print_result, request};
 use crate::error::CommandError;

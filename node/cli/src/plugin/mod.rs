@@ -14,7 +14,6 @@ use super::error::CommandError;
 
 /// Arguments of `tidelog plugin`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct PluginArgs {
     /// The subcommand.
     #[command(subcommand)]
@@ -23,7 +22,6 @@ pub struct PluginArgs {
 
 /// Subcommands of `tidelog plugin`.
 #[derive(Clone, Debug, Subcommand)]
-#[non_exhaustive]
 pub enum PluginCommand {
     /// Create a project with a working connector in Rust or Python
     New(new::NewArgs),

@@ -37,7 +37,6 @@ const RESERVED_IN_RUST: [&str; 5] = ["build", "deps", "examples", "incremental",
 /// Arguments of `tidelog plugin new`.
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("language").required(true)), group(ArgGroup::new("direction").required(true)))]
-#[non_exhaustive]
 pub struct NewArgs {
     /// Name of the plugin, and of the directory to create in the current one
     pub name: String,

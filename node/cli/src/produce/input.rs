@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::client::{Consumed, Record};
+use tidelog_client::{Consumed, Record};
 use tidelog_service::warn;
 use tidelog_text::{UTF8_BOM, is_utf16};
 

@@ -2,10 +2,10 @@
 //!
 //! Every error message states whether the input was committed, so that a script knows if it may run the command again.
 
-use tidelog_core::client::{Failure, Operation, Resource, TransactionConfig, TransactionFailure, call};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_client::{Failure, Operation, Resource, TransactionConfig, TransactionFailure, call};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use crate::client::lookup::call_each_broker;
 use crate::client::operation_error;

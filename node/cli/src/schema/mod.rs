@@ -20,7 +20,6 @@ use super::error::CommandError;
 
 /// Arguments of `tidelog schema`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct SchemaArgs {
     #[command(subcommand)]
     command: SchemaCommand,

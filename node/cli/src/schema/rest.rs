@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration as StdDuration, Instant};
 
 use serde_json::Value as Json;
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 use tidelog_schemas::client::encoded;
 use tidelog_service::registry_client::{RegistryHttp, is_passing};
 use tidelog_service::warn;

@@ -23,7 +23,6 @@ const SERVICE: &str = "the schema registry";
 
 /// The arguments of `tidelog node` that configure the schema registry.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct RegistryArgs {
     /// Run a schema registry in this process, on this address or else on 127.0.0.1:8081 [default: off]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1)]

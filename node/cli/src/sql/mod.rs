@@ -22,7 +22,6 @@ const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Arguments of `tidelog sql`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-#[non_exhaustive]
 pub struct SqlArgs {
     #[command(subcommand)]
     command: Option<SqlCommand>,

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use tidelog_config::value::items;
-use tidelog_core::security::Secret;
+use tidelog_protocol::security::Secret;
 
 use super::TestBrokerArgs;
 use super::layout::{Layout, MECHANISMS};

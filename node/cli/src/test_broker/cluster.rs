@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::id::RaftGroupId;
+use tidelog_broker::broker::Broker;
+use tidelog_protocol::id::RaftGroupId;
 use tidelog_server::server::{self, Server};
 use tidelog_service::client::ClientProperties;
 use tokio::sync::watch;

@@ -2,10 +2,10 @@
 
 use serde_json::{Value as Json, json};
 use tidelog_config::definition::nearest;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
-use tidelog_core::request_faults::{Arrival, REJECTABLE, SUCCESSES, Selection, Selector, WITH_TOPICS};
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
+use tidelog_protocol::request_faults::{Arrival, REJECTABLE, SUCCESSES, Selection, Selector, WITH_TOPICS};
+use tidelog_protocol::time::Duration;
 
 use super::fields::{ApiError, Fields};
 

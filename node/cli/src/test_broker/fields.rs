@@ -1,7 +1,7 @@
 //! The bodies of the control API's requests, and its errors.
 
 use serde_json::{Map, Value as Json};
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 
 use crate::error::CommandError;
 

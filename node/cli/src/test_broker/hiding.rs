@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::DeletableTopicResult;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::DeletableTopicResult;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_service::state_topics::REGISTRY_PROTOCOL;
 
 use crate::client::INTERNAL_TOPICS;

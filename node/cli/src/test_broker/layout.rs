@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 use tidelog_service::warn;
 
 use super::TestBrokerArgs;

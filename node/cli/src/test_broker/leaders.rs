@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_core::client::{Config, Election, Partition, Reassignment, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Config, Election, Partition, Reassignment, call};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::client::{Driver, Security};
 
 use super::cluster::Cluster;

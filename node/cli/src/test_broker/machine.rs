@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tidelog_core::broker::{Broker, MetricsScan, Status};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::messages::CreatableTopic;
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
-use tidelog_core::request_faults::{Arrival, placeholder, rejection};
-use tidelog_core::security::{Identity, Login};
-use tidelog_core::time::{Instant, Now};
+use tidelog_broker::broker::{Broker, MetricsScan, Status};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::messages::CreatableTopic;
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
+use tidelog_protocol::request_faults::{Arrival, placeholder, rejection};
+use tidelog_protocol::time::{Instant, Now};
 use tidelog_server::driver::Machine;
 
 use super::faults::{Faults, Injection};

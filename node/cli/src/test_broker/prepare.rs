@@ -1,8 +1,8 @@
 //! Waits for the services of a test broker, and creates what the tests expect to find.
 
-use tidelog_core::client::Config;
-use tidelog_core::security::ScramMechanism;
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_protocol::security::ScramMechanism;
+use tidelog_protocol::time::Duration;
 use tidelog_service::client::Security;
 use tidelog_service::web::UreqClient;
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::client::Operation;
+use tidelog_client::Operation;
 use tidelog_service::client::Driver;
 
 use super::Force;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::client::{OffsetSpec, call};
-use tidelog_core::id::Offset;
-use tidelog_core::time::Timestamp;
+use tidelog_client::{OffsetSpec, call};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Timestamp;
 
 use super::Force;
 use crate::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};

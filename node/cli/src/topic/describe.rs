@@ -5,9 +5,9 @@ use std::io::{self, Write};
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::client::call::{self, TopicConfigs};
-use tidelog_core::client::{ConfigEntry, Failure, Partition, Topic};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::call::{self, TopicConfigs};
+use tidelog_client::{ConfigEntry, Failure, Partition, Topic};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 
 use super::tiers::Tiers;
@@ -19,7 +19,6 @@ use tidelog_service::client::Driver;
 
 /// The filters of `tidelog topic describe`. A partition is shown if it matches any of the partition filters.
 #[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
 pub struct TopicFilters {
     /// Show only partitions with a replica that is not in sync, other than one that a move is adding
     #[arg(long)]

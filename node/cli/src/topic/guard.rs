@@ -1,7 +1,7 @@
 //! Refuses changes that destroy the state of the schema registry, Connect or SQL, unless they are forced.
 
 use clap::Args;
-use tidelog_core::client::{Operation, call};
+use tidelog_client::{Operation, call};
 use tidelog_service::client::Driver;
 use tidelog_service::state_topics::{Owner, state_owner};
 use tidelog_service::warn;

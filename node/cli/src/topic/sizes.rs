@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use serde_json::{Value, json};
-use tidelog_core::client::{OffsetSpec, PartitionSize, call};
-use tidelog_core::id::Offset;
+use tidelog_client::{OffsetSpec, PartitionSize, call};
+use tidelog_protocol::id::Offset;
 use tidelog_service::availability::Unavailable;
 
 use crate::client::lookup::{TopicPartition, UNREACHABLE_MAX, diagnose, list_offsets, select_topics};

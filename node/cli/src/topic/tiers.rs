@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use tidelog_core::client::{PartitionTiers, Topic, call};
+use tidelog_client::{PartitionTiers, Topic, call};
 use tidelog_service::client::Driver;
 use tidelog_service::warn;
 

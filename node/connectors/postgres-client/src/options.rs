@@ -41,7 +41,6 @@ impl FromStr for SslMode {
 
 /// Which of several servers to use, as in the JDBC driver's `targetServerType`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum ServerType {
     /// Only a server that accepts writes.
     Primary,
@@ -70,7 +69,6 @@ impl ServerType {
 
 /// Whether a SCRAM login is bound to the server's certificate, so that a server in the middle cannot relay it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum ChannelBinding {
     /// Never.
     #[default]

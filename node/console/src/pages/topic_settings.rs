@@ -1,9 +1,9 @@
 //! The configs of a topic, and the form that changes them.
 
 use maud::{Markup, html};
+use tidelog_broker::controller::configs::{Support, definition};
 use tidelog_client::call::{self, TopicConfigs};
 use tidelog_client::{ConfigEntry, Operation};
-use tidelog_core::controller::configs::{Support, definition};
 use tidelog_html::escape;
 
 use super::topic_deletion::{self, force_box, require_no_owner};

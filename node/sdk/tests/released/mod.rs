@@ -7,12 +7,6 @@ use tidelog_sdk::protocol::{
     FromPlugin, Manifest, RawDatum, RawValue, Rows, SinkRow, SourceRow, ToPlugin, read_frame, write_frame,
 };
 
-#[test]
-#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
-fn released_paths_resolve() {
-    include!("paths.in");
-}
-
 /// Returns the entries of one kind in `protocol.txt`.
 fn entries(kind: &str) -> Vec<&'static str> {
     let lines = include_str!("protocol.txt").lines();

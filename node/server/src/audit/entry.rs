@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 use serde::Serialize;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::security::AuditRecord;
+use tidelog_broker::security::AuditRecord;
+use tidelog_protocol::kafka::ErrorCode;
 
 /// The most bytes that are logged of a text that a client chose.
 const TEXT_BYTES_MAX: usize = 1024;

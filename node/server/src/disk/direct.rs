@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 use memmap2::MmapMut;
-use tidelog_core::limits::JOURNAL_BLOCK_BYTES_MAX;
+use tidelog_protocol::limits::JOURNAL_BLOCK_BYTES_MAX;
 
 use crate::platform::platform;
 

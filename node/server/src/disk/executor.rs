@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::io::Errno;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
-use tidelog_core::id::{FileId, FileKind};
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_protocol::id::{FileId, FileKind};
 use tidelog_service::durability::is_data_discarded;
 
 use super::Cold;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use tidelog_core::disk::DiskError;
-use tidelog_core::id::FileId;
+use tidelog_broker::disk::DiskError;
+use tidelog_protocol::id::FileId;
 use tidelog_service::durability::is_data_discarded;
 
 use super::counts::Counts;

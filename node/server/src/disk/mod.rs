@@ -28,8 +28,8 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use tidelog_core::disk::{DiskCommand, DiskError, DiskResult, FileRange};
-use tidelog_core::id::{FileId, FileKind, OpId};
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskResult, FileRange};
+use tidelog_protocol::id::{FileId, FileKind, OpId};
 
 use crate::buffer_pool::BufferPool;
 

@@ -6,8 +6,8 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use tidelog_core::disk::{DiskCommand, DiskError, FileRange};
-use tidelog_core::id::{FileId, FileKind};
+use tidelog_broker::disk::{DiskCommand, DiskError, FileRange};
+use tidelog_protocol::id::{FileId, FileKind};
 
 use super::files::{Files, file_error};
 use crate::platform::platform;
@@ -206,7 +206,7 @@ fn append(file: &File, range: &FileRange, buffer: &mut Buffer, on_miss: &mut dyn
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::id::FileIds;
+    use tidelog_protocol::id::FileIds;
 
     use super::*;
 

@@ -10,8 +10,8 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use tidelog_core::id::{FileId, FileKind};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::{FileId, FileKind};
+use tidelog_protocol::rng::Rng;
 use tidelog_service::durability::is_data_discarded;
 
 use crate::platform::platform;

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{NodeId, Offset, RaftGroupId, Term};
-use tidelog_core::time::{Duration, Instant};
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{NodeId, Offset, RaftGroupId, Term};
+use tidelog_protocol::time::{Duration, Instant};
 use tidelog_service::{debug, info, trace, warn};
 use tidelog_text::escape;
 
@@ -200,9 +200,9 @@ fn summary_line(node: NodeId, Summary { elected, stepped_down }: Summary) -> Str
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::broker::Status;
-    use tidelog_core::effect::{Effects, Input};
-    use tidelog_core::time::Now;
+    use tidelog_broker::broker::Status;
+    use tidelog_broker::effect::{Effects, Input};
+    use tidelog_protocol::time::Now;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 //! A restart or a broker failure can move thousands of partitions at once. In each interval, only the first few changes
 //! get a line of their own, and one summary line counts the rest. Changes of the metadata Raft group are always logged.
 
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::time::{Duration, Instant};
 
 /// The length of an interval. An interval starts with its first change.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -15,14 +15,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_core::broker::{Broker, MetricsScan, Status};
-use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
-use tidelog_core::event::Event;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
-use tidelog_core::kafka::{Response, ResponseBody};
-use tidelog_core::store::StoreCommand;
-use tidelog_core::time::{self, Instant, Now};
+use tidelog_broker::broker::{Broker, MetricsScan, Status};
+use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
+use tidelog_broker::event::Event;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::store::StoreCommand;
+use tidelog_protocol::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::{Response, ResponseBody};
+use tidelog_protocol::time::{self, Instant, Now};
 use tidelog_service::debug;
 use tidelog_service::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
@@ -48,7 +48,6 @@ pub trait Machine: Send + 'static {
     /// See [`Broker::step`].
     fn step(&mut self, now: Now, input: Input, out: &mut Effects);
     /// See [`Broker::step_batch`]. By default, a step takes one input.
-    #[doc(hidden)]
     fn step_batch(&mut self, now: Now, inputs: &mut dyn Iterator<Item = PreparedInput>, out: &mut Effects) {
         if let Some(input) = inputs.next() {
             self.step(now, *input.into_parts().0, out);

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use tidelog_core::disk::DiskSpace;
+use tidelog_broker::disk::DiskSpace;
 pub(crate) use tidelog_service::host::*;
 
 pub(crate) use crate::disk::Disk;

@@ -1,7 +1,7 @@
 //! The settings of the consumer protocol (KIP-848) and of share groups (KIP-932).
 
+use tidelog_broker::broker::{GroupProtocolSettings, MigrationPolicy, ServerAssignor};
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::broker::{GroupProtocolSettings, MigrationPolicy, ServerAssignor};
 
 use super::table::DefaultValue::Literal;
 use super::table::{Parser, Setting};

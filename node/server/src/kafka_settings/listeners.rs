@@ -129,7 +129,6 @@ impl KafkaSettings {
 
     /// Replaces `host.name`, `port`, `advertised.host.name` and `advertised.port`, which Kafka had until version 3.0.
     /// As there, `advertised.listeners` and `listeners` take precedence.
-    #[doc(hidden)]
     pub fn convert_old_addresses(&mut self, in_container: bool) -> Result<(), String> {
         const KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
         let [host, port, advertised_host, advertised_port] = KEYS.map(|key| self.get(key).map(str::to_owned));

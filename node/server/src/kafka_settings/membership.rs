@@ -1,8 +1,8 @@
 //! A node's roles, the cluster that it joins, and the addresses of its peer port.
 
+use tidelog_broker::broker;
+use tidelog_broker::membership::{NodeRole, WANTED_VOTERS_MAX};
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::broker;
-use tidelog_core::membership::{NodeRole, WANTED_VOTERS_MAX};
 
 use super::listeners::host_name;
 use super::quorum::{BOOTSTRAP_SERVERS, JOIN, ROLES, VOTERS};
@@ -41,7 +41,6 @@ impl JoinAddresses {
 
 impl KafkaSettings {
     /// Applies `--join` and `--peer-advertise`.
-    #[doc(hidden)]
     pub fn set_peer_flags(&mut self, join: Option<&JoinAddresses>, advertise: Option<&Advertise>) {
         if let Some(JoinAddresses(addresses)) = join {
             self.set(JOIN, &addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
@@ -67,7 +66,6 @@ impl KafkaSettings {
     }
 
     /// Whether the node joins a cluster through addresses without node ids.
-    #[doc(hidden)]
     pub fn has_join_addresses(&self) -> bool {
         self.join_addresses().map_or(true, |addresses| !addresses.is_empty())
     }

@@ -4,7 +4,6 @@
 //! secured broker must never get an open one.
 
 mod environment;
-#[doc(hidden)]
 pub mod groups;
 mod listeners;
 mod membership;
@@ -13,32 +12,27 @@ mod quorum;
 mod sasl;
 mod security;
 mod security_keys;
-#[doc(hidden)]
 pub mod security_table;
 mod startup;
 #[cfg(not(madsim))]
 mod store;
-#[doc(hidden)]
 pub mod table;
-#[doc(hidden)]
 pub mod unused;
 mod values;
 mod volumes;
 
+use tidelog_broker::broker;
+use tidelog_broker::controller::configs;
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::broker;
-use tidelog_core::controller::configs;
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_service::{info, warn};
 
 use self::listeners::Protocol;
-#[doc(hidden)]
 pub use self::membership::JoinAddresses;
 use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
-#[doc(hidden)]
 pub use self::unused::add_misspelled;
 pub use self::values::KafkaSettings;
 use self::values::integer;
@@ -54,17 +48,12 @@ pub struct ParsedSettings {
     pub unused: Vec<String>,
 }
 
-#[doc(hidden)]
-pub use ParsedSettings as Told;
-
 /// Like [`log_unused_of`], but cannot warn of values that tidelog does not enforce.
-#[doc(hidden)]
 pub fn log_unused(unused: &[String]) {
     log_unused_of(&KafkaSettings::default(), unused);
 }
 
 /// Logs the keys that were ignored.
-#[doc(hidden)]
 pub fn log_unused_of(settings: &KafkaSettings, unused: &[String]) {
     let (warnings, harmless) = unused::explain(settings, unused);
     for warning in warnings {
@@ -95,7 +84,6 @@ impl KafkaSettings {
     }
 
     /// Like [`Self::broker_options`], with the individual errors.
-    #[doc(hidden)]
     pub fn parse_broker_options(&self) -> Result<broker::Options, ConfigErrors> {
         let (mut options, mut errors) = (broker::Options::default(), ConfigErrors::default());
         for (key, value) in &self.0 {
@@ -142,7 +130,6 @@ impl KafkaSettings {
     }
 
     /// Like [`Self::options`], for a caller that also checks the security keys and applies the network options.
-    #[doc(hidden)]
     pub fn node_options(&self, errors: &mut ConfigErrors) -> ParsedSettings {
         let mut options = Options::default();
         let mut unused = Vec::new();
@@ -248,7 +235,7 @@ fn parse_topic_default(config: &str, factor: i64, value: &str) -> Result<String,
 mod tests {
     use std::path::Path;
 
-    use tidelog_core::id::NodeId;
+    use tidelog_protocol::id::NodeId;
 
     use super::*;
     use crate::advertise::Advertise;

@@ -5,8 +5,8 @@
 
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 
+use tidelog_broker::membership::NodeRole;
 use tidelog_config::ConfigError;
-use tidelog_core::membership::NodeRole;
 use tidelog_service::warn;
 
 use super::listeners::host_name;
@@ -34,7 +34,6 @@ const REPLICA_COUNTS: [&str; 5] = [
 
 impl KafkaSettings {
     /// Fails if `process.roles` is invalid. Check this first, because it decides what the other settings mean.
-    #[doc(hidden)]
     pub fn check_roles(&self) -> Result<(), ConfigError> {
         self.role().map(drop)
     }
@@ -78,7 +77,6 @@ impl KafkaSettings {
 
     /// Fails if a broker that is meant to have peers would form a new cluster of its own. If it has done so before, it
     /// must still serve its data, so this only warns.
-    #[doc(hidden)]
     pub fn check_forms_one_cluster(&self, options: &Options) -> Result<(), ConfigError> {
         if options.cluster.is_some() || self.get(VOTERS).is_some() {
             return Ok(());
@@ -115,7 +113,6 @@ impl KafkaSettings {
     }
 
     /// Warns if consumer groups or transactions would wait forever for brokers that do not exist.
-    #[doc(hidden)]
     pub fn warn_of_missing_replicas(&self, options: &Options, peers: &PeerSettings) {
         for key in ["default.replication.factor", OFFSETS_REPLICAS, TRANSACTION_REPLICAS] {
             if self.number(key) == Some(2) {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use tidelog_core::sasl::Mechanism;
-use tidelog_core::security::Secret;
+use tidelog_protocol::security::Secret;
+use tidelog_sasl::Mechanism;
 use tidelog_service::warn;
 
 use super::values::{KafkaSettings, boolean, integer, items, listener_prefix};
@@ -55,7 +55,7 @@ impl KafkaSettings {
             }
         }
         // A listener has one limit, so the strictest of its mechanisms applies.
-        sasl.server.max_reauth = session_limits.into_iter().min().map(tidelog_core::time::Duration::from_millis);
+        sasl.server.max_reauth = session_limits.into_iter().min().map(tidelog_protocol::time::Duration::from_millis);
         sasl.server.mechanisms = mechanisms;
         Ok(sasl)
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
+use tidelog_broker::security::SecuritySettings;
 use tidelog_config::{ConfigError, ConfigErrors, Reader};
-use tidelog_core::security::SecuritySettings;
 use tidelog_service::{info, warn};
 
 use super::listeners::{Listener, Protocol};
@@ -136,9 +136,11 @@ impl KafkaSettings {
 
     /// Returns the settings that the broker itself enforces.
     pub(super) fn security(&self, errors: &mut ConfigErrors) -> SecuritySettings {
-        let mut security = SecuritySettings::default();
-        security.authorizer = errors.ok(self.has_authorizer()) == Some(true);
-        security.super_users = errors.ok(self.parsed("super.users", principals)).flatten().unwrap_or_default();
+        let mut security = SecuritySettings {
+            authorizer: errors.ok(self.has_authorizer()) == Some(true),
+            super_users: errors.ok(self.parsed("super.users", principals)).flatten().unwrap_or_default(),
+            ..Default::default()
+        };
         let bootstrap_user = errors.ok_at(BOOTSTRAP_USER, self.bootstrap_user()).flatten();
         security.super_users.extend(bootstrap_user.map(|user| format!("User:{}", user.name)));
         security.allow_if_no_acl = errors.ok(self.flag("allow.everyone.if.no.acl.found")) == Some(true);

@@ -1,7 +1,7 @@
 //! Checks that tidelog honours every security setting. A misspelt or unsupported one stops the start.
 
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::sasl::Mechanism;
+use tidelog_sasl::Mechanism;
 use tidelog_service::warn;
 use tidelog_spi::definition::nearest;
 

@@ -5,8 +5,8 @@
 
 use std::net::SocketAddr;
 
-use tidelog_core::broker;
-use tidelog_core::controller::describe::StartupSetting;
+use tidelog_broker::broker;
+use tidelog_broker::controller::describe::StartupSetting;
 use tidelog_service::log_levels::LogLevels;
 use tracing::level_filters::LevelFilter;
 
@@ -66,7 +66,7 @@ fn type_code(name: &str) -> Option<i8> {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::controller::configs::DEFINITIONS;
+    use tidelog_broker::controller::configs::DEFINITIONS;
 
     use super::super::table::{SCALED_TOPIC_DEFAULTS, SETTINGS};
     use super::*;

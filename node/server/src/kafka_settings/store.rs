@@ -1,8 +1,8 @@
 //! The settings of tiered storage.
 
+use tidelog_broker::broker;
+use tidelog_broker::store::StoreSettings;
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::broker;
-use tidelog_core::store::StoreSettings;
 use tidelog_service::{info, warn};
 use tidelog_store::StoreConfig;
 
@@ -21,7 +21,6 @@ impl KafkaSettings {
     ///
     /// Fails if these settings are invalid. Version 0.3.0 ignored them, so a node that has data and has not used a
     /// store only warns, and runs without one.
-    #[doc(hidden)]
     pub fn apply_store(
         &self,
         options: &Options,

@@ -1,9 +1,9 @@
 //! The tables of broker settings. They drive the parser, and `docs/reference/broker-settings.md` is generated from
 //! them. Settings that are defaults for topic configs come from the controller's table of topic configs instead.
 
-use tidelog_core::broker;
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Duration;
 
 use self::DefaultValue::{Described, Literal};
 use super::values::{INT_MAX, KafkaSettings, boolean};

@@ -3,8 +3,8 @@
 //! Each setting of Kafka that tidelog lacks either [has no effect](NO_EFFECT) on what a client can rely on, or is
 //! [unsupported](configs::unsupported) and gets a warning with the reason. None stops the start.
 
+use tidelog_broker::controller::configs::{self, unsupported};
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_core::controller::configs::{self, unsupported};
 use tidelog_spi::definition::nearest;
 
 use super::values::KafkaSettings;

@@ -53,7 +53,6 @@ impl KafkaSettings {
     }
 
     /// Replaces references such as `${file:PATH:KEY}` and `${env:NAME}` with their values.
-    #[doc(hidden)]
     pub fn resolve_references(&mut self) -> Result<(), String> {
         config_providers::resolve(&mut self.0)
     }

@@ -64,7 +64,6 @@ impl Mounts {
 
 impl KafkaSettings {
     /// Returns the properties file that is mounted where one of Kafka's images would read it.
-    #[doc(hidden)]
     pub fn mounted_file() -> Option<&'static Path> {
         let file = CONFIG_FILES.into_iter().map(Path::new).find(|file| file.exists())?;
         info!("reading settings from {}", file.display());
@@ -73,7 +72,6 @@ impl KafkaSettings {
 
     /// Drops the `log.dirs` of a mounted file if that is empty and the image's default has data. Release 0.2.0 ignored
     /// such a file.
-    #[doc(hidden)]
     pub fn keep_existing_data(&mut self) {
         let is_empty = self.get("log.dirs").is_some_and(|directory| !is_formatted(Path::new(directory)));
         if is_empty && is_formatted(Path::new(IMAGE_DEFAULT)) {
@@ -83,7 +81,6 @@ impl KafkaSettings {
     }
 
     /// Puts the data into the mounted volume, unless the settings name a directory or the default one has data.
-    #[doc(hidden)]
     pub fn use_mounted_volume(&mut self) {
         let mounts = Mounts::read();
         let configured = self.get("log.dirs").or(self.get("log.dir").filter(|directory| *directory != IMAGE_DEFAULT));

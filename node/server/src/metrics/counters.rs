@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
 use tidelog_service::metrics::Exporter;
 
 use super::histogram::Histogram;

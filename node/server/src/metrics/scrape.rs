@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use tidelog_core::broker::{Metrics, MetricsScan};
+use tidelog_broker::broker::{Metrics, MetricsScan};
 use tidelog_service::metrics::encode;
 use tokio::sync::Mutex;
 use tokio::time::Instant;

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge, Histogram};
-use tidelog_core::broker::{Metrics, TopicMetrics};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::store::StoreHealth;
+use tidelog_broker::broker::{Metrics, TopicMetrics};
+use tidelog_broker::store::StoreHealth;
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::metrics::{Metric, Sample, Value, encode_metric, number};
 
 use super::counters::{ApiCounters, Counters};

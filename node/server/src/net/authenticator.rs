@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::sasl::{Nonces, Outcome, PasswordCheck, Reply, ServerSession, Step, Verdict};
-use tidelog_core::security::Secret;
+use tidelog_protocol::security::Secret;
+use tidelog_sasl::{Nonces, Outcome, PasswordCheck, Reply, ServerSession, Step, Verdict};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 

@@ -2,7 +2,7 @@
 //!
 //! [`tidelog_service::claim`] describes the exchange. A connection whose claim is rejected is closed.
 
-use tidelog_core::kafka::FrameReader;
+use tidelog_protocol::kafka::FrameReader;
 use tidelog_service::claim::{CLAIM_BYTES, Challenge, REQUEST, encode_result};
 use tokio::io::AsyncReadExt;
 

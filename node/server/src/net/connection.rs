@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::ConnId;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::ConnId;
 use tidelog_service::{debug, info};
 use tokio::time::timeout;
 

@@ -3,7 +3,7 @@
 //! That work belongs on a blocking thread. While a task computes, its thread serves no other connection, and the
 //! runtime may poll no socket at all.
 
-use tidelog_core::kafka::{ApiKey, ResponseBody};
+use tidelog_protocol::kafka::{ApiKey, ResponseBody};
 
 /// A request above this size is large, unless it holds records.
 const REQUEST_BYTES: usize = 256 * 1024;
@@ -47,7 +47,7 @@ fn has_many<T>(list: &[T], children: impl Fn(&T) -> usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::kafka::messages::{MetadataResponse, MetadataResponseTopic};
+    use tidelog_protocol::kafka::messages::{MetadataResponse, MetadataResponseTopic};
 
     use super::*;
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidelog_core::effect::Input;
-use tidelog_core::kafka::FrameReader;
-use tidelog_core::security::{ANONYMOUS, Identity, Login};
+use tidelog_broker::effect::Input;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::kafka::FrameReader;
+use tidelog_protocol::security::ANONYMOUS;
 use tidelog_service::{info, warn};
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::kafka::FrameReader;
-use tidelog_core::sasl::{Authenticated, Failure, Mechanism, Outcome};
-use tidelog_core::security::{ANONYMOUS, Identity, Login};
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::kafka::FrameReader;
+use tidelog_protocol::security::ANONYMOUS;
+use tidelog_sasl::{Authenticated, Failure, Mechanism, Outcome};
 use tidelog_service::debug;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};

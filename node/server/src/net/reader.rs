@@ -11,11 +11,11 @@ use std::task::Context;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::effect::{Input, PreparedInput};
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::{ApiKey, FrameReader, FrameTooLarge, Malformed, decode_request};
-use tidelog_core::limits::REQUEST_BYTES_MAX;
-use tidelog_core::sasl::{Outcome, Reply};
+use tidelog_broker::effect::{Input, PreparedInput};
+use tidelog_protocol::id::{ConnId, RequestId};
+use tidelog_protocol::kafka::{ApiKey, FrameReader, FrameTooLarge, Malformed, decode_request};
+use tidelog_protocol::limits::REQUEST_BYTES_MAX;
+use tidelog_sasl::{Outcome, Reply};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::sleep;

@@ -1,8 +1,8 @@
 //! Removes secrets from requests before they reach the broker or a recording.
 
 use bytes::Bytes;
-use tidelog_core::kafka::{Malformed, Request, RequestBody, decode_request, encode_request};
-use tidelog_core::sasl::derive_verifiers;
+use tidelog_protocol::kafka::{Malformed, Request, RequestBody, decode_request, encode_request};
+use tidelog_sasl::derive_verifiers;
 
 /// Removes the secrets from a request. Takes the frame that it was decoded from, if that is kept, and returns one that
 /// decodes to the same request.

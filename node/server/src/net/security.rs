@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tidelog_core::sasl::{Failure, Mechanism, ServerConfig};
-use tidelog_core::security::ANONYMOUS;
+use tidelog_protocol::security::ANONYMOUS;
+use tidelog_sasl::{Failure, Mechanism, ServerConfig};
 use tidelog_service::{debug, warn};
 use tokio::sync::Semaphore;
 

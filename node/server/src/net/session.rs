@@ -1,10 +1,10 @@
 //! Reports the lifecycle and the requests of a client connection to the driver.
 
 use bytes::Bytes;
-use tidelog_core::effect::{Input, PreparedInput};
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::RequestHeader;
-use tidelog_core::security::Identity;
+use tidelog_broker::effect::{Input, PreparedInput};
+use tidelog_broker::security::Identity;
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::RequestHeader;
 use tidelog_service::log_levels::REQUESTS;
 use tokio::sync::OwnedSemaphorePermit;
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::{Request, RequestBody, Response};
+use tidelog_protocol::id::RequestId;
+use tidelog_protocol::kafka::{Request, RequestBody, Response};
 use tokio::sync::mpsc;
 
 use crate::metrics::ClientCounters;

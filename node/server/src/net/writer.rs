@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::Response;
+use tidelog_protocol::id::RequestId;
+use tidelog_protocol::kafka::Response;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
@@ -180,8 +180,8 @@ mod tests {
 
     #[tokio::test]
     async fn large_response_keeps_its_place_among_small_ones() {
-        use tidelog_core::kafka::messages::ListGroupsResponse;
-        use tidelog_core::kafka::{ApiKey, RequestHeader};
+        use tidelog_protocol::kafka::messages::ListGroupsResponse;
+        use tidelog_protocol::kafka::{ApiKey, RequestHeader};
         use tokio::io::AsyncReadExt;
 
         let (socket, mut client) = tokio::io::duplex(4_096);
@@ -205,8 +205,8 @@ mod tests {
 
     #[tokio::test]
     async fn writer_completes_a_partial_direct_write_in_order() {
-        use tidelog_core::kafka::messages::ProduceResponse;
-        use tidelog_core::kafka::{ApiKey, RequestHeader};
+        use tidelog_protocol::kafka::messages::ProduceResponse;
+        use tidelog_protocol::kafka::{ApiKey, RequestHeader};
         use tokio::io::AsyncReadExt;
 
         let response = |correlation_id| {

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::membership::PeerAddress;
-use tidelog_core::time;
-use tidelog_core::transport::{Backoff, ConnectError, Lane, Target};
+use tidelog_broker::membership::PeerAddress;
+use tidelog_broker::transport::{Backoff, ConnectError, Lane, Target};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time;
 use tidelog_service::claim::PublicKey;
 use tidelog_service::warn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_core::effect::Input;
-use tidelog_core::membership::PeerAddress;
-use tidelog_core::transport::{ConnectError, Lane, Target};
+use tidelog_broker::effect::Input;
+use tidelog_broker::membership::PeerAddress;
+use tidelog_broker::transport::{ConnectError, Lane, Target};
 use tidelog_service::{debug, warn};
 use tokio::time::sleep;
 

@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::limits::ENVELOPE_BYTES_MAX;
-use tidelog_core::peer::Envelope;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::buffer_pool::{BufferPool, LargeFrame};

@@ -26,8 +26,8 @@
 use std::fmt;
 use std::io;
 
-use tidelog_core::id::{ClusterId, DirectoryId, NodeId};
-use tidelog_core::transport::{Introduction, Lane};
+use tidelog_broker::transport::{Introduction, Lane};
+use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::advertise::Advertise;

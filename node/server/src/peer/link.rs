@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidelog_core::membership::{PeerAddress, removal_message};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time;
-use tidelog_core::transport::{ConnectError, Dial, DialEffect, DialInput, Lane, Outbox, Target};
+use tidelog_broker::membership::{PeerAddress, removal_message};
+use tidelog_broker::transport::{ConnectError, Dial, DialEffect, DialInput, Lane, Outbox, Target};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time;
 use tidelog_service::{debug, info, warn};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::sleep;

@@ -16,11 +16,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tidelog_core::effect::{Input, PreparedInput};
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{BadEnvelope, Envelope};
-use tidelog_core::transport::Lane;
+use tidelog_broker::effect::{Input, PreparedInput};
+use tidelog_broker::peer::{BadEnvelope, Envelope};
+use tidelog_broker::transport::Lane;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::level::FeatureLevel;
 use tidelog_service::claim::PublicKey;
 use tidelog_service::{debug, warn};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};

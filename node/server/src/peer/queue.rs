@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tidelog_core::id::NodeId;
-use tidelog_core::peer::Envelope;
-use tidelog_core::transport::{Lane, Outbox};
+use tidelog_broker::peer::Envelope;
+use tidelog_broker::transport::{Lane, Outbox};
+use tidelog_protocol::id::NodeId;
 use tidelog_service::{info, warn};
 use tokio::sync::Notify;
 

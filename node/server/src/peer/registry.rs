@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tidelog_core::id::{ClusterId, NodeId};
-use tidelog_core::membership::{MEMBERS_MAX, PeerAddress, PeerTable};
-use tidelog_core::peer::Envelope;
-use tidelog_core::transport::{AddressBook, Introduction};
+use tidelog_broker::membership::{MEMBERS_MAX, PeerAddress, PeerTable};
+use tidelog_broker::peer::Envelope;
+use tidelog_broker::transport::{AddressBook, Introduction};
+use tidelog_protocol::id::{ClusterId, NodeId};
 use tidelog_service::{debug, warn};
 use tokio::sync::{Notify, mpsc, watch};
 

@@ -3,11 +3,11 @@
 use std::io;
 
 use bytes::{Buf, Bytes};
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits::ENVELOPE_BYTES_MAX;
-use tidelog_core::peer::Envelope;
-use tidelog_core::transport::{ConnectError, Frame, Lane, Outbox};
+use tidelog_broker::peer::Envelope;
+use tidelog_broker::transport::{ConnectError, Frame, Lane, Outbox};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tidelog_service::warn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;

@@ -3,15 +3,15 @@
 //! Planted bugs are not recorded, because a node never enables them.
 
 use bytes::BufMut;
-use tidelog_core::broker::{Boot, Config, Defaults, GroupProtocolSettings, GroupSettings, Options, Settings};
-use tidelog_core::controller::describe::StartupSetting;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::{MembershipSettings, NodeRole, PeerAddress};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::security::Endpoint;
-use tidelog_core::store::StoreSettings;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::{Boot, Config, Defaults, GroupProtocolSettings, GroupSettings, Options, Settings};
+use tidelog_broker::controller::describe::StartupSetting;
+use tidelog_broker::membership::{MembershipSettings, NodeRole, PeerAddress};
+use tidelog_broker::security::Endpoint;
+use tidelog_broker::store::StoreSettings;
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Duration;
 
 use super::bytes::{Malformed, Reader, put_bytes};
 use super::group_settings;
@@ -229,15 +229,16 @@ fn put_store(out: &mut Vec<u8>, store: &StoreSettings) {
 }
 
 fn take_store(r: &mut Reader) -> Result<StoreSettings, Malformed> {
-    let mut store = StoreSettings::default();
-    store.copy_bytes_per_second = take_number(r)?;
-    store.fetch_bytes_per_second = take_number(r)?;
-    store.block_bytes = r.u32()?;
-    store.chunk_blocks = r.u32()?;
-    store.cache_bytes = r.u64()?;
-    store.review_every = Duration(r.u64()?);
-    store.sweep_every = Duration(r.u64()?);
-    store.purge_delay = Duration(r.u64()?);
+    let store = StoreSettings {
+        copy_bytes_per_second: take_number(r)?,
+        fetch_bytes_per_second: take_number(r)?,
+        block_bytes: r.u32()?,
+        chunk_blocks: r.u32()?,
+        cache_bytes: r.u64()?,
+        review_every: Duration(r.u64()?),
+        sweep_every: Duration(r.u64()?),
+        purge_delay: Duration(r.u64()?),
+    };
     Ok(store)
 }
 
@@ -423,21 +424,22 @@ mod tests {
 
     #[test]
     fn membership_and_group_settings_round_trip() {
-        let mut store = StoreSettings::default();
-        store.fetch_bytes_per_second = Some(9);
+        let store = StoreSettings { fetch_bytes_per_second: Some(9), ..Default::default() };
         for (bulk_batch_bytes_min, store) in
             [(None, None), (Some(5), None), (None, Some(store)), (Some(5), Some(store))]
         {
-            let mut options = Options::default();
-            options.store = store;
-            options.bulk_batch_bytes_min = bulk_batch_bytes_min;
-            options.bulk_busy_batch_bytes_min = bulk_batch_bytes_min;
-            options.defers_commit_notices = bulk_batch_bytes_min.is_some();
-            options.fetch_session_slots = bulk_batch_bytes_min.map(|_| 7);
-            options.scrub_bytes_per_second = bulk_batch_bytes_min;
-            options.erases_removed_records = bulk_batch_bytes_min.is_some() == store.is_none();
-            options.follower_fetching = false;
-            options.balancer = Some(false);
+            let mut options = Options {
+                store,
+                bulk_batch_bytes_min,
+                bulk_busy_batch_bytes_min: bulk_batch_bytes_min,
+                defers_commit_notices: bulk_batch_bytes_min.is_some(),
+                fetch_session_slots: bulk_batch_bytes_min.map(|_| 7),
+                scrub_bytes_per_second: bulk_batch_bytes_min,
+                erases_removed_records: bulk_batch_bytes_min.is_some() == store.is_none(),
+                follower_fetching: false,
+                balancer: Some(false),
+                ..Default::default()
+            };
             options.membership.joins = true;
             options.membership.role = NodeRole::Broker;
             options.membership.peer_address = Some(PeerAddress::new("here", 6));

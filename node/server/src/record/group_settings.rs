@@ -1,7 +1,7 @@
 //! Encodes and decodes the settings of the consumer protocol and of share groups in a recording.
 
 use bytes::BufMut;
-use tidelog_core::broker::{Bounded, GroupProtocolSettings, MemberSettings, MigrationPolicy, ServerAssignor};
+use tidelog_broker::broker::{Bounded, GroupProtocolSettings, MemberSettings, MigrationPolicy, ServerAssignor};
 
 use super::bytes::{Malformed, Reader, put_bytes};
 

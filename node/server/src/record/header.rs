@@ -7,7 +7,6 @@ use std::io::{self, Read, Write};
 use super::{FORMAT, MAGIC};
 
 /// The version of this package, without the commit.
-#[doc(hidden)]
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The last format without a version in its header. Its entries are also valid in [`FORMAT`].
@@ -15,7 +14,6 @@ const UNVERSIONED_FORMAT: u16 = 5;
 
 /// Where a recording comes from.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Header {
     format: u16,
     /// The version that wrote the recording.
@@ -23,7 +21,6 @@ pub struct Header {
         madsim,
         allow(dead_code, reason = "only `tidelog replay` reads it, and madsim builds have no commands")
     )]
-    #[doc(hidden)]
     pub version: String,
 }
 
@@ -37,7 +34,6 @@ impl Header {
     }
 
     /// Returns `None` if the input is not a recording.
-    #[doc(hidden)]
     pub fn read(input: &mut impl Read) -> Option<Self> {
         if read_array::<{ MAGIC.len() }>(input)? != MAGIC {
             return None;

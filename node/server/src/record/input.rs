@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
-use tidelog_core::compute::Job;
-use tidelog_core::disk::{DiskError, DiskOutput, DiskResult, DiskSpace};
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ClusterId, ConnId, FileId, JobId, NodeId, OpId, RequestId};
-use tidelog_core::kafka::decode_request;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::Envelope;
-use tidelog_core::security::{Identity, Login};
-use tidelog_core::store::{StoreError, StoreOutput, StoreResult};
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_broker::compute::Job;
+use tidelog_broker::disk::{DiskError, DiskOutput, DiskResult, DiskSpace};
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_broker::store::{StoreError, StoreOutput, StoreResult};
+use tidelog_protocol::id::{ClusterId, ConnId, FileId, JobId, NodeId, OpId, RequestId};
+use tidelog_protocol::kafka::decode_request;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 use super::bytes::{Malformed, Reader, put_bytes};
 use super::config::{put_optional, take_optional};
@@ -218,15 +218,18 @@ fn take_result(r: &mut Reader) -> Result<DiskResult, Malformed> {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::compute::Output;
-    use tidelog_core::id::FileKind;
+    use tidelog_broker::compute::Output;
+    use tidelog_protocol::id::FileKind;
 
     use super::*;
 
     #[test]
     fn inputs_round_trip() {
         let jobs = || {
-            Jobs::from([(JobId(5), Job::FindMaxTimestamp { batches: Bytes::new(), from: tidelog_core::id::Offset(0) })])
+            Jobs::from([(
+                JobId(5),
+                Job::FindMaxTimestamp { batches: Bytes::new(), from: tidelog_protocol::id::Offset(0) },
+            )])
         };
         let done = |result| Input::DiskDone { op: OpId(4), result };
         let stored = |result| Input::StoreDone { op: OpId(7), result };

@@ -1,7 +1,7 @@
 //! Records every input of a broker, so that its run can be replayed on another machine.
 //!
 //! The core is a deterministic function of its inputs. A recording stores each input with its time and a digest of the
-//! step's output. [`replay`] feeds the inputs to a new [`Broker`](tidelog_core::broker::Broker), without files, sockets
+//! step's output. [`replay`] feeds the inputs to a new [`Broker`](tidelog_broker::broker::Broker), without files, sockets
 //! or clocks, and reports the first step whose output differs. A recording can only be replayed by the version that
 //! wrote it.
 //!
@@ -37,17 +37,16 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use ::bytes::Bytes;
-use tidelog_core::broker::{Boot, Config, Options};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::time::Now;
+use tidelog_broker::broker::{Boot, Config, Options};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::time::Now;
 use tidelog_service::warn;
 
 pub use bytes::Malformed;
 pub use outcome::Outcome;
 pub use replay::{ReplayError, Replayed, replay};
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub use {header::Header, header::VERSION, replay::replay_entries};
 
 /// The format that this version writes and reads.

@@ -1,14 +1,14 @@
 //! Summarizes the output of a step, so that a replay can be compared with its recording.
 
 use bytes::{BufMut, Bytes};
-use tidelog_core::compute::Job;
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Effects};
-use tidelog_core::event::Event;
-use tidelog_core::halt::Halt;
-use tidelog_core::rng::mix;
-use tidelog_core::store::StoreCommand;
+use tidelog_broker::compute::Job;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Effects};
+use tidelog_broker::event::Event;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::store::StoreCommand;
+use tidelog_protocol::rng::mix;
 
 use super::bytes::{Malformed, Reader};
 
@@ -201,7 +201,7 @@ fn disk(digest: &mut Digest, command: &DiskCommand) {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::id::{ConnId, FileId, FileKind, OpId};
+    use tidelog_protocol::id::{ConnId, FileId, FileKind, OpId};
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::{self, Read};
 
 use bytes::Bytes;
-use tidelog_core::broker::{Broker, Status};
-use tidelog_core::effect::{Effect, Effects, PreparedInput};
+use tidelog_broker::broker::{Broker, Status};
+use tidelog_broker::effect::{Effect, Effects, PreparedInput};
 
 use super::bytes::{Malformed, Reader};
 use super::header::Header;
@@ -84,7 +84,6 @@ pub fn replay(mut recording: impl Read) -> Result<Replayed, ReplayError> {
 }
 
 /// Like [`replay`], for a recording whose header has been read.
-#[doc(hidden)]
 pub fn replay_entries(header: &Header, mut recording: impl Read) -> Result<Replayed, ReplayError> {
     if !header.is_supported() {
         return Err(ReplayError::Format);

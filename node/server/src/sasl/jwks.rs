@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use tidelog_core::sasl::Verdict;
-use tidelog_core::security::Secret;
-use tidelog_core::time;
+use tidelog_protocol::security::Secret;
+use tidelog_protocol::time;
+use tidelog_sasl::Verdict;
 use tidelog_service::{info, warn};
 use tokio::sync::{oneshot, watch};
 use url::Url;

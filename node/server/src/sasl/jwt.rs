@@ -6,8 +6,8 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode, decode_header, get_current_timestamp};
 use serde_json::Value;
-use tidelog_core::sasl::Verdict;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::time::Timestamp;
+use tidelog_sasl::Verdict;
 
 use super::settings::{OAuthSettings, RESERVED_USER};
 

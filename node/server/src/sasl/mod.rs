@@ -1,4 +1,4 @@
-//! The node's part of SASL: users, signing keys and settings. [`tidelog_core::sasl`] runs the protocol.
+//! The node's part of SASL: users, signing keys and settings. [`tidelog_sasl`] runs the protocol.
 
 #[cfg_attr(madsim, path = "../simulated/jwks.rs")]
 mod jwks;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidelog_core::sasl::ServerConfig;
+use tidelog_sasl::ServerConfig;
 
 use crate::tls::TlsSettings;
 

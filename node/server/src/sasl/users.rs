@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use tidelog_core::id::ClusterId;
-use tidelog_core::sasl::Users;
-use tidelog_core::security::{ScramCredentials, Secret};
+use tidelog_protocol::id::ClusterId;
+use tidelog_protocol::security::{ScramCredentials, Secret};
+use tidelog_sasl::Users;
 
 use super::settings::{AccessSettings, BootstrapUser};
 use crate::host::random;

@@ -1,8 +1,8 @@
 //! Runs compute jobs inline. Jobs are pure, so the results are the same as on a thread pool.
 
-use tidelog_core::compute::Job;
-use tidelog_core::effect::Input;
-use tidelog_core::id::JobId;
+use tidelog_broker::compute::Job;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::JobId;
 
 use crate::inbox::Inbox;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use madsim::rand::Rng;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
-use tidelog_core::id::{DirectoryId, FileId, OpId};
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_protocol::id::{DirectoryId, FileId, OpId};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 

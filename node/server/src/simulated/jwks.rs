@@ -1,7 +1,7 @@
 //! Replaces `sasl::jwks`, because a simulated machine has no HTTP client.
 
-use tidelog_core::sasl::Verdict;
-use tidelog_core::security::Secret;
+use tidelog_protocol::security::Secret;
+use tidelog_sasl::Verdict;
 
 use crate::sasl::settings::OAuthSettings;
 

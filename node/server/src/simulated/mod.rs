@@ -11,8 +11,6 @@ mod node;
 mod queue;
 
 pub use disk::MemoryDir;
-#[doc(hidden)]
-pub use disk::MemoryDir as Platter;
 pub use node::run;
 pub use tidelog_service::host::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, cut};
 

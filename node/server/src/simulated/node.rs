@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_core::broker::{Boot, Config};
+use tidelog_broker::broker::{Boot, Config};
 use tokio::signal::ctrl_c;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;

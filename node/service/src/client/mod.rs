@@ -16,7 +16,6 @@ mod probe;
 mod properties;
 #[cfg_attr(madsim, path = "../simulated/client_security.rs")]
 mod security;
-#[doc(hidden)]
 pub mod unreachable;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -35,11 +34,9 @@ use tokio::task::JoinHandle;
 use crate::clock::Clock;
 use crate::limits;
 use connection::Connection;
-#[doc(hidden)]
 pub use security::Security;
 use unreachable::UnreachableAddresses;
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub use {
     credentials::password_credentials,
     properties::{ClientProperties, Protocol, bootstrap_address},
@@ -47,8 +44,6 @@ pub use {
 
 /// The result of a client operation.
 pub type OperationResult = Result<Outcome, Failure>;
-#[doc(hidden)]
-pub use OperationResult as Ending;
 
 /// A client and its connections. Applications use it through [`Kafka`](tidelog_client::Kafka).
 pub struct Driver {
@@ -61,7 +56,6 @@ pub struct Driver {
 }
 
 /// The TCP connections of a sans-IO client.
-#[doc(hidden)]
 pub struct Connections {
     /// Returns the settings for a connection id.
     security: Box<dyn Fn(u64) -> Security + Send + Sync>,
@@ -72,7 +66,6 @@ pub struct Connections {
 }
 
 impl Connections {
-    #[doc(hidden)]
     pub fn new(security: impl Fn(u64) -> Security + Send + Sync + 'static) -> Self {
         let (outbox, inbox) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
         Self {
@@ -85,13 +78,11 @@ impl Connections {
     }
 
     /// Waits for the next event on any connection, forever if there are none. Cancel safe.
-    #[doc(hidden)]
     pub async fn next(&mut self) -> Input {
         self.inbox.recv().await.expect("the channel stays open, because `outbox` is a sender")
     }
 
     /// Executes a network effect. The caller must handle `WakeAt` and `Completed` itself.
-    #[doc(hidden)]
     pub fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Connect { conn, host, port } => self.connect_as((self.security)(conn), conn, host, port),
@@ -103,13 +94,11 @@ impl Connections {
     }
 
     /// Returns the number of connections that are open or being opened.
-    #[doc(hidden)]
     pub fn count(&self) -> usize {
         self.conns.values().filter(|it| !it.task.is_finished()).count()
     }
 
     /// Executes [`Effect::Connect`] with these settings.
-    #[doc(hidden)]
     pub fn connect_as(&mut self, security: Security, conn: u64, host: String, port: u16) {
         let ((writes, requests), (counter, written)) = (mpsc::unbounded_channel(), watch::channel(0));
         let attempt = self.unreachable.attempt(&host, port);
@@ -186,7 +175,6 @@ impl Driver {
         Self::with_security(config, Security::default())
     }
 
-    #[doc(hidden)]
     pub fn with_security(config: Config, security: Security) -> Self {
         let mut connections = Connections::new(move |_| security.clone());
         connections.unreachable = UnreachableAddresses::new(&config.bootstrap);
@@ -201,7 +189,6 @@ impl Driver {
     }
 
     /// Returns a client with the same login, whose only bootstrap server is `server`.
-    #[doc(hidden)]
     pub fn with_server(&self, server: (String, u16)) -> Self {
         let config = Config { bootstrap: vec![server], ..self.client.config().clone() };
         Self::with_security(config, (self.connections.security)(0))
@@ -213,19 +200,16 @@ impl Driver {
     }
 
     /// The sans-IO client, for its state and settings. Only the driver may step it.
-    #[doc(hidden)]
     pub fn client(&mut self) -> &mut Client {
         &mut self.client
     }
 
     /// The bootstrap servers.
-    #[doc(hidden)]
     pub fn bootstrap(&self) -> &[(String, u16)] {
         &self.client.config().bootstrap
     }
 
     /// The addresses from which the client gets no response.
-    #[doc(hidden)]
     pub fn unreachable(&self) -> &UnreachableAddresses {
         &self.connections.unreachable
     }
@@ -269,7 +253,6 @@ impl Driver {
     /// After `wait`, it keeps waiting only for requests that a broker is working on. The result of the others is `None`:
     /// their broker is unreachable, or their partition has no leader.
     #[cfg(not(madsim))]
-    #[doc(hidden)]
     pub async fn request_all<T: Output>(
         &mut self,
         calls: impl IntoIterator<Item = Call<T>>,
@@ -309,7 +292,6 @@ impl Driver {
     }
 
     /// How long an operation may take, including retries.
-    #[doc(hidden)]
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.client.config().delivery_timeout.as_millis())
     }
@@ -332,7 +314,6 @@ impl Driver {
 
     /// Whether every operation has completed.
     #[cfg(not(madsim))]
-    #[doc(hidden)]
     pub fn is_idle(&self) -> bool {
         self.client.open_calls() == 0
     }
@@ -350,7 +331,6 @@ impl Driver {
     }
 
     /// Like [`Driver::finish`]. Returns false if a broker has not read all requests within the timeout.
-    #[doc(hidden)]
     pub async fn drain(self) -> bool {
         let timeout = self.timeout();
         self.connections.drain(timeout).await
@@ -393,7 +373,6 @@ impl Driver {
 }
 
 /// Sleeps for `wait`, or forever if it is `None`.
-#[doc(hidden)]
 pub async fn sleep(wait: Option<Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,

@@ -19,7 +19,6 @@ impl Pending {
     }
 
     /// Appends one buffer to the queue.
-    #[doc(hidden)]
     pub fn push(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.bytes += piece.len();

@@ -5,8 +5,8 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 use tidelog::client::Driver;
-use tidelog_core::client::{Config, GroupMetadata, OffsetToCommit, Operation, TransactionConfig};
-use tidelog_core::id::{Offset, TopicId};
+use tidelog_client::{Config, GroupMetadata, OffsetToCommit, Operation, TransactionConfig};
+use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_testkit::{Process, Signal, wait_until};
 
 use super::Cluster;

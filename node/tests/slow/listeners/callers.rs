@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
-use tidelog_core::id::NodeId;
+use tidelog_protocol::id::NodeId;
 use tidelog_service::claim::{ClaimError, REQUEST, Signer};
 use tidelog_testkit::{connect, eventually, exchange_from, free_address};
 

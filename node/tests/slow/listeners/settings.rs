@@ -1,7 +1,7 @@
 //! Properties files and environment variables as they are written for Kafka.
 
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource, MetadataRequest};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource, MetadataRequest};
 use tidelog_testkit::free_address;
 
 use super::fixture::{Fixture, STORES};

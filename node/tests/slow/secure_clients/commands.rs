@@ -1,11 +1,9 @@
 use serde_json::{Value, json};
 use tidelog::client::Driver;
-use tidelog_core::client::{
-    Assignment, Config, Failure, GroupConfig, OffsetSpec, Operation, Record, TransactionConfig,
-};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, Config, Failure, GroupConfig, OffsetSpec, Operation, Record, TransactionConfig};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 use tidelog_testkit::eventually;
 
 use super::fixture::{Node, jaas};

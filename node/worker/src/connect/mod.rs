@@ -10,7 +10,6 @@ mod https;
 mod loggers;
 mod mirror;
 mod offsets_file;
-#[doc(hidden)]
 pub mod plugin;
 mod registry;
 mod security;
@@ -37,14 +36,11 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-#[doc(hidden)]
 pub use self::audit::change_of;
-#[doc(hidden)]
 pub use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
 use self::http::WorkerResponse as Response;
 use self::security::WorkerSecurity;
 use self::service::SharedRequests;
-#[doc(hidden)]
 pub use self::service::{Attempt, Launcher, SharedHandle};
 use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
@@ -115,7 +111,6 @@ impl Plan {
     }
 
     /// Returns whether the configuration is that of a distributed worker.
-    #[doc(hidden)]
     pub fn is_distributed(&self) -> bool {
         self.config.is_distributed()
     }
@@ -126,32 +121,27 @@ impl Plan {
     }
 
     /// The security settings that show which kind of listener the worker needs.
-    #[doc(hidden)]
     pub fn security(&self) -> &Security {
         self.security.representative()
     }
 
     /// Lets requests to the REST API use these names in their `Host` header.
-    #[doc(hidden)]
     pub fn allow_http_hosts(&mut self, hosts: impl IntoIterator<Item = String>) {
         self.http_hosts.extend(hosts);
     }
 
     /// Makes the REST API require one of these accounts, unless `tidelog.rest.auth` names another.
-    #[doc(hidden)]
     pub fn set_http_accounts(&mut self, accounts: Vec<String>) {
         self.http_accounts = accounts;
     }
 
     /// Makes the worker a service of a node: the REST API uses the node's audit log.
-    #[doc(hidden)]
     pub fn set_node(&mut self, access: Access, is_secure: bool) {
         self.access = access;
         self.has_secure_brokers |= is_secure;
     }
 
     /// The configured port of the REST API.
-    #[doc(hidden)]
     pub fn rest_port(&self) -> u16 {
         self.config.listener.port
     }
@@ -159,12 +149,6 @@ impl Plan {
     /// Stores source offsets in `file`, unless the configuration sets `offset.storage.file.filename`.
     pub fn set_default_offsets_file(&mut self, file: &Path) {
         self.config.offsets_file.get_or_insert_with(|| file.to_string_lossy().into_owned());
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `set_default_offsets_file`")]
-    pub fn keep_positions(&mut self, file: &Path) {
-        self.set_default_offsets_file(file);
     }
 
     /// Binds the REST listener and returns it with the worker's ID. If `listeners` is not set and the default port is
@@ -270,17 +254,12 @@ impl Plan {
 }
 
 /// The settings that a client in this process needs to call a worker's REST API.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct RestApi {
-    #[doc(hidden)]
     pub address: SocketAddr,
-    #[doc(hidden)]
     pub tls: Option<ServerTls>,
     /// A `USER:PASSWORD` that it accepts, if it requires one.
-    #[doc(hidden)]
     pub account: Option<String>,
-    #[doc(hidden)]
     pub is_distributed: bool,
 }
 
@@ -291,9 +270,7 @@ pub struct Prepared {
     access: Access,
     file: PathBuf,
     rest: Option<(TcpListener, Guard, Option<ServerTls>)>,
-    #[doc(hidden)]
     pub rest_api: Option<RestApi>,
-    #[doc(hidden)]
     pub scraper: WorkerScraper,
     scrapes: Scrapes,
     launcher: Option<Launcher>,
@@ -304,7 +281,6 @@ pub struct Prepared {
 
 impl Prepared {
     /// Creates a distributed worker without a REST API, which a service controls through the handle.
-    #[doc(hidden)]
     pub fn for_service(
         config: WorkerConfig,
         security: Security,
@@ -340,7 +316,6 @@ impl Prepared {
     }
 
     /// Like [`Prepared::run`], but returns the error.
-    #[doc(hidden)]
     pub async fn try_run(self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
@@ -407,9 +382,6 @@ pub struct EmbeddedWorker {
     stop: Option<oneshot::Sender<()>>,
     ended: oneshot::Receiver<()>,
 }
-
-#[doc(hidden)]
-pub use EmbeddedWorker as Companion;
 
 impl Drop for EmbeddedWorker {
     fn drop(&mut self) {

@@ -1,8 +1,8 @@
 //! Malformed transactional requests, and requests for unknown transactional ids or partitions.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{Case, MISSING, UNKNOWN_ID, with};
 

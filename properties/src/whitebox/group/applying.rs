@@ -1,6 +1,6 @@
 //! Checks that applied entries are durable on a quorum and produce the same state on every replica.
 
-use tidelog_core::id::{Index, ReplicaId, Term};
+use tidelog_protocol::id::{Index, ReplicaId, Term};
 
 use super::{Applied, Finding, Group, position};
 use crate::whitebox::replica::Replica;

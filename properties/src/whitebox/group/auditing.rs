@@ -1,7 +1,7 @@
 //! Checks audits: compares a replica's state and files with those of other replicas and with the applied entries.
 
-use tidelog_core::broker::GroupAudit;
-use tidelog_core::id::{Offset, Term};
+use tidelog_broker::broker::GroupAudit;
+use tidelog_protocol::id::{Offset, Term};
 
 use super::{At, Audited, Finding, Group, position};
 use crate::Details;

@@ -1,6 +1,6 @@
 //! Checks votes, elections and configuration changes.
 
-use tidelog_core::id::{Index, ReplicaId, Term};
+use tidelog_protocol::id::{Index, ReplicaId, Term};
 
 use super::{At, Finding, Group};
 use crate::details::list;

@@ -7,8 +7,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_protocol::id::{Index, NodeId, Offset, ReplicaId, Term};
 
 use super::{Applied, At, Finding, Group};
 use crate::whitebox::config::Config;

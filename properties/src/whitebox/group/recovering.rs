@@ -1,7 +1,7 @@
 //! Checks that a restarted replica recovers everything that it had made durable.
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, ReplicaId, Term};
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{Index, ReplicaId, Term};
 
 use super::{At, Finding, Group};
 use crate::whitebox::latest::describe_vote;

@@ -27,7 +27,6 @@ pub struct Experiment {
 
 /// One combination of swept values.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Point {
     /// The value of each of the [swept keys](Experiment::keys), spelled as an override.
     pub values: Vec<String>,

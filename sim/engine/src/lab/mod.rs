@@ -42,13 +42,11 @@ pub use crate::scenario::lab::processes::ProcessSpec;
 pub use crate::world::lab::measurements::{FiredFault, Interval, Measurements};
 
 /// The interface between the library and the command `compare`. It may change in any release.
-#[doc(hidden)]
 pub mod compare {
     pub use super::report::{CompareError, Comparison, Folder, comparison_page, differences_csv};
 }
 
 /// The interface between the library and the command `serve`. It may change in any release.
-#[doc(hidden)]
 pub mod serve {
     pub use super::shrink::remove_faults;
     pub use crate::workload::outside_connections::Output;

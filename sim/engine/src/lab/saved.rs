@@ -20,14 +20,12 @@ use crate::world::{Options, World};
 
 /// One point of an experiment and one seed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SavedRun {
     /// The settings.
     pub spec: LabSpec,
     /// The seed.
     pub seed: u64,
     /// The traffic that outside clients have sent, if `tidelog-sim serve` recorded the run.
-    #[doc(hidden)]
     pub traffic: Option<Traffic>,
     /// The name of the Rust test that has saved the run. Only that test has the application to replay it with.
     pub test: Option<String>,
@@ -40,7 +38,6 @@ impl SavedRun {
     }
 
     /// The first line of a run that `tidelog-sim serve` has recorded. Such a file can be large.
-    #[doc(hidden)]
     pub const RECORDING_COMMENT: &str = "# Recorded by tidelog-sim serve.\n";
 
     /// Creates the world of this run.

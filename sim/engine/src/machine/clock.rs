@@ -3,8 +3,8 @@
 //! The monotonic clock starts at an arbitrary value, drifts and can leap forward. The wall clock has an offset, drifts
 //! independently and can jump in either direction.
 
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 const MILLION: i64 = 1_000_000;
 /// The wall time at virtual time zero, in milliseconds since 1970.

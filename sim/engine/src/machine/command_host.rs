@@ -8,9 +8,9 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use tidelog_core::backup::{Done, Failure, Host, Next, Op, Output, Progress};
-use tidelog_core::store::{StoreCommand, StoreError, StoreOutput};
-use tidelog_core::time::{Instant, Now};
+use tidelog_broker::backup::{Done, Failure, Host, Next, Op, Output, Progress};
+use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput};
+use tidelog_protocol::time::{Instant, Now};
 
 use super::store::ObjectStore;
 

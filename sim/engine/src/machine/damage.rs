@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Inspection;
-use tidelog_core::id::{FileId, Index, RaftGroupId, Term};
+use tidelog_broker::broker::Inspection;
+use tidelog_protocol::id::{FileId, Index, RaftGroupId, Term};
 
 use super::disk::Disk;
 

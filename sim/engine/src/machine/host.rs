@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
-use tidelog_core::disk::DiskResult;
-use tidelog_core::effect::{Effects, Input};
-use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::{NodeRole, PeerAddress};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::Users;
-use tidelog_core::security::Secret;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_broker::broker::{Boot, Broker, Config, Options, Settings};
+use tidelog_broker::disk::DiskResult;
+use tidelog_broker::effect::{Effects, Input};
+use tidelog_broker::membership::{NodeRole, PeerAddress};
+use tidelog_protocol::id::{ConnId, DirectoryId, FileId, NodeId, OpId, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::Secret;
+use tidelog_protocol::time::{Duration, Instant};
+use tidelog_sasl::Users;
 
 use crate::disturbances::{Disturbance, Disturbances};
 use crate::machine::clock::{Alarm, Clock};
@@ -222,8 +222,8 @@ pub(crate) fn longest_election(scenario: &Scenario) -> u64 {
 
 /// Returns the brokers' options. The timeouts are short, so that ordinary faults make the controller fence brokers.
 pub(crate) fn options(scenario: &Scenario) -> Options {
-    let mut options = Options::default();
-    options.broker_session_timeout = Duration(4 * longest_election(scenario));
+    let mut options =
+        Options { broker_session_timeout: Duration(4 * longest_election(scenario)), ..Default::default() };
     let has_short_lag = scenario.variations.perturbations.is_some_and(|spec| spec.short_lag);
     options.replica_lag_time_max = Duration(if has_short_lag { 2 } else { 8 } * longest_election(scenario));
     options.balancer = Some(false);

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use tidelog_core::broker::Broker;
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::event::Event;
-use tidelog_core::time::Now;
+use tidelog_broker::broker::Broker;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::event::Event;
+use tidelog_protocol::time::Now;
 
 use super::disk::Disk;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use tidelog_core::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectStore {
@@ -37,7 +37,6 @@ impl ObjectStore {
                 self.objects.remove(name);
                 Ok(StoreOutput::Done)
             }
-            _ => unreachable!("the simulated store lacks {command:?}"),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The size of a broker's disk, and the part of it that another program has taken. Times are in microseconds.
 
-use tidelog_core::disk::DiskSpace;
+use tidelog_broker::disk::DiskSpace;
 
 use super::disk::Disk;
 use crate::scenario::VolumeSpec;

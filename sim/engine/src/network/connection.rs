@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::Response;
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::ServerSession;
+use tidelog_protocol::id::{ConnId, RequestId};
+use tidelog_protocol::kafka::Response;
+use tidelog_protocol::rng::Rng;
+use tidelog_sasl::ServerSession;
 
 use crate::random::distribution::Latency;
 
@@ -92,7 +92,7 @@ pub(crate) struct ClientConnection {
     pub(crate) up: Stream,
     pub(crate) down: Stream,
     pub(crate) muted: bool,
-    pub(crate) frames: tidelog_core::kafka::FrameReader,
+    pub(crate) frames: tidelog_protocol::kafka::FrameReader,
     pub(crate) next_request: u64,
     pub(crate) sasl: Option<Box<SaslState>>,
 }

@@ -9,7 +9,7 @@ pub(crate) mod connection;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::distribution::{self, Latency};
 use crate::random::streams;

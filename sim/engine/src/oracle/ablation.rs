@@ -61,7 +61,6 @@ impl Without {
     }
 
     /// Whether any kind of fault is disabled.
-    #[doc(hidden)]
     pub fn has_faults(&self) -> bool {
         FAULTS.split(' ').any(|fault| self.0.contains(fault))
     }
@@ -225,24 +224,6 @@ impl Without {
             variations.lasting_fault = None;
             variations.connect_cluster.iter_mut().for_each(|spec| spec.lasting_fault = None);
         }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_enabled`")]
-    pub fn judges(&self, property: &str) -> bool {
-        self.is_enabled(property)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_empty`")]
-    pub fn is_nothing(&self) -> bool {
-        self.is_empty()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `remove_faults`")]
-    pub fn thin(&self, scenario: &mut Scenario, plan: &mut Plan) {
-        self.remove_faults(scenario, plan);
     }
 }
 

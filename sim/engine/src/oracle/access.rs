@@ -4,16 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::controller::command::Origin;
-use tidelog_core::event::{CommandOutcome, Event};
-use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::messages::ProduceResponse;
-use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, Response, ResponseBody, encode_request};
-use tidelog_core::security::{AclOperation, Login, ResourceType, Secret};
-use tidelog_core::time::Instant;
+use tidelog_broker::broker::Broker;
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::event::{CommandOutcome, Event};
+use tidelog_broker::security::Login;
 use tidelog_properties::access::{AccessModel, Topics, authorization_errors, has_content_despite_denial};
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::messages::ProduceResponse;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, Request, RequestBody, Response, ResponseBody, encode_request};
+use tidelog_protocol::security::{AclOperation, ResourceType, Secret};
+use tidelog_protocol::time::Instant;
 
 use super::forbidden_changes;
 use super::hooks::{Access, Context, Emitted, Oracle, RecoveredLog, Responded};

@@ -6,16 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::controller::image::Image;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, RaftGroupId, Term, TopicId};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::event::Event;
+use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
+use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedAssignment, DescribedConsumerGroup,
     DescribedConsumerGroupMember, GroupHeartbeatTopic,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
-use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use crate::disturbances::{Disturbance, Rule};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::backup::{self, Backup, Error, Op};
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, Term};
+use tidelog_broker::backup::{self, Backup, Error, Op};
+use tidelog_broker::event::Event;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{Index, NodeId, Offset, RaftGroupId, Term};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Run};

@@ -6,16 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::{Cleanup, Inspection};
-use tidelog_core::event::{AppliedBatch, BatchOutcome, Event};
-use tidelog_core::id::{Index, NodeId, RaftGroupId, Term};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::FetchResponse;
-use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
-use tidelog_core::time::Instant;
+use tidelog_broker::broker::{Cleanup, Inspection};
+use tidelog_broker::event::{AppliedBatch, BatchOutcome, Event};
 use tidelog_properties::fields::Topic;
 use tidelog_properties::retention::{Decision, Policy, Retention};
 use tidelog_properties::{DetailedViolation, Stamp, Subject};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::FetchResponse;
+use tidelog_protocol::kafka::{Records, RequestBody, ResponseBody};
+use tidelog_protocol::time::Instant;
 
 use super::fastest_clock::FastestClock;
 use super::findings::Findings;
@@ -104,7 +104,6 @@ impl CleanupOracle {
             Cleanup::Compaction { to, tombstones_to } => {
                 Some(partition.checker.compaction_decided(to.0, tombstones_to.0, &decision))
             }
-            _ => None,
         }
     }
 

@@ -9,8 +9,8 @@ mod truth;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::NodeId;
 
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Run};

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Audit;
-use tidelog_core::event::Event;
-use tidelog_core::id::{NodeId, Offset, RaftGroupId};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::peer::{GroupMessage, MessageKind};
+use tidelog_broker::broker::Audit;
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{GroupMessage, MessageKind};
 use tidelog_properties::DetailedViolation;
 use tidelog_properties::whitebox::Whitebox;
+use tidelog_protocol::id::{NodeId, Offset, RaftGroupId};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::hooks::{Context, Emitted, IdleAudit, Oracle, Received, RequestKey, Responded};
 use crate::scenario::Scenario;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::{ApiKey, Request, RequestBody};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::kafka::{ApiKey, Request, RequestBody};
 
 /// Slack added to every deadline for disk and network latency, in microseconds.
 const GRACE: u64 = 1_500_000;
@@ -86,9 +86,8 @@ pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u6
         RequestBody::ElectLeaders(elect) => millis(elect.timeout_ms.max(1_000)),
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
-        RequestBody::ListOffsets(_) => request_timeout.max(store_timeout),
         RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
-        RequestBody::ListOffsetsV10(list) => millis(list.timeout_ms).max(request_timeout).max(store_timeout),
+        RequestBody::ListOffsets(list) => millis(list.timeout_ms).max(request_timeout).max(store_timeout),
         RequestBody::InitProducerId(init) if init.transactional_id.is_none() => request_timeout,
         // These wait for the other members to join and for the group leader's assignment.
         RequestBody::JoinGroup(join) => {
@@ -122,10 +121,9 @@ pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u6
         | RequestBody::AlterShareGroupOffsets(_)
         | RequestBody::DeleteShareGroupOffsets(_)
         | RequestBody::OffsetDelete(_) => request_timeout + COORDINATOR_WAIT,
-        RequestBody::DescribeClusterV2(request) if !request.backup.is_empty() => BACKUP_WAIT,
+        RequestBody::DescribeCluster(request) if !request.backup.is_empty() => BACKUP_WAIT,
         RequestBody::Metadata(_)
         | RequestBody::ApiVersions(_)
-        | RequestBody::ApiVersionsV5(_)
         | RequestBody::ApiVersionsUnsupported
         | RequestBody::DescribeTopicPartitions(_)
         | RequestBody::DescribeConfigs(_)
@@ -137,10 +135,8 @@ pub(super) fn allowed(request: &Request, request_timeout: u64, store_timeout: u6
         | RequestBody::DescribeUserScramCredentials(_)
         | RequestBody::SaslHandshake(_)
         | RequestBody::SaslAuthenticate(_)
-        | RequestBody::DescribeMoves(_)
         | RequestBody::AlterReplicaLogDirs(_)
         | RequestBody::ListConfigResources(_)
-        | RequestBody::DescribeClusterV2(_)
         | RequestBody::DescribeProducers(_)
         | RequestBody::DescribeQuorum(_) => 0,
     }

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{DiskUsage, Settings};
-use tidelog_core::id::{FileId, FileKind};
+use tidelog_broker::broker::{DiskUsage, Settings};
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::{FileId, FileKind};
 
 use crate::scenario::SECOND;
 

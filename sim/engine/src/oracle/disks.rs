@@ -1,11 +1,11 @@
 //! Checks that a broker does not trust its disk too much: it reports no entry as durable before the write has
 //! completed, checkpoints only bytes that are synced, and serves no corrupt batch.
 
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::OpId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::{Check, views};
+use tidelog_broker::disk::DiskCommand;
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::OpId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::{Check, views};
 
 use super::bulk_files::checkpoints::{is_state_blob, plain_segments};
 use super::durability::Writes;

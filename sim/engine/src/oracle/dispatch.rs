@@ -1,8 +1,8 @@
 //! Calls the hooks of all registered oracles, and merges their findings.
 
-use tidelog_core::broker::Broker;
-use tidelog_core::id::{ConnId, NodeId, Offset};
+use tidelog_broker::broker::Broker;
 use tidelog_properties::{DetailedViolation, Details};
+use tidelog_protocol::id::{ConnId, NodeId, Offset};
 
 use super::Registered;
 use super::ablation::Without;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, OpId, RaftGroupId, Term};
+use tidelog_broker::event::Event;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
+use tidelog_protocol::id::{Index, NodeId, OpId, RaftGroupId, Term};
 
 /// The journal writes and unpersisted entries of one incarnation, ordered by a logical clock.
 #[derive(Debug, Default)]

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::disk::FileRange;
-use tidelog_core::event::{BatchOutcome, Event};
-use tidelog_core::id::{FileId, FileKind, Index, NodeId, RaftGroupId};
+use tidelog_broker::broker::Broker;
+use tidelog_broker::disk::FileRange;
+use tidelog_broker::event::{BatchOutcome, Event};
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, RaftGroupId};
 
 use super::hooks::{Context, Emitted, Oracle};
 use crate::machine::disk::Disk;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Instant;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Instant;
 
 /// A clock that advances at least as much as any broker's monotonic clock, including its drift and its leaps.
 #[derive(Default)]

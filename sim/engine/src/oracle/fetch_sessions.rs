@@ -7,15 +7,15 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{Broker, Tiers};
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::broker::{Broker, Tiers};
+use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::time::Instant;
-use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::time::Instant;
 
 use super::hooks::{Context, Oracle, Received, Responded};
 use crate::scenario::Scenario;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::broker::Broker;
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, Term};
-use tidelog_core::kafka::messages::MetadataResponse;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::peer::{GroupMessage, MessageKind};
+use tidelog_broker::broker::Broker;
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_broker::peer::{GroupMessage, MessageKind};
 use tidelog_properties::fields::Fields;
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::messages::MetadataResponse;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use crate::disturbances::{Disturbance, Rule};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::NodeId;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::NodeId;
 
 use crate::report::verdict::Verdict;
 

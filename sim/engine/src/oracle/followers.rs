@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::broker::{Broker, GroupStatus};
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::kafka::messages::MetadataResponsePartition;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::broker::{Broker, GroupStatus};
+use tidelog_broker::event::Event;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::kafka::messages::MetadataResponsePartition;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use crate::disturbances::{Disturbance, Rule};

@@ -3,11 +3,11 @@
 //! The other oracles do not see a guest's requests. So they report the changes that leave no mark, such as deleted
 //! records, offsets or topics. Each function returns a phrase that completes the sentence "Broker 1 ...".
 
-use tidelog_core::controller::image::Image;
-use tidelog_core::event::AppliedBatch;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::CreateAclsRequest;
-use tidelog_core::security::{AclOperation, AclPermission};
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::event::AppliedBatch;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::CreateAclsRequest;
+use tidelog_protocol::security::{AclOperation, AclPermission};
 
 use crate::scenario::security::{FORBIDDEN_CONFIG, FORBIDDEN_NUMBER, FORBIDDEN_PARTITIONS, FORBIDDEN_TOPIC};
 use crate::workload::connect::mirror::ALIAS;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{NodeId, RaftGroupId, TopicId};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::level::FeatureLevel;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
+use tidelog_protocol::id::{NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::hooks::{Context, Oracle, Responded};
 use crate::disturbances::{Disturbance, Rule};

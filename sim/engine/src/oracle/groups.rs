@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::broker::Inspection;
-use tidelog_core::event::{Event, Missed};
-use tidelog_core::id::{ConnId, RaftGroupId};
-use tidelog_core::kafka::RequestBody;
+use tidelog_broker::broker::Inspection;
+use tidelog_broker::event::{Event, Missed};
 use tidelog_properties::fields::Topic;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::id::{ConnId, RaftGroupId};
+use tidelog_protocol::kafka::RequestBody;
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};

@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::broker::{Audit, Broker, GroupStatus};
-use tidelog_core::controller::command::Origin;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, FileId, Index, NodeId, OpId, RaftGroupId, RequestId};
-use tidelog_core::kafka::{Request, Response};
-use tidelog_core::peer::{GroupMessage, SnapshotMessage};
-use tidelog_core::security::Identity;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::store::names::Count;
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_broker::broker::{Audit, Broker, GroupStatus};
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{GroupMessage, SnapshotMessage};
+use tidelog_broker::security::Identity;
+use tidelog_broker::store::StoreCommand;
+use tidelog_broker::store::names::Count;
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::{DetailedViolation, Fact, Stamp};
+use tidelog_protocol::id::{ConnId, FileId, Index, NodeId, OpId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::{Request, Response};
+use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 use super::findings::Findings;
 use crate::disturbances::Disturbances;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{Index, NodeId, RaftGroupId};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_broker::event::{Event, PlacementEvent};
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::hooks::{Context, Emitted, Oracle, Responded};
 use crate::disturbances::{Disturbance, Rule};

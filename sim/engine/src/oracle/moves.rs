@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::controller::moves::Cause;
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::membership::MembershipChange;
-use tidelog_core::peer::{SnapshotBody, SnapshotMessage};
+use tidelog_broker::controller::moves::Cause;
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_broker::membership::MembershipChange;
+use tidelog_broker::peer::{SnapshotBody, SnapshotMessage};
 use tidelog_properties::fields::Topic;
 use tidelog_properties::{Details, Fact, Stamp, Subject};
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Responded, Run};

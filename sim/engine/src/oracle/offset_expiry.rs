@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Inspection;
-use tidelog_core::controller::command::TopicKind;
-use tidelog_core::id::{Offset, ProducerId, RaftGroupId};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::batch::{Check, Marker, Record, views};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::broker::Inspection;
+use tidelog_broker::controller::command::TopicKind;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::offset_expiry::OffsetExpiry;
+use tidelog_protocol::id::{Offset, ProducerId, RaftGroupId};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::batch::{Check, Marker, Record, views};
+use tidelog_protocol::time::Timestamp;
 
 use super::hooks::{Context, Emitted};
 use super::true_time::TrueTime;

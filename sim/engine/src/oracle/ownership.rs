@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, Term};
+use tidelog_broker::event::Event;
 use tidelog_properties::{DetailedViolation, Ownership};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, Term};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run};

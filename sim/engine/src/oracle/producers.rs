@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::controller::PRODUCER_IDS_PER_BLOCK;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, Index, ProducerId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{FetchResponse, InitProducerIdRequest};
-use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_broker::broker::Broker;
+use tidelog_broker::controller::PRODUCER_IDS_PER_BLOCK;
+use tidelog_broker::event::Event;
 use tidelog_properties::DetailedViolation;
 use tidelog_properties::gaps::{Gaps, StoredBatch};
 use tidelog_properties::producers::Producers;
+use tidelog_protocol::id::{ConnId, Index, ProducerId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{FetchResponse, InitProducerIdRequest};
+use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::broker::GroupStatus;
+use tidelog_broker::event::Event;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 
 use super::hooks::{Context, Emitted, Oracle};
 use crate::scenario::Scenario;
@@ -120,8 +120,8 @@ mod tests {
             first: zero,
             last: Index(last),
             checkpoint: zero,
-            log_start: tidelog_core::id::Offset(0),
-            next_offset: tidelog_core::id::Offset(0),
+            log_start: tidelog_protocol::id::Offset(0),
+            next_offset: tidelog_protocol::id::Offset(0),
             digest: 0,
         }
     }

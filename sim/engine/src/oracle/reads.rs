@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, Term};
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::messages::{
-    DescribedConsumerGroup, DescribedGroup, DescribedShareGroup, DescribedTransaction, ProducerState,
-};
+use tidelog_broker::event::{Event, PlacementEvent};
 use tidelog_properties::model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, partition_of_key};
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, Term};
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::messages::{
+    DescribedConsumerGroup, DescribedGroup, DescribedShareGroup, DescribedTransaction, ProducerState,
+};
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use crate::report::invariants::group_name;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, NodeId};
+use tidelog_broker::event::Event;
 use tidelog_properties::responses::Responses;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId};
 
 use super::deadlines::{self, Deadlines, Late};
 use super::findings::Findings;

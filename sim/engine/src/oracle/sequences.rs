@@ -1,11 +1,11 @@
 //! Checks that a producer does not get OUT_OF_ORDER_SEQUENCE_NUMBER when it only has to retry a rejected batch.
 
-use tidelog_core::event::{BatchOutcome, Event};
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_broker::event::{BatchOutcome, Event};
 use tidelog_properties::DetailedViolation;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::sequences::{Sent, Sequences};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 
 use super::hooks::{Context, Emitted, Oracle, Received, Responded};
 use crate::scenario::Scenario;

@@ -1,11 +1,11 @@
 //! Checks the locks, delivery counts and acknowledgements of share groups, and finally that the group of the share group
 //! workload has skipped no record, and has written the right dead letters.
 
-use tidelog_core::broker::Broker;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, Index, RaftGroupId};
-use tidelog_core::kafka::{ApiKey, ResponseBody};
+use tidelog_broker::broker::Broker;
+use tidelog_broker::event::Event;
 use tidelog_properties::{DeadLetterLogs, DetailedViolation, ShareGroups};
+use tidelog_protocol::id::{ConnId, Index, RaftGroupId};
+use tidelog_protocol::kafka::{ApiKey, ResponseBody};
 
 use super::fastest_clock::FastestClock;
 use super::findings::Findings;

@@ -1,10 +1,10 @@
 //! Checks that a topic with timestamp limits stores only records that were within those limits on arrival.
 
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::Stamp;
 use tidelog_properties::history::{Op, Outcome, name_of};
 use tidelog_properties::timestamps::Timestamps;
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::batch::{Check, views};
 
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Received, Run};

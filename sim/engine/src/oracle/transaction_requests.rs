@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::{Request, RequestBody, ResponseBody};
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::{Request, RequestBody, ResponseBody};
 
 use super::hooks::RequestKey;
 use crate::workload::transactions::COPY_GROUP;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Timestamp;
 
 use super::hooks::Context;
 use crate::machine::host::Host;

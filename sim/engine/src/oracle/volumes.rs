@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{FileKind, NodeId};
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{FileKind, NodeId};
 
 use super::hooks::{Context, Oracle};
 use crate::machine::host::Host;

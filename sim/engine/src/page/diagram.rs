@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use tidelog_core::id::RaftGroupId;
 use tidelog_html::escape;
+use tidelog_protocol::id::RaftGroupId;
 
 use super::time::duration;
 use crate::recording::Recording;

@@ -24,7 +24,6 @@ const SCRIPT: &str = include_str!("report.js");
 
 /// The origin of a run, as its page shows it.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Provenance {
     /// The seed or file that the run comes from, such as `seed 0x2a`.
     pub source: String,

@@ -5,11 +5,11 @@
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::policy::{
+use tidelog_broker::policy::{
     Assignor, Candidate, GroupSpec, MemberSpec, Partitions, Placement, PlacementRequest, Replacement,
 };
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::rng::Rng;
 
 use super::partitioner::{NewRecord, Partitioner};
 use crate::panics::catch_panic;

@@ -11,8 +11,9 @@ pub(crate) mod registry;
 pub use partitioner::{DefaultPartitioner, NewRecord, Partitioner};
 pub use registry::{Policies, PolicyError};
 #[doc(inline)]
-pub use tidelog_core::policy::{
+pub use tidelog_broker::policy::{
     Assignor, Candidate, DefaultPlacement, GroupSpec, MemberSpec, Partitions, Placement, PlacementRequest,
     RangeAssignor, Replacement, SubscribedTopic, UniformAssignor,
 };
-pub use tidelog_core::{id::NodeId, id::TopicId, rng::Rng};
+pub use tidelog_protocol::id::{NodeId, TopicId};
+pub use tidelog_protocol::rng::Rng;

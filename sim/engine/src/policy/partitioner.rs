@@ -3,8 +3,8 @@
 use std::fmt;
 use std::panic::RefUnwindSafe;
 
-use tidelog_core::client::partition_of;
-use tidelog_core::rng::Rng;
+use tidelog_client::partition_of;
+use tidelog_protocol::rng::Rng;
 
 /// Chooses the partition of each record. Equal arguments must give equal answers.
 pub trait Partitioner: Send + Sync {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::OnceLock;
 
-use tidelog_core::policy::{Assignor, NamedAssignor, Placement, Placer};
+use tidelog_broker::policy::{Assignor, NamedAssignor, Placement, Placer};
 
 use super::checked::Checked;
 use super::partitioner::{NamedPartitioner, Partitioner};

@@ -1,6 +1,6 @@
 //! Probability distributions as integer tables. They avoid floating point, so every build draws the same values.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 /// Rows of `(weight, low, high)`. A draw picks a row by weight, then a number in `low..=high`.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use tidelog_core::id::RaftGroupId;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::RaftGroupId;
 
 /// The position of an event in its recording.
 pub(crate) type EventId = usize;

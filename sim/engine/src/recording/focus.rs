@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::RaftGroupId;
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::RaftGroupId;
 
 use super::event::{Event, Kind, Process, Tag};
 use crate::report::partition_names::PartitionNames;

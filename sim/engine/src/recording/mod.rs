@@ -14,8 +14,8 @@ pub(crate) mod text;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tidelog_core::id::RaftGroupId;
 use tidelog_properties::Details;
+use tidelog_protocol::id::RaftGroupId;
 
 use crate::report::explanation::Explanation;
 use crate::report::invariants::consequence_of;
@@ -128,7 +128,6 @@ impl Recording {
     }
 
     /// Returns the warnings of a lab run about losses that no expectation covers.
-    #[doc(hidden)]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -1,8 +1,8 @@
 //! The state of a replica, as reports show it.
 
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::id::{RaftGroupId, ReplicaId};
+use tidelog_broker::broker::GroupStatus;
 use tidelog_properties::details::ReplicaField;
+use tidelog_protocol::id::{RaftGroupId, ReplicaId};
 
 /// The heading of each cell of [`ReplicaState::cells`], and the field that it shows.
 pub(crate) const COLUMNS: [(&str, ReplicaField); 8] = [

@@ -1,7 +1,7 @@
 //! The trace hash: a 64-bit running hash of everything that happens in a run. It does not depend on the platform or the
 //! build profile, but it can change between versions of tidelog.
 
-use tidelog_core::rng::mix;
+use tidelog_protocol::rng::mix;
 
 /// A running, non-cryptographic hash that detects differences between two runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,7 +11,6 @@ const FIRST_SAMPLES: u64 = 12;
 
 /// The result of continuing a run from one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Sample {
     /// The number of steps that were replayed unchanged.
     pub step: u64,
@@ -23,7 +22,6 @@ pub struct Sample {
 
 /// How the likelihood of a failure grew during its run. Its `Display` form states the conclusion.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Explanation {
     /// The number of continuations of each sample.
     pub runs: u64,

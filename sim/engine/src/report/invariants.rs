@@ -3,7 +3,7 @@
 //! The white-box checkers describe a violation in terms of Raft. A report shows the explanation from this module first,
 //! and the checker's message as evidence. The client history checkers need no explanation.
 
-use tidelog_core::id::RaftGroupId;
+use tidelog_protocol::id::RaftGroupId;
 
 /// The name of a Raft group in findings and in the timeline while a run is in progress.
 /// [`super::partition_names`] translates it for the report.
@@ -595,7 +595,7 @@ mod tests {
         let kind = |subject| kind_of(&[subject_name(&subject)]);
         assert_eq!(kind(Subject::RaftGroup(RaftGroupId::CONTROLLER)), "controller");
         assert_eq!(kind(Subject::RaftGroup(RaftGroupId(7))), "partition");
-        assert_eq!(kind(Subject::Broker(tidelog_core::id::NodeId(1))), "broker");
+        assert_eq!(kind(Subject::Broker(tidelog_protocol::id::NodeId(1))), "broker");
         assert_eq!(kind(Subject::Partition("orders".to_owned(), 1)), "");
     }
 }

@@ -1,8 +1,8 @@
 //! Parses the names of the objects in the store, and describes them and the brokers' requests.
 
-use tidelog_core::id::Index;
-use tidelog_core::store::names::{self, COUNTER_FOLDER, Count, Kind, Object};
-use tidelog_core::store::{StoreCommand, StoreOutput, StoreResult};
+use tidelog_broker::store::names::{self, COUNTER_FOLDER, Count, Kind, Object};
+use tidelog_broker::store::{StoreCommand, StoreOutput, StoreResult};
+use tidelog_protocol::id::Index;
 
 /// The name of a partition's object.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,6 @@ pub(crate) fn describe_command(command: &StoreCommand) -> String {
         StoreCommand::Get { name, range: Some(range) } => format!("read bytes {range:?} of {}", describe_object(name)),
         StoreCommand::List { prefix, .. } => format!("list {}", prefix.split_once('/').unwrap_or_default().1),
         StoreCommand::Delete { name } => format!("delete {}", describe_object(name)),
-        other => format!("{other:?}"),
     }
 }
 

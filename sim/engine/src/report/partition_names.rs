@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::controller::image::Image;
-use tidelog_core::id::{Index, RaftGroupId, TopicId};
+use tidelog_broker::controller::image::Image;
+use tidelog_protocol::id::{Index, RaftGroupId, TopicId};
 
 /// The name of Raft group 0 in reports.
 pub(crate) const METADATA_LOG: &str = "the metadata log";

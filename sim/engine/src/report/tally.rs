@@ -79,7 +79,7 @@ impl Tally {
 
     /// Every key that can occur in [`Tally::marks`].
     pub fn situation_names() -> impl Iterator<Item = &'static str> {
-        let of_brokers = tidelog_core::coverage::ALL.iter().copied();
+        let of_brokers = tidelog_broker::coverage::ALL.iter().copied();
         of_brokers
             .chain(Self::defensive_branches())
             .chain(SITUATIONS.split(' '))
@@ -88,8 +88,11 @@ impl Tally {
 
     /// The keys of [`Tally::marks`] that name a defensive branch of the broker, the client or Connect.
     pub fn defensive_branches() -> impl Iterator<Item = &'static str> {
-        use tidelog_core::{client, connect, coverage};
-        [coverage::DEFENSIVE, client::coverage::ALL, connect::coverage::ALL].into_iter().flatten().copied()
+        use tidelog_broker::coverage;
+        [coverage::DEFENSIVE, tidelog_client::coverage::ALL, tidelog_connect::coverage::ALL]
+            .into_iter()
+            .flatten()
+            .copied()
     }
 
     pub(crate) fn fault(&mut self, kind: &str) {

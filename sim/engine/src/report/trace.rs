@@ -2,13 +2,13 @@
 //!
 //! The hash covers the wire form of messages and the fields of events. Trace lines are formatted only on request.
 
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
-use tidelog_core::effect::Input;
-use tidelog_core::event::{BatchOutcome, Event};
-use tidelog_core::halt::Halt;
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::peer::{Envelope, GroupMessage};
-use tidelog_core::store::StoreCommand;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
+use tidelog_broker::effect::Input;
+use tidelog_broker::event::{BatchOutcome, Event};
+use tidelog_broker::halt::Halt;
+use tidelog_broker::peer::{Envelope, GroupMessage};
+use tidelog_broker::store::StoreCommand;
+use tidelog_protocol::kafka::RequestBody;
 
 use crate::report::digest::Digest;
 use crate::report::objects::describe_result;
@@ -146,7 +146,6 @@ pub(crate) fn store_command(digest: &mut Digest, command: &StoreCommand) {
         StoreCommand::Get { name, range } => (4 + range.as_ref().map_or(0, |range| range.end), name),
         StoreCommand::List { prefix, page } => (2, page.as_ref().unwrap_or(prefix)),
         StoreCommand::Delete { name } => (3, name),
-        _ => return,
     };
     digest.word(kind);
     digest.bytes(name.as_bytes());
@@ -273,7 +272,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
                 digest.word(replica.0);
             });
         }
-        Event::Sometimes(name) if tidelog_core::coverage::DEFENSIVE.contains(name) => {}
+        Event::Sometimes(name) if tidelog_broker::coverage::DEFENSIVE.contains(name) => {}
         Event::Sometimes(name) => {
             hash(&[12]);
             digest.bytes(name.as_bytes());

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 /// All field tags in tidelog's messages are lower than this.
 const TAGS: u32 = 16;

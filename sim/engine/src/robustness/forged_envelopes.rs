@@ -6,17 +6,17 @@
 //! duplicates and drops messages, but never falsifies them.
 
 use bytes::Bytes;
-use tidelog_core::broker::{Broker, GroupStatus, Status};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::event::Event;
-use tidelog_core::formation::{BootstrapRecord, Message};
-use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{
+use tidelog_broker::broker::{Broker, GroupStatus, Status};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::formation::{BootstrapRecord, Message};
+use tidelog_broker::peer::{
     Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage, SnapshotBody, SnapshotMessage,
 };
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Now;
+use tidelog_protocol::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Now;
 
 const UNKNOWN_NODE: NodeId = NodeId(77);
 const OTHER_CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -303,5 +303,5 @@ fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<
 /// Returns a replica id from which a replica must accept no message. The controller's replica accepts ids above those of
 /// its members, because it may have missed an admission.
 fn non_member(own: &GroupStatus) -> ReplicaId {
-    if own.group == tidelog_core::id::RaftGroupId::CONTROLLER { ReplicaId(0) } else { UNKNOWN_REPLICA }
+    if own.group == tidelog_protocol::id::RaftGroupId::CONTROLLER { ReplicaId(0) } else { UNKNOWN_REPLICA }
 }

@@ -7,21 +7,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::broker::Inspection;
-use tidelog_core::controller::command::Command;
-use tidelog_core::controller::image::Image;
-use tidelog_core::disk::DiskOutput;
-use tidelog_core::formation::{self, BootstrapRecord};
-use tidelog_core::id::{ClusterId, FileId, FileIds, FileKind, Offset, ReplicaId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::log::{self, Done, Log, Manifest};
-use tidelog_core::partition::producers::Producers;
-use tidelog_core::peer::{Envelope, SnapshotBody};
-use tidelog_core::raft::{Change, Conf};
-use tidelog_core::remote::summary::Summary;
-use tidelog_core::rng::Rng;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::store::names::{Folder, ObjectHash};
+use tidelog_broker::broker::Inspection;
+use tidelog_broker::controller::command::Command;
+use tidelog_broker::controller::image::Image;
+use tidelog_broker::disk::DiskOutput;
+use tidelog_broker::formation::{self, BootstrapRecord};
+use tidelog_broker::log::{self, Done, Log, Manifest};
+use tidelog_broker::partition::producers::Producers;
+use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_broker::raft::{Change, Conf};
+use tidelog_broker::remote::summary::Summary;
+use tidelog_broker::store::StoreCommand;
+use tidelog_broker::store::names::{Folder, ObjectHash};
+use tidelog_protocol::id::{ClusterId, FileId, FileIds, FileKind, Offset, ReplicaId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::TestFailure;
 use crate::machine::disk::Disk;

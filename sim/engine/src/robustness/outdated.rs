@@ -3,10 +3,10 @@
 //! The broker exchanges only statuses with one member of the cluster, and has no clients. It must stop serving, and name
 //! the way out.
 
-use tidelog_core::broker::{Boot, Broker};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::peer::Envelope;
-use tidelog_core::time::{Duration, Now};
+use tidelog_broker::broker::{Boot, Broker};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::time::{Duration, Now};
 
 use super::TestFailure;
 use crate::machine::host::{FormerDisk, Host};

@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::broker::{Boot, Broker, Config, Options};
-use tidelog_core::coverage::FORMATION_TORN;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::event::Event;
-use tidelog_core::formation::Written;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, FileId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Now;
+use tidelog_broker::broker::{Boot, Broker, Config, Options};
+use tidelog_broker::coverage::FORMATION_TORN;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::formation::Written;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{DirectoryId, FileId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Now;
 
 use super::TestFailure;
 use crate::machine::disk::Disk;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::backup::{self, Backup, Error, Failure, Op, Output, Restore, Token};
-use tidelog_core::broker::{Boot, Broker, Config, GroupStatus};
-use tidelog_core::effect::Effect;
-use tidelog_core::id::{FileId, NodeId, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_broker::backup::{self, Backup, Error, Failure, Op, Output, Restore, Token};
+use tidelog_broker::broker::{Boot, Broker, Config, GroupStatus};
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::id::{FileId, NodeId, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 use crate::machine::command_host::{request, run_offline};
 use crate::machine::disk::Disk;

@@ -1,7 +1,7 @@
 //! The faults that are aimed at single disk operations, and the fault that stays during a liveness check.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -11,7 +11,6 @@ use crate::random::streams;
 /// Faults that hit single disk operations. They treat each kind of operation alike, however rare it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DiskFaultSpec {
     /// The mean time between two held operations of one kind, in microseconds. Zero holds none.
     pub hold_interval: u64,
@@ -40,7 +39,6 @@ pub(crate) struct PerturbationSpec {
 /// A fault of one broker that stays while the cluster's reports and its progress are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct LastingFault {
     /// The effect on the broker.
     pub kind: LastingFaultKind,
@@ -51,7 +49,6 @@ pub struct LastingFault {
 /// The effect of a [`LastingFault`] on its broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum LastingFaultKind {
     /// Its process is killed.
     Kill,
@@ -86,7 +83,6 @@ pub enum LastingFaultKind {
 /// A fault of a Connect cluster that stays while the REST API and the progress of the tasks are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum LastingWorkerFault {
     /// A worker is killed.
     Kill,

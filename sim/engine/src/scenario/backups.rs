@@ -1,7 +1,7 @@
 //! The backup workload: two operators create and prune backups in one store.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

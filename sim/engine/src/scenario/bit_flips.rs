@@ -1,7 +1,7 @@
 //! The runs in which bits flip between brokers, and in the memory of leaders.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::{SECOND, Scenario};
 use crate::random::streams;

@@ -1,7 +1,7 @@
 //! The runs in which brokers write large batches only once, to bulk files.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -14,7 +14,6 @@ const PERIOD_PARTS: u64 = 3;
 /// The brokers' threshold for bulk files, and the bursts of large records that make them switch to such files and back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BulkFileSpec {
     /// The minimum size of a batch that stays in a bulk file, in bytes.
     pub batch_bytes_min: u64,

@@ -1,8 +1,8 @@
 //! Changes to topics that are in use: their configs, partition counts and log start offsets.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

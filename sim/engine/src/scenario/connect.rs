@@ -1,7 +1,7 @@
 //! The Connect workload: a worker copies lines from a source through a topic to a sink, while it crashes and restarts.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

@@ -1,7 +1,7 @@
 //! The workload of a cluster of Connect workers, and the faults that are aimed at the workers.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -14,7 +14,6 @@ const CLUSTER_PER_MILLE: u64 = 170;
 /// A cluster of distributed Connect workers. Durations are in microseconds, and zero disables a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ConnectClusterSpec {
     /// The number of workers.
     pub workers: u32,
@@ -33,7 +32,7 @@ pub struct ConnectClusterSpec {
     /// The `delete.retention.ms` of the internal topics. Zero selects the default. Workers measure this time with their
     /// own clocks, so it must be zero if the clocks of brokers leap or those of workers stand still.
     pub tombstone_retention: u64,
-    /// [`TransactionSettings::id_expiration`](tidelog_core::broker::TransactionSettings::id_expiration). Zero selects
+    /// [`TransactionSettings::id_expiration`](tidelog_broker::broker::TransactionSettings::id_expiration). Zero selects
     /// the default.
     pub id_expiration: u64,
     /// Whether the last worker lacks the class of the idle connectors.
@@ -80,7 +79,6 @@ pub struct ConnectClusterSpec {
 /// When an exactly-once source commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum TransactionBoundary {
     /// After each batch.
     Poll,

@@ -1,7 +1,7 @@
 //! The runs in which the disks of several brokers are damaged at once.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

@@ -1,6 +1,6 @@
 //! Draws a scenario from its seed. Each optional workload is drawn in its own module.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

@@ -4,7 +4,7 @@
 //! its length, its plain load and its fault rates, and shorten the timeouts of the features so that they fire within
 //! the run.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::{Feature, Profile};
 use super::shape::Shape;

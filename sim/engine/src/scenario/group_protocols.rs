@@ -2,10 +2,10 @@
 //! groups (KIP-932).
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::broker::{Bounded, GroupProtocolSettings, MemberSettings};
-use tidelog_core::client::GroupProtocol;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::{Bounded, GroupProtocolSettings, MemberSettings};
+use tidelog_client::GroupProtocol;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -25,7 +25,6 @@ const MIGRATION_STEPS: u64 = 8;
 /// in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ConsumerProtocolSpec {
     /// The brokers' `group.consumer.session.timeout.ms`.
     pub session: u64,
@@ -61,7 +60,6 @@ impl ConsumerProtocolSpec {
 /// thousand. A member accepts the records that it does not release, reject, renew or abandon.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ShareGroupSpec {
     /// The number of members.
     pub members: u32,

@@ -1,8 +1,8 @@
 //! Consumer group workloads: members join, leave, stall and crash while they consume all topics.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::client::Assignor;
-use tidelog_core::rng::Rng;
+use tidelog_client::Assignor;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;

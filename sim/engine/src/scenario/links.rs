@@ -1,7 +1,7 @@
 //! The runs in which brokers look up each other's names and connect over links with a bandwidth.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::{LastingFaultKind, Scenario};
 use crate::random::streams;

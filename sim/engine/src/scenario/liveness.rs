@@ -4,7 +4,7 @@
 //! measured, and each check has a deadline.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::{SECOND, Scenario};
 use crate::random::streams;

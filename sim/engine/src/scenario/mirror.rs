@@ -1,7 +1,7 @@
 //! The mirror workload: MirrorMaker 2's connectors copy topics and group offsets within the cluster.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -14,7 +14,6 @@ const MIRROR_PER_MILLE: u64 = 120;
 /// The mirror's workers and connectors. Durations are in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MirrorSpec {
     /// The number of distributed workers. 0 selects one standalone worker.
     pub workers: u32,

@@ -1,8 +1,8 @@
 //! Makes the workloads of a run meet on the same topics, groups and users.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::{SECOND, Scenario};
 use crate::random::streams;
@@ -10,7 +10,6 @@ use crate::random::streams;
 /// How the clients of the other workloads log in, in a run with security.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct LoginSpec {
     /// Whether they use SCRAM. Otherwise they use tokens.
     pub scram: bool,

@@ -1,7 +1,7 @@
 //! The REST proxy workload: two users produce and consume through proxies, and some responses are lost.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -14,7 +14,6 @@ const PROXY_PER_MILLE: u64 = 150;
 /// The REST proxies and their callers. Durations are in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ProxySpec {
     /// The mean time between two produce requests, and between two requests of a consumer.
     pub pause: u64,

@@ -4,8 +4,8 @@
 //! days.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -41,12 +41,6 @@ impl Scenario {
     /// Whether partitions can expire producer state during the run. If so, a retried batch may be appended twice.
     pub fn expires_producers(&self) -> bool {
         self.sizes.producers < producers_max() || self.sizes.producer_silence < default_producer_expiry()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `expires_producers`")]
-    pub fn forgets(&self) -> bool {
-        self.expires_producers()
     }
 
     pub(super) fn draw_raw(&mut self, shape: &Shape) {

@@ -1,7 +1,7 @@
 //! The schema registry workload: several registries share one topic, and clients send requests to all of them.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -16,7 +16,6 @@ const FORMATS: [SchemaFormat; 4] =
 /// A format whose converter needs a schema registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum SchemaFormat {
     /// Avro.
     Avro,
@@ -29,7 +28,6 @@ pub enum SchemaFormat {
 /// The schema registries and their clients. Durations are in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RegistrySpec {
     /// The mean time between two requests.
     pub pause: u64,

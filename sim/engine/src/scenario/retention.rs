@@ -2,9 +2,9 @@
 //! the start, and old timestamps.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::controller::configs::Overrides;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_broker::controller::configs::Overrides;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::{Scenario, raw};
 use crate::random::streams;

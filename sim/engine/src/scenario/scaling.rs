@@ -1,9 +1,9 @@
 //! The runs in which replicas move, and nodes join and leave the cluster.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -19,7 +19,6 @@ const FOUNDING_CONTROLLERS: u32 = 3;
 /// microseconds, and 0 disables them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ScalingSpec {
     /// The interval of moves, cancellations, changes of the replication factor, and elections.
     pub moves: u64,

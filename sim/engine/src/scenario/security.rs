@@ -4,11 +4,12 @@
 
 use std::sync::LazyLock;
 
-use tidelog_core::broker::Options;
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::salt_password;
-use tidelog_core::security::{ANONYMOUS, Endpoint, ScramMechanism, Secret};
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::Options;
+use tidelog_broker::security::Endpoint;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::{ANONYMOUS, ScramMechanism, Secret};
+use tidelog_protocol::time::Duration;
+use tidelog_sasl::salt_password;
 
 use super::features::Feature;
 use super::shape::Shape;

@@ -1,6 +1,6 @@
 //! Scenarios with a chosen number of brokers, and chosen workloads or a chosen focus.
 
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::level::FeatureLevel;
 
 use super::Scenario;
 use super::features::{Feature, FeatureSet};

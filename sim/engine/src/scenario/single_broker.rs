@@ -1,6 +1,6 @@
 //! Single-broker runs. Without peers, replication cannot mask state that the broker loses.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::Scenario;
 use super::shape::Shape;

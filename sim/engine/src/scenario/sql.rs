@@ -1,8 +1,8 @@
 //! The SQL workload: servers run drawn queries on drawn records.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
 use tidelog_properties::sql::KINDS;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -17,7 +17,6 @@ const SETTLE: u64 = 75 * SECOND;
 /// The SQL servers, their queries and their input. Durations are in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SqlSpec {
     /// The number of servers.
     pub servers: u32,

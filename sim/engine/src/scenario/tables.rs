@@ -1,7 +1,7 @@
 //! The compacted topic workload: a few keys that are overwritten often and read back as a table.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -33,9 +33,9 @@ pub struct TableSpec {
     pub takes: u64,
     /// The reader's pause after each poll, in microseconds.
     pub thinks: u64,
-    /// [`tidelog_core::broker::Settings::compaction_bytes`], in bytes.
+    /// [`tidelog_broker::broker::Settings::compaction_bytes`], in bytes.
     pub piece: u64,
-    /// [`tidelog_core::broker::Settings::compaction_keys_max`], in keys.
+    /// [`tidelog_broker::broker::Settings::compaction_keys_max`], in keys.
     pub known: u64,
     /// The share of writes, per thousand, that are followed by a DeleteRecords request. If above 0, the topic's
     /// `cleanup.policy` is `compact,delete`.

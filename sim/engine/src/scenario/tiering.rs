@@ -1,9 +1,9 @@
 //! The runs in which the brokers share an object store, and an operator enables tiered storage on the topics.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
-use tidelog_core::store::StoreSettings;
-use tidelog_core::time::Duration;
+use tidelog_broker::store::StoreSettings;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -19,7 +19,6 @@ const LONG_RUN_SCALE: u64 = 4;
 /// microseconds. Shares are per thousand, and intervals are means. Either is disabled by 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TieringSpec {
     /// [`StoreSettings::block_bytes`].
     pub block_bytes: u32,
@@ -118,16 +117,17 @@ impl Default for TieringSpec {
 
 impl TieringSpec {
     pub(crate) fn settings(&self) -> StoreSettings {
-        let mut settings = StoreSettings::default();
-        settings.block_bytes = self.block_bytes;
-        settings.chunk_blocks = self.chunk_blocks;
-        settings.cache_bytes = self.cache_bytes;
-        settings.review_every = Duration(self.review_every);
-        settings.sweep_every = Duration(self.sweep_every);
-        settings.purge_delay = Duration(self.purge_delay);
-        settings.copy_bytes_per_second = (self.copy_rate > 0).then_some(self.copy_rate);
-        settings.fetch_bytes_per_second = (self.fetch_rate > 0).then_some(self.fetch_rate);
-        settings
+        StoreSettings {
+            block_bytes: self.block_bytes,
+            chunk_blocks: self.chunk_blocks,
+            cache_bytes: self.cache_bytes,
+            review_every: Duration(self.review_every),
+            sweep_every: Duration(self.sweep_every),
+            purge_delay: Duration(self.purge_delay),
+            copy_bytes_per_second: (self.copy_rate > 0).then_some(self.copy_rate),
+            fetch_bytes_per_second: (self.fetch_rate > 0).then_some(self.fetch_rate),
+            ..Default::default()
+        }
     }
 }
 

@@ -4,9 +4,9 @@
 //! retry succeeds. A client that waits for minutes, as production clients do, exposes the bug.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::client::Config;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::SECOND;
 use crate::random::streams;

@@ -1,6 +1,6 @@
 //! The clients and the faults that test the brokers' timers and their linearizable reads.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::Scenario;
 use crate::random::streams;

@@ -1,10 +1,10 @@
 //! The transactional workloads, and the faults that are aimed at them.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::broker::TransactionSettings;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_broker::broker::TransactionSettings;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::features::Feature;
 use super::shape::Shape;
@@ -19,7 +19,6 @@ const LOG_PARTITIONS: i32 = 2;
 /// The transactional workloads of a run. Durations are in microseconds, and zero disables a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TransactionSpec {
     /// Whether two transactional ids transfer amounts between the accounts of a compacted topic.
     pub transfers: bool,

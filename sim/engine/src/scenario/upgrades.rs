@@ -1,7 +1,7 @@
 //! The broker versions of a run that tests a rolling upgrade.
 
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::Scenario;
 use super::features::Feature;

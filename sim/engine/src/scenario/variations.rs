@@ -5,9 +5,9 @@
 use std::num::{NonZeroU8, NonZeroU16};
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::features::FeatureSet;
 use super::{
@@ -19,7 +19,6 @@ use crate::random::streams;
 /// Variations of the workloads. Each is disabled by default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Variations {
     /// The share of records, per thousand, whose key is empty but not null. Producers also add an empty header to them.
     pub empty_keys: u64,
@@ -179,7 +178,6 @@ impl Variations {
 
 impl Scenario {
     /// Makes the run take other random choices after `step` steps.
-    #[doc(hidden)]
     pub fn branch_after(&mut self, step: u64) {
         self.variations.branch_step = Some(step);
     }

@@ -1,7 +1,7 @@
 //! The runs in which each broker's disk has a size.
 
 use serde::{Deserialize, Serialize};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::Scenario;
 use super::features::Feature;
@@ -12,7 +12,6 @@ use crate::random::streams;
 /// that makes the disk full takes the space that is free at that moment, but not what is freed later.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct VolumeSpec {
     /// The size in bytes, until all faults end.
     pub bytes: u64,

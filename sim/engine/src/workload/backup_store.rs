@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::backup::{BackupId, Done, Error};
-use tidelog_core::store::StoreCommand;
+use tidelog_broker::backup::{BackupId, Done, Error};
+use tidelog_broker::store::StoreCommand;
 
 use crate::machine::store::ObjectStore;
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::Poll;
 
-use tidelog_core::backup::{self, BackupId, CreateOptions, Error, Failure, Op, Output};
-use tidelog_core::client::{self, CallId, Config, NodeOperation, Operation, Outcome};
-use tidelog_core::rng::Rng;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::time::Duration;
+use tidelog_broker::backup::{self, BackupId, CreateOptions, Error, Failure, Op, Output};
+use tidelog_broker::store::StoreCommand;
+use tidelog_client::{CallId, Config, NodeOperation, Operation, Outcome};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::machine::command_host::{CommandHost, advance, request};
 use crate::random::streams;
@@ -174,7 +174,12 @@ impl Program for Operator {
         cx.wake = [wait, remote, self.requests.keys().next().map(|(at, _)| *at)].into_iter().flatten().min();
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, client::Failure>, cx: &mut WorkloadContext<'_>) {
+    fn completed(
+        &mut self,
+        call: CallId,
+        result: Result<Outcome, tidelog_client::Failure>,
+        cx: &mut WorkloadContext<'_>,
+    ) {
         let done = match result {
             Ok(Outcome::Backup(bytes)) => Ok(Output { bytes, ..Output::default() }),
             Ok(other) => unreachable!("a backup's request has the outcome {other:?}"),

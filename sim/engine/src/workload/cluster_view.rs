@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::client::Operation;
-use tidelog_core::controller::image::Image;
-use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
+use tidelog_broker::controller::image::Image;
+use tidelog_client::Operation;
+use tidelog_protocol::id::{DirectoryId, NodeId, RaftGroupId};
 
 /// The state that the simulator and the operator exchange.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub(crate) struct SharedScaling {
     /// The contents of the files in which brokers have set records aside.
     pub(crate) set_aside: std::collections::BTreeSet<bytes::Bytes>,
     /// The offset below which the recovered partition lists objects that its replaced leader has deleted.
-    pub(crate) unreadable_below: Option<tidelog_core::id::Offset>,
+    pub(crate) unreadable_below: Option<tidelog_protocol::id::Offset>,
     /// The offset below which its replaced replicas had expired their records, or moved them to the object store.
     pub(crate) replaced_local_start: i64,
     /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Progress};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Progress};
 use tidelog_properties::history::{self, OpId, Which};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::scenario::ConsumerSpec;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
 
 use super::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};
 use super::scaling::recovered_topic;

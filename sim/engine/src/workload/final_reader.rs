@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_properties::history::{self, OpId, Which};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use crate::workload::program::{PendingCalls, Program, WorkloadContext};
 

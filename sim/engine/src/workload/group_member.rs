@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{
+use tidelog_client::{
     CallId, Config, Consumed, ConsumerGroupConfig, Failure, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec,
     Operation, Outcome, Progress,
 };
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::{ConsumerProtocolSpec, GroupSpec, Scenario};
 use crate::workload::incarnations::number;

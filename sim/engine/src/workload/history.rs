@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{Consumed, Failure, Record};
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Consumed, Failure, Record};
 use tidelog_properties::connect::ClusterCheckers;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
 use tidelog_properties::transactions::OpenTransactions;
 use tidelog_properties::{DetailedViolation, Details, History, Rows, Stamp, Subject, Tables, Transactions};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::report::digest::Digest;
 use crate::scenario::TableSpec;

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::id::{ConnId, RequestId, TopicId};
-use tidelog_core::kafka::batch::{Batch, Check, views};
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, ResponseBody};
+use tidelog_broker::broker::Broker;
+use tidelog_protocol::id::{ConnId, RequestId, TopicId};
+use tidelog_protocol::kafka::batch::{Batch, Check, views};
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, ResponseBody};
 
 /// Returns the unique number at the start of a record value, if it has one.
 pub(crate) fn number(value: Option<&[u8]>) -> Option<u64> {

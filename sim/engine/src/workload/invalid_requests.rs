@@ -2,10 +2,10 @@
 //!
 //! The workload ignores the responses. [`tidelog_properties::fields::invalid_requests`] checks their error codes.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::SUPPORTED;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::fields::invalid_requests;
+use tidelog_protocol::kafka::SUPPORTED;
+use tidelog_protocol::rng::Rng;
 
 use super::raw_connections::RawConnections;
 use crate::workload::program::{Program, WorkloadContext};

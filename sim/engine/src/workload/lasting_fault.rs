@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::client::{
+use tidelog_client::{
     CallId, Config, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Record, TransactionConfig,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::report::trace::clipped;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, Config, Consumed, IsolationLevel, OffsetSpec, Operation, Outcome};
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, Config, Consumed, IsolationLevel, OffsetSpec, Operation, Outcome};
 use tidelog_properties::transactions::Partition;
+use tidelog_protocol::time::Duration;
 
 /// After this many consecutive polls without records, a read starts again, because a topic may have been deleted.
 const EMPTY_POLLS_MAX: u32 = 20;

@@ -9,13 +9,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic,
 };
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, WorkloadContext, client_config};
 use super::raw_connections::RawConnections;
@@ -159,11 +159,13 @@ impl MisbehavingConsumers {
 
     fn new_member(&mut self) -> Member {
         self.last_number += 1;
-        let mut heartbeat = ConsumerGroupHeartbeatRequest::default();
-        heartbeat.group_id = self.group.to_owned();
-        heartbeat.member_id = format!("stray-{}", self.last_number);
-        heartbeat.instance_id = self.rng.per_mille(600).then(|| format!("name-{}", self.rng.below(4)));
-        heartbeat.rebalance_timeout_ms = (REBALANCE_TIMEOUT / 1_000) as i32;
+        let mut heartbeat = ConsumerGroupHeartbeatRequest {
+            group_id: self.group.to_owned(),
+            member_id: format!("stray-{}", self.last_number),
+            instance_id: self.rng.per_mille(600).then(|| format!("name-{}", self.rng.below(4))),
+            rebalance_timeout_ms: (REBALANCE_TIMEOUT / 1_000) as i32,
+            ..Default::default()
+        };
         self.subscribe(&mut heartbeat);
         let number = self.last_number;
         Member { number, heartbeat, assigned: BTreeSet::new(), owned: BTreeSet::new(), revokes_at: 0, conn: None }
@@ -278,8 +280,7 @@ impl Program for MisbehavingConsumers {
         }
         cx.wake = Some(cx.now + self.rng.between(1, if self.is_stubborn { 4 } else { 2 } * PAUSE));
         if self.rng.per_mille(300) {
-            let mut request = ConsumerGroupDescribeRequest::default();
-            request.group_ids.clone_from(&self.described);
+            let request = ConsumerGroupDescribeRequest { group_ids: self.described.clone(), ..Default::default() };
             let node = self.any_broker();
             let conn = self.connections.get_or_open(node, &mut cx.net_effects);
             if self.connections.pending_on(conn) == 0 {

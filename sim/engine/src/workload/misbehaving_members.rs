@@ -8,9 +8,9 @@
 //! Such a group seldom finishes a rebalance. The [`stubborn`] members of another group follow the protocol, so that it
 //! passes through all phases quickly, except that each has one [`Habit`].
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::raw_connections::RawConnections;
 use super::raw_member::{

@@ -62,10 +62,10 @@ mod topic_round_trip;
 pub(crate) mod transactions;
 pub(crate) mod write_probe;
 
-use tidelog_core::client::Config;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::{GroupSpec, Scenario, TableSpec};

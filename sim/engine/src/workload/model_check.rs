@@ -7,11 +7,11 @@
 
 mod draw;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::{RequestHeader, ResponseBody, decode_request, encode_request};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::Stamp;
 use tidelog_properties::model::{Cluster, Exchange, Model};
+use tidelog_protocol::kafka::{RequestHeader, ResponseBody, decode_request, encode_request};
+use tidelog_protocol::rng::Rng;
 
 use self::draw::{GeneratedRequest, RequestGenerator};
 use super::raw_connections::RawConnections;

@@ -4,9 +4,9 @@
 //! The simulator sees a single raw program. The connection ids of the inner clients are interleaved to keep them
 //! distinct.
 
-use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::Instant;
+use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Outcome};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Instant;
 
 use crate::workload::program::{Program, WorkloadContext, conn_of};
 

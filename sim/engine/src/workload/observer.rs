@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, DescribeProducersRequest, DescribeTransactionsRequest,
     ListGroupsRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ListTransactionsRequest,
     MetadataRequest, ShareGroupDescribeRequest, TopicRequest,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, WorkloadContext, client_config};
 use super::raw_connections::RawConnections;
@@ -91,7 +91,8 @@ impl Observer {
             let partitions = partition_indexes.iter().map(wanted).collect();
             topics.push(ListOffsetsTopic { name: name.clone(), partitions });
         }
-        ListOffsetsRequest { replica_id: -1, isolation_level: self.rng.below(2) as i8, topics }.into()
+        ListOffsetsRequest { replica_id: -1, isolation_level: self.rng.below(2) as i8, topics, ..Default::default() }
+            .into()
     }
 
     /// Returns the requests of the next round, each with its version.
@@ -110,18 +111,15 @@ impl Observer {
             round.push((6, DescribeGroupsRequest { groups, include_authorized_operations: false }.into()));
         }
         if let Some(names) = self.names("consumer") {
-            let mut request = ConsumerGroupDescribeRequest::default();
-            request.group_ids = names;
+            let request = ConsumerGroupDescribeRequest { group_ids: names, ..Default::default() };
             round.push((1, request.into()));
         }
         if let Some(names) = self.names("share") {
-            let mut request = ShareGroupDescribeRequest::default();
-            request.group_ids = names;
+            let request = ShareGroupDescribeRequest { group_ids: names, ..Default::default() };
             round.push((1, request.into()));
         }
         if let Some(names) = self.names(TRANSACTION) {
-            let mut request = DescribeTransactionsRequest::default();
-            request.transactional_ids = names;
+            let request = DescribeTransactionsRequest { transactional_ids: names };
             round.push((0, request.into()));
         }
         round

@@ -9,14 +9,14 @@
 
 use std::collections::VecDeque;
 
-use tidelog_core::client::link::Link;
-use tidelog_core::client::{CallId, Config, Failure, GroupConfig, Input, OffsetSpec, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::link::Link;
+use tidelog_client::{CallId, Config, Failure, GroupConfig, Input, OffsetSpec, Operation, Outcome};
 use tidelog_properties::history::{self, Op, OpId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::program::{Program, WorkloadContext, client_config, config_for_incarnation};
 use super::shared_topics::plain_topic;

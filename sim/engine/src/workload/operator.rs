@@ -1,11 +1,11 @@
 //! Acts as the cluster's operator. It periodically describes the controller quorum and admits brokers that have applied
 //! to become voters. In an upgrade run, it also raises the feature level as soon as all brokers support it.
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, QuorumMember};
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, QuorumMember};
+use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::SECOND;
 use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::client::{Effect, Input};
+use tidelog_client::{Effect, Input};
 use tidelog_registry::{Call, Response};
 
 /// An action that the host of `serve` must take.

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::scan::{Cursor, Scan, Selection};
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::scan::{Cursor, Scan, Selection};
+use tidelog_client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::{Scenario, TableSpec};

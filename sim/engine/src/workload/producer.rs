@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record, SEQUENCE_BROKEN};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, Record, SEQUENCE_BROKEN};
 use tidelog_properties::history::OpId;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::random::streams;
 use crate::scenario::{ProducerSpec, Scenario, Variations};
@@ -84,7 +84,7 @@ const OUT_OF_ORDER_PER_MILLE: u64 = 100;
 
 /// Builds a record that carries the unique number `value`. Its key, headers and padding are derived from that number
 /// too.
-pub(super) fn record(value: u64, padding: u64, wall: tidelog_core::time::Timestamp, rng: &mut Rng) -> Record {
+pub(super) fn record(value: u64, padding: u64, wall: tidelog_protocol::time::Timestamp, rng: &mut Rng) -> Record {
     let mut bytes = BytesMut::with_capacity(8 + padding as usize);
     bytes.put_u64(value);
     bytes.put_bytes((value % 251) as u8, padding as usize);

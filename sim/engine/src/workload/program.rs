@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::Credentials;
-use tidelog_core::time::{Duration, Instant, Now};
+use tidelog_client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_properties::Transactions;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_sasl::Credentials;
 
 use crate::disturbances::{Disturbance, Disturbances, Rule};
 use crate::scenario::Scenario;
@@ -77,7 +77,7 @@ pub(crate) trait Program: std::fmt::Debug {
     /// Returns the configuration of the program's Kafka client.
     fn config(&self) -> Config;
     /// Applies the settings that [`Config`] lacks to a new Kafka client.
-    fn configure_client(&self, client: &mut tidelog_core::client::Client) {
+    fn configure_client(&self, client: &mut tidelog_client::Client) {
         let _ = client;
     }
     /// Returns the credentials with which the program's Kafka client logs in.

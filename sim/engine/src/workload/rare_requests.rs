@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{
-    ApiVersionsRequest, ApiVersionsV5Request, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeQuorumPartition,
-    DescribeQuorumRequest, DescribeQuorumTopic, DescribeTopicPartitionsRequest, DescribeTopicPartitionsTopic,
-    MetadataRequest, OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic, PartitionCursor,
+use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{
+    ApiVersionsRequest, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, DescribeClusterRequest,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeQuorumPartition, DescribeQuorumRequest,
+    DescribeQuorumTopic, DescribeTopicPartitionsRequest, DescribeTopicPartitionsTopic, MetadataRequest,
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic, PartitionCursor,
 };
-use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
-use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody, SUPPORTED};
+use tidelog_protocol::limits::CONNECTION_REQUESTS_MAX;
+use tidelog_protocol::rng::Rng;
 
 use super::raw_connections::RawConnections;
 use crate::workload::program::{Program, WorkloadContext};
@@ -73,6 +73,7 @@ impl RareRequests {
             0 | 1 => DescribeClusterRequest {
                 include_cluster_authorized_operations: self.rng.per_mille(500),
                 endpoint_type: BROKERS,
+                ..Default::default()
             }
             .into(),
             2 | 3 => self.configs(node, topic).into(),
@@ -113,10 +114,9 @@ impl RareRequests {
     }
 
     /// Builds an ApiVersions request that names this broker, another one, another cluster, or only one of the two ids.
-    fn expect_broker(&mut self, node: i32) -> ApiVersionsV5Request {
-        let mut request = ApiVersionsV5Request::default();
-        request.cluster_id = self.cluster_id.clone();
-        request.node_id = node;
+    fn expect_broker(&mut self, node: i32) -> ApiVersionsRequest {
+        let mut request =
+            ApiVersionsRequest { cluster_id: self.cluster_id.clone(), node_id: node, ..Default::default() };
         match self.rng.below(6) {
             0 => request.cluster_id = Some("another".to_owned()),
             1 => request.node_id += 1,
@@ -128,14 +128,15 @@ impl RareRequests {
 
     /// Builds a request for a small page of all topics or of some, which continues the last page.
     fn next_page(&mut self, topics: &[(String, i32)]) -> DescribeTopicPartitionsRequest {
-        let mut request = DescribeTopicPartitionsRequest::default();
-        request.response_partition_limit = self.rng.below(5) as i32;
-        request.cursor = self.cursor.take();
+        let mut request = DescribeTopicPartitionsRequest {
+            response_partition_limit: self.rng.below(5) as i32,
+            cursor: self.cursor.take(),
+            ..Default::default()
+        };
         if self.rng.per_mille(500) {
             let names = topics.iter().map(|(name, _)| name.as_str()).chain(["rehearsed"]);
             for name in names.chain(request.cursor.as_ref().map(|it| it.topic_name.as_str())) {
-                let mut topic = DescribeTopicPartitionsTopic::default();
-                name.clone_into(&mut topic.name);
+                let topic = DescribeTopicPartitionsTopic { name: name.to_owned() };
                 request.topics.push(topic);
             }
         }
@@ -220,7 +221,9 @@ impl Program for RareRequests {
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         let (node, body) = self.next_request(&cx.shared.partitions());
         let (low, high) = served(&body);
-        let low = if matches!(body, RequestBody::ApiVersionsV5(_)) { high } else { low };
+        let expects_broker =
+            matches!(&body, RequestBody::ApiVersions(it) if it.cluster_id.is_some() || it.node_id != -1);
+        let low = if expects_broker { high } else { low };
         let version = self.rng.between(low as u64, high as u64) as i16;
         let out: &mut Vec<Effect> = &mut cx.net_effects;
         let conn = self.connections.get_or_open(node, out);

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::kafka::{
+use tidelog_client::{Effect, Input};
+use tidelog_protocol::kafka::{
     ApiKey, FrameReader, RequestBody, RequestHeader, ResponseBody, decode_response, encode_request,
 };
 

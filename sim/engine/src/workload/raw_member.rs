@@ -1,13 +1,13 @@
 //! A consumer group member at the protocol level. It builds requests and tracks responses, and the calling workload
 //! decides what to send and when.
 
-use tidelog_core::kafka::messages::{
+use tidelog_protocol::kafka::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
     LeaveGroupRequest, MemberIdentity, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetFetchRequest, OffsetFetchRequestGroup, SyncGroupRequest, SyncGroupRequestAssignment,
 };
-use tidelog_core::kafka::wire::Writer;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::kafka::wire::Writer;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 /// The newest API versions that identify members, and topics by name, as these requests do.
 pub(super) const JOIN_VERSION: i16 = 9;

@@ -11,12 +11,12 @@ mod writer;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{
     InitProducerIdRequest, MetadataRequest, PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use crate::scenario::RawSpec;
 use crate::workload::program::{Program, WorkloadContext};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{ListGroupsRequest, ListTransactionsRequest, MetadataRequest};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{ListGroupsRequest, ListTransactionsRequest, MetadataRequest};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use crate::scenario::security::SANDBOX_PREFIX;
 

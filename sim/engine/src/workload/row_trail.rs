@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::id::{NodeId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::OffsetCommitRequest;
 use tidelog_properties::{Details, Fact, Stamp, Subject};
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::OffsetCommitRequest;
 use tidelog_spi::contract::{FromConnector, ToConnector};
 use tidelog_spi::data::Value;
 

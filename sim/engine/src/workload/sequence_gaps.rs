@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::kafka::batch::Batch;
-use tidelog_core::kafka::{Request, RequestBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::batch::Batch;
+use tidelog_protocol::kafka::{Request, RequestBody};
+use tidelog_protocol::rng::Rng;
 
 /// The size of a gap. It exceeds the number of records in a run, so shifted sequence numbers never collide with
 /// unshifted ones.

@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Instant, Now};
+use tidelog_client::{Effect, Input};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Instant, Now};
 
 use super::connect::cluster::connections::{Connections, Owner, WORKERS_MAX};
 use super::program::{WorkloadContext, conn_of};

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, MetadataRequest, MetadataResponse,
 };
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::client_config;
 use super::program::{Program, WorkloadContext};

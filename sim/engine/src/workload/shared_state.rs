@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use tidelog_core::client::coverage::Reached;
+use tidelog_client::coverage::Reached;
 use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::{Partition, StableOffsets};
 use tidelog_properties::{DetailedViolation, Details};
@@ -149,7 +149,7 @@ pub(crate) struct CommittedOffsets {
     pub(crate) range: Range<i64>,
     pub(crate) offsets: Vec<i64>,
     /// The records, if they are needed to check dead letters.
-    pub(crate) records: Vec<tidelog_core::client::Consumed>,
+    pub(crate) records: Vec<tidelog_client::Consumed>,
 }
 
 /// The state that the clients of the share group share with each other and with its oracle.

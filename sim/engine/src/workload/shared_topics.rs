@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{CallId, Config, Failure, Outcome};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Outcome};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::log_reader::{Log, LogReader};
 use super::program::{PendingCalls, Program, WorkloadContext, client_config, config_for_incarnation};

@@ -5,9 +5,9 @@
 //! sends SyncGroup. Once assigned, the new member sends only commits for longer than its session timeout, and must
 //! remain in the group.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::raw_connections::RawConnections;
 use super::raw_member::{

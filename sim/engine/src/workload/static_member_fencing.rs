@@ -6,9 +6,9 @@
 //! The workload also fetches the group's offsets from random brokers, including stale coordinators. It does the same
 //! for a standalone consumer, which commits once without joining a group.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::raw_connections::RawConnections;
 use super::raw_member::{
@@ -80,7 +80,7 @@ impl StaticMemberFencing {
     }
 
     /// Draws the next request of the current or the replaced member.
-    fn next_member_request(&mut self, cx: &WorkloadContext<'_>) -> (Sender, i16, tidelog_core::kafka::RequestBody) {
+    fn next_member_request(&mut self, cx: &WorkloadContext<'_>) -> (Sender, i16, tidelog_protocol::kafka::RequestBody) {
         self.offset += 1;
         let topic_partition = self.rng.pick(&cx.shared.partitions()).cloned();
         let chance = self.rng.below(1_000);

@@ -1,6 +1,6 @@
 //! Decides which topics the members of a consumer group subscribe to over time.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::Scenario;

@@ -1,11 +1,11 @@
 //! Alters topics while other clients use them: deletes records, changes their retention and `segment.ms`, and adds
 //! partitions.
 
-use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_properties::history::{self, Op, OpId, Which};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::{ChangeSpec, Scenario, TopicSpec};

@@ -1,8 +1,8 @@
 //! Creates the topic of a service, which would create it with a limit on timestamps. The clocks of a run can be hours
 //! apart.
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 use crate::scenario::{SECOND, Scenario};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::controller::configs::TopicConfig;
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::Compression;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_broker::controller::configs::TopicConfig;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_properties::history::{self, Op, OpId};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::Compression;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario, TopicSpec};
 use crate::workload::incarnations::label;

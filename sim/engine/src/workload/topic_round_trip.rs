@@ -3,7 +3,7 @@
 //! No other client uses the topic, so these operations are not recorded in the history.
 
 use bytes::Bytes;
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, Record};
 
 use crate::workload::program::{Calls, Program, WorkloadContext};
 

@@ -19,9 +19,9 @@ mod reader;
 mod transfer;
 
 use bytes::{BufMut, BytesMut};
-use tidelog_core::client::{Config, Record};
-use tidelog_core::rng::Rng;
+use tidelog_client::{Config, Record};
 use tidelog_properties::transactions::Partition;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::{Scenario, TransactionSpec};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_properties::history::OpId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
 
 use super::producer;
 use crate::workload::history::SendOptions;

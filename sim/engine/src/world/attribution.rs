@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::broker::Broker;
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_broker::broker::Broker;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::clients::INCARNATION_STRIDE;
 use super::cluster::Cluster;
@@ -129,10 +129,10 @@ pub(super) fn attribute(cluster: &Cluster, mut violation: DetailedViolation) -> 
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::effect::Input;
-    use tidelog_core::id::RequestId;
-    use tidelog_core::kafka::RequestBody;
+    use tidelog_broker::effect::Input;
     use tidelog_properties::history::{Op, Poll};
+    use tidelog_protocol::id::RequestId;
+    use tidelog_protocol::kafka::RequestBody;
 
     use super::super::{Options, Phase, World};
     use super::*;

@@ -1,6 +1,6 @@
 //! Continues a run with other random choices, for `tidelog-sim explain`.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::World;
 use super::cluster::Cluster;
@@ -17,7 +17,6 @@ impl World {
     }
 
     /// Returns each kind of rare event that occurred during the faults, with the step of its first occurrence.
-    #[doc(hidden)]
     pub fn moments(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.perturbations.moments.iter().map(|(name, step)| (*name, *step))
     }

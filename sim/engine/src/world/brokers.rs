@@ -1,19 +1,19 @@
 //! Runs the steps of the brokers, and passes their events and effects to the owners that react to them.
 
 use bytes::Bytes;
-use tidelog_core::compute::{Job, Output};
-use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Effects, Input};
-use tidelog_core::event::Event;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{
+use tidelog_broker::compute::{Job, Output};
+use tidelog_broker::coverage;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Effects, Input};
+use tidelog_broker::event::Event;
+use tidelog_broker::halt::Halt;
+use tidelog_protocol::id::{
     ClusterId, ConnId, DirectoryId, FileId, FileKind, Index, JobId, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
     Term,
 };
-use tidelog_core::kafka::Response;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::time::{Now, Timestamp};
+use tidelog_protocol::kafka::Response;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::{Now, Timestamp};
 
 use super::checks::brokers::{check_after_step, check_coverage_point, check_initial_voters, check_second_cluster};
 use super::checks::last_copy::{check_last_copies, report_halt};

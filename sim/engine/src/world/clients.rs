@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::client;
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
 use tidelog_properties::history::Outcome;
 use tidelog_properties::{Details, Stamp, Subject};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
 
 use super::SimEvent;
 use super::network::Network;
@@ -43,7 +42,7 @@ pub(crate) struct Client {
     pub(super) raw: bool,
     /// The account with which it logs in, if any. The tenants and guests bring their own credentials.
     pub(super) user: Option<&'static str>,
-    pub(super) client: client::Client,
+    pub(super) client: tidelog_client::Client,
     pub(super) clock: Clock,
     pub(super) alarm: Alarm,
     pub(super) program_alarm: Alarm,
@@ -59,7 +58,7 @@ pub(crate) struct Clients {
     pub(super) turns: BTreeSet<ClientTurn>,
     pub(super) shared: SharedState,
     pub(super) record: Recorder,
-    pub(super) effects: Vec<client::Effect>,
+    pub(super) effects: Vec<tidelog_client::Effect>,
     pub(super) mutants: Mutants,
     /// The accounts that have sent a Produce request.
     pub(super) writers: BTreeSet<&'static str>,
@@ -99,7 +98,8 @@ impl Clients {
         }
         network.client_rngs.push(rng);
         rt.loops.name_client(client, program.label());
-        let mut kafka = client::Client::new(client::Config { mutants: self.mutants, ..program.config() });
+        let mut kafka =
+            tidelog_client::Client::new(tidelog_client::Config { mutants: self.mutants, ..program.config() });
         program.configure_client(&mut kafka);
         self.all.push(Client {
             incarnation: 0,
@@ -161,7 +161,7 @@ impl Clients {
         self.shared.lab.exits.push((rt.now, client));
         let incarnation = state.incarnation;
         let config = state.program.restarted(incarnation);
-        state.client = client::Client::new(client::Config { mutants: self.mutants, ..config });
+        state.client = tidelog_client::Client::new(tidelog_client::Config { mutants: self.mutants, ..config });
         state.program.configure_client(&mut state.client);
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();

@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId, OpId, RequestId};
+use tidelog_broker::effect::Input;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, OpId, RequestId};
 
 use crate::report::finding::subject_name;
 use crate::report::tally::Tally;
@@ -242,7 +242,7 @@ impl LoopGuard {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::id::OpId;
+    use tidelog_protocol::id::OpId;
 
     use super::*;
 

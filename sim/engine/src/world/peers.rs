@@ -3,11 +3,11 @@
 //! Nearly all envelopes are routine: a few appends, heartbeats and their responses. To save time, only a sample of
 //! those is encoded and decoded. All other envelopes are.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits;
-use tidelog_core::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind};
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::limits;
 
 use super::World;
 use super::cluster::Cluster;

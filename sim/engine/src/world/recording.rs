@@ -1,8 +1,8 @@
 //! Connects a world to its recorder.
 
-use tidelog_core::id::ReplicaId;
 use tidelog_properties::Details;
 use tidelog_properties::details::ReplicaField;
+use tidelog_protocol::id::ReplicaId;
 
 use super::World;
 use crate::recording::Recording;
@@ -41,7 +41,6 @@ impl World {
 
     /// Returns a heading, and a row for each replica of the running brokers. It has the columns of a report, except
     /// for the vote, which a broker's status lacks.
-    #[doc(hidden)]
     pub fn replica_table(&self) -> Vec<Vec<String>> {
         let row = |first: [String; 2], cells: [String; 8]| -> Vec<String> {
             let known = COLUMNS.iter().zip(cells).filter(|((_, field), _)| *field != ReplicaField::Vote);

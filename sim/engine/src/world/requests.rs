@@ -1,10 +1,9 @@
 //! Decodes the requests that arrive at a broker, and passes them through the faults that intercept them.
 
-use tidelog_core::client;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, RequestId};
-use tidelog_core::kafka::{RequestBody, decode_request};
-use tidelog_core::sasl::derive_verifiers;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{ConnId, RequestId};
+use tidelog_protocol::kafka::{RequestBody, decode_request};
+use tidelog_sasl::derive_verifiers;
 
 use super::clients::Clients;
 use super::cluster::Cluster;
@@ -52,7 +51,7 @@ impl World {
                 if wire.client_open {
                     let (client, name) = (wire.client, wire.name);
                     rt.if_recording(|scope| scope.client_received(id, bytes.len()));
-                    self.cluster.client_step(client, client::Input::Received { conn: name, bytes });
+                    self.cluster.client_step(client, tidelog_client::Input::Received { conn: name, bytes });
                 }
             }
             (None, Direction::Up) => {

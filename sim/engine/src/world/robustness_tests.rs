@@ -2,10 +2,10 @@
 //! [`crate::robustness::outdated`] and [`crate::robustness::forged_envelopes`]. They come after all other checks, because
 //! the run cannot continue afterwards.
 
-use tidelog_core::broker::Status;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::Status;
 use tidelog_properties::{DetailedViolation, Details, Fact};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::loops::{Actor, Cause};
 use super::machines::Machines;

@@ -1,7 +1,7 @@
 //! The state that every part of the world uses: the scenario, virtual time, the event queue and the trace.
 
-use tidelog_core::effect::Effect;
-use tidelog_core::rng::Rng;
+use tidelog_broker::effect::Effect;
+use tidelog_protocol::rng::Rng;
 
 use super::loops::{Actor, LoopGuard};
 use super::queue::Queue;

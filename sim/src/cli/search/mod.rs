@@ -11,7 +11,7 @@ mod reach;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 use tidelog_sim::shrink::Case;
 
 use reach::Point;

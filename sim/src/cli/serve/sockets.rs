@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::FdFlags;
 use rustix::net::{AddressFamily, SocketType};
-use tidelog_core::limits::REQUEST_BYTES_MAX;
+use tidelog_protocol::limits::REQUEST_BYTES_MAX;
 use tidelog_sim::lab::serve::Input;
 
 /// The most bytes that are read from one connection at a time.

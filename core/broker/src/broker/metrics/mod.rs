@@ -31,7 +31,6 @@ const ITEMS_PER_CALL: usize = 1_000;
 
 /// The state of a broker and its view of the cluster, for monitoring.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Metrics {
     /// The number of brokers in the cluster.
     pub brokers: u64,
@@ -106,7 +105,6 @@ impl Metrics {
 
 /// One broker's share of a topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct TopicMetrics {
     /// The topic's name.
     pub name: String,
@@ -120,7 +118,6 @@ pub struct TopicMetrics {
 
 /// How far a consumer group is behind in a topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ConsumerLag {
     /// The consumer group.
     pub group: String,

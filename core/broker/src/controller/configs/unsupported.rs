@@ -5,7 +5,6 @@
 
 /// A broker config that would change a result in Kafka.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Unsupported {
     /// The config name.
     pub name: &'static str,

@@ -15,7 +15,6 @@ use crate::level::FeatureLevel;
 
 /// A setting that a broker was started with.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct StartupSetting {
     /// The value, or `None` if it may be a secret.
     pub value: Option<String>,

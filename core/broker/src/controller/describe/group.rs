@@ -59,12 +59,9 @@ pub(crate) fn list_resources(
             }
             _ => Vec::new(),
         };
-        response.config_resources.extend(names.into_iter().map(|name| {
-            let mut resource = ListedConfigResource::default();
-            resource.resource_name = name;
-            resource.resource_type = kind;
-            resource
-        }));
+        response
+            .config_resources
+            .extend(names.into_iter().map(|name| ListedConfigResource { resource_name: name, resource_type: kind }));
     }
     response
 }

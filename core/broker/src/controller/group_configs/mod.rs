@@ -110,7 +110,6 @@ impl BoundedConfig {
 
 impl GroupProtocolSettings {
     /// Returns each setting whose value contradicts another, with a message for the user.
-    #[doc(hidden)]
     pub fn conflicts(&self) -> Vec<(&'static str, String)> {
         let mut conflicts = Vec::new();
         for config in BOUNDED_CONFIGS {

@@ -3,7 +3,6 @@
 /// Settings of the group types that the coordinator assigns partitions for. Start from
 /// [`GroupProtocolSettings::default`] and assign the fields to change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct GroupProtocolSettings {
     /// Kafka: `group.consumer.*`.
     pub consumer: ConsumerGroupSettings,
@@ -13,7 +12,6 @@ pub struct GroupProtocolSettings {
 
 /// The default of a group config, and the inclusive range that a group's own value must lie in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Bounded {
     /// The value for groups that do not set the config.
     pub default: u32,
@@ -32,7 +30,6 @@ impl Bounded {
 
 /// The settings that both group types have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct MemberSettings {
     /// How long a member may send no heartbeat before it is removed (Kafka: `session.timeout.ms`).
     pub session_timeout_ms: Bounded,
@@ -57,7 +54,6 @@ impl MemberSettings {
 
 /// Settings of groups that use the consumer protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ConsumerGroupSettings {
     /// Whether consumers may use the protocol (Kafka: `group.coordinator.rebalance.protocols`).
     pub enabled: bool,
@@ -83,7 +79,6 @@ impl Default for ConsumerGroupSettings {
 
 /// An assignor of the consumer protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum ServerAssignor {
     /// Spreads all partitions evenly, and moves as few as possible.
     Uniform,
@@ -108,7 +103,6 @@ impl ServerAssignor {
 
 /// The directions in which a group that has members may change between the classic and the consumer protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MigrationPolicy {
     /// In both directions.
     Bidirectional,
@@ -150,7 +144,6 @@ impl MigrationPolicy {
 
 /// Settings of share groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ShareGroupSettings {
     /// The timers and the size of a group.
     pub members: MemberSettings,

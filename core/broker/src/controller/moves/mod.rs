@@ -42,7 +42,6 @@ pub(crate) struct MovesState {
 
 /// A change of a partition's replicas that has not finished.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Move {
     /// The brokers to which a cancellation returns, preferred leader first. Each has a listed replica.
     pub original: Vec<NodeId>,
@@ -58,7 +57,6 @@ pub struct Move {
 
 /// The reason for a move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Cause {
     /// An operator chose the brokers, or cancelled a move.
     Operator = 1,

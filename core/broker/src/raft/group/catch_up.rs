@@ -72,10 +72,4 @@ impl RaftGroup {
 }
 
 // Deprecated names, kept for compatibility.
-impl RaftGroup {
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_caught_up`")]
-    pub fn level(&self) -> bool {
-        self.is_caught_up()
-    }
-}
+impl RaftGroup {}

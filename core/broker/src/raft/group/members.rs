@@ -196,40 +196,4 @@ impl RaftGroup {
 }
 
 // Deprecated names, kept for compatibility.
-impl RaftGroup {
-    #[doc(hidden)]
-    #[deprecated(note = "use `transfer_leadership`")]
-    pub fn hand_over(&mut self, unfit: &[ReplicaId]) -> bool {
-        self.transfer_leadership(unfit)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `transfer_leadership_to`")]
-    pub fn hand_over_to(&mut self, replica: ReplicaId) -> bool {
-        self.transfer_leadership_to(replica)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_transferring_leadership`")]
-    pub fn hands_over(&self) -> bool {
-        self.is_transferring_leadership()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `matches_target`")]
-    pub fn is_formed(&self, target: &[Member]) -> bool {
-        self.matches_target(target)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `reconfigure`")]
-    pub fn form(&mut self, target: &[Member], asked: Index) {
-        self.reconfigure(target, asked);
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `emit_configured`")]
-    pub fn tell(&self, events: &mut Effects) {
-        self.emit_configured(events);
-    }
-}
+impl RaftGroup {}

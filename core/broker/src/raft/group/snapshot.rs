@@ -192,10 +192,4 @@ impl RaftGroup {
 }
 
 // Deprecated names, kept for compatibility.
-impl RaftGroup {
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_sending_snapshot`")]
-    pub fn feeds_copiers(&self) -> bool {
-        self.is_sending_snapshot()
-    }
-}
+impl RaftGroup {}

@@ -60,8 +60,8 @@ impl Decision {
 
 /// Decides about a request whose response has a top-level error code.
 macro_rules! denied {
-    ($access:expr, $response:ty) => {
-        Decision::whole($access, |code| crate::requests::unsupported::build::<$response>(|it| it.error_code = code))
+    ($access:expr, $response:ident) => {
+        Decision::whole($access, |code| $response { error_code: code, ..Default::default() })
     };
 }
 

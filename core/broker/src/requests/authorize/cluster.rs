@@ -6,7 +6,6 @@ use super::check::{Check, Decision, message};
 use crate::collections::sorted_distinct;
 use crate::kafka::messages::*;
 use crate::requests::audit::config_resource;
-use crate::requests::unsupported::build;
 
 pub(super) fn describe_configs(check: &mut Check<'_>, request: &mut DescribeConfigsRequest) -> Decision {
     let denial = |it: &DescribeConfigsResource| {
@@ -48,28 +47,30 @@ pub(super) fn alter_configs_incrementally(
 }
 
 pub(super) fn create_acls(request: &CreateAclsRequest, code: i16) -> CreateAclsResponse {
-    let result = build::<AclCreationResult>(|it| it.error_code = code);
-    build::<CreateAclsResponse>(|it| it.results = vec![result; request.creations.len()])
+    let result = AclCreationResult { error_code: code, ..Default::default() };
+    CreateAclsResponse { results: vec![result; request.creations.len()], ..Default::default() }
 }
 
 pub(super) fn delete_acls(request: &DeleteAclsRequest, code: i16) -> DeleteAclsResponse {
-    let result = build::<DeleteAclsFilterResult>(|it| it.error_code = code);
-    build::<DeleteAclsResponse>(|it| it.filter_results = vec![result; request.filters.len()])
+    let result = DeleteAclsFilterResult { error_code: code, ..Default::default() };
+    DeleteAclsResponse { filter_results: vec![result; request.filters.len()], ..Default::default() }
 }
 
 pub(super) fn users(request: &AlterUserScramCredentialsRequest, code: i16) -> AlterUserScramCredentialsResponse {
     let users = request.deletions.iter().map(|it| &it.name).chain(request.upsertions.iter().map(|it| &it.name));
     let result =
-        |user: &String| build::<AlterUserScramCredentialsResult>(|it| (it.user, it.error_code) = (user.clone(), code));
+        |user: &String| AlterUserScramCredentialsResult { user: user.clone(), error_code: code, ..Default::default() };
     let results = sorted_distinct(users).into_iter().map(result).collect();
-    build::<AlterUserScramCredentialsResponse>(|it| it.results = results)
+    AlterUserScramCredentialsResponse { results, ..Default::default() }
 }
 
 pub(super) fn quotas(request: &AlterClientQuotasRequest, code: i16) -> AlterClientQuotasResponse {
-    let result = |entry: &ClientQuotaAlteration| {
-        build::<ClientQuotaAlterationResult>(|it| (it.entity, it.error_code) = (entry.entity.clone(), code))
+    let result = |entry: &ClientQuotaAlteration| ClientQuotaAlterationResult {
+        entity: entry.entity.clone(),
+        error_code: code,
+        ..Default::default()
     };
-    build::<AlterClientQuotasResponse>(|it| it.entries = request.entries.iter().map(result).collect())
+    AlterClientQuotasResponse { entries: request.entries.iter().map(result).collect(), ..Default::default() }
 }
 
 pub(super) fn reassignments(
@@ -77,20 +78,20 @@ pub(super) fn reassignments(
     code: i16,
 ) -> AlterPartitionReassignmentsResponse {
     let partition =
-        |index| build::<ReassignablePartitionResponse>(|it| (it.partition_index, it.error_code) = (index, code));
+        |index| ReassignablePartitionResponse { partition_index: index, error_code: code, ..Default::default() };
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| partition(it.partition_index)).collect();
-        build::<ReassignableTopicResponse>(|it| (it.name, it.partitions) = (topic.name.clone(), partitions))
+        ReassignableTopicResponse { name: topic.name.clone(), partitions }
     });
-    build::<AlterPartitionReassignmentsResponse>(|it| (it.error_code, it.responses) = (code, topics.collect()))
+    AlterPartitionReassignmentsResponse { error_code: code, responses: topics.collect(), ..Default::default() }
 }
 
 pub(super) fn elections(request: &ElectLeadersRequest, code: i16) -> ElectLeadersResponse {
     let partition =
-        |&index| build::<ElectLeadersPartitionResult>(|it| (it.partition_id, it.error_code) = (index, code));
+        |&index| ElectLeadersPartitionResult { partition_id: index, error_code: code, ..Default::default() };
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
         let partitions = topic.partitions.iter().map(partition).collect();
-        build::<ElectLeadersTopicResult>(|it| (it.topic, it.partition_result) = (topic.topic.clone(), partitions))
+        ElectLeadersTopicResult { topic: topic.topic.clone(), partition_result: partitions }
     });
-    build::<ElectLeadersResponse>(|it| (it.error_code, it.replica_election_results) = (code, topics.collect()))
+    ElectLeadersResponse { error_code: code, replica_election_results: topics.collect(), ..Default::default() }
 }

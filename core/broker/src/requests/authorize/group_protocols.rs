@@ -8,7 +8,6 @@ use super::check::{Access, Check, Decision, denied, message};
 use crate::collections::CollectTree;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
-use crate::requests::unsupported::build;
 
 const HIDDEN_TOPIC: &str = "The group is assigned a topic that the client may not describe.";
 
@@ -93,18 +92,18 @@ fn failed_offsets(
     topic: &DescribeShareGroupOffsetsRequestTopic,
     error: ErrorCode,
 ) -> DescribeShareGroupOffsetsResponseTopic {
-    let partition = |index: &i32| {
-        build::<DescribeShareGroupOffsetsResponsePartition>(|it| {
-            it.partition_index = *index;
-            it.start_offset = -1;
-            it.error_code = error.code();
-            it.error_message = message();
-        })
+    let partition = |index: &i32| DescribeShareGroupOffsetsResponsePartition {
+        partition_index: *index,
+        start_offset: -1,
+        error_code: error.code(),
+        error_message: message(),
+        ..Default::default()
     };
-    build::<DescribeShareGroupOffsetsResponseTopic>(|it| {
-        it.topic_name.clone_from(&topic.topic_name);
-        it.partitions = topic.partitions.iter().map(partition).collect();
-    })
+    DescribeShareGroupOffsetsResponseTopic {
+        topic_name: topic.topic_name.clone(),
+        partitions: topic.partitions.iter().map(partition).collect(),
+        ..Default::default()
+    }
 }
 
 /// Adds the denied groups, and the denied topics of the groups that succeeded.
@@ -130,17 +129,16 @@ pub(super) fn alter_offsets(check: &mut Check<'_>, request: &mut AlterShareGroup
     }
     let denial = |topic: &AlterShareGroupOffsetsRequestTopic| {
         let error = check.topic(Read, &topic.topic_name).err()?;
-        let partitions = topic.partitions.iter().map(|partition| {
-            build::<AlterShareGroupOffsetsResponsePartition>(|it| {
-                it.partition_index = partition.partition_index;
-                it.error_code = error.code();
-                it.error_message = message();
-            })
+        let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: error.code(),
+            error_message: message(),
         });
-        Some(build::<AlterShareGroupOffsetsResponseTopic>(|it| {
-            it.topic_name.clone_from(&topic.topic_name);
-            it.partitions = partitions.collect();
-        }))
+        Some(AlterShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        })
     };
     Decision::per_item(&mut request.topics, |it: &mut AlterShareGroupOffsetsResponse| &mut it.responses, denial)
         .always_handled()
@@ -153,11 +151,12 @@ pub(super) fn delete_offsets(check: &mut Check<'_>, request: &mut DeleteShareGro
     }
     let denial = |topic: &DeleteShareGroupOffsetsRequestTopic| {
         let error = check.topic(Read, &topic.topic_name).err()?;
-        Some(build::<DeleteShareGroupOffsetsResponseTopic>(|it| {
-            it.topic_name.clone_from(&topic.topic_name);
-            it.error_code = error.code();
-            it.error_message = message();
-        }))
+        Some(DeleteShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name.clone(),
+            error_code: error.code(),
+            error_message: message(),
+            ..Default::default()
+        })
     };
     Decision::per_item(&mut request.topics, |it: &mut DeleteShareGroupOffsetsResponse| &mut it.responses, denial)
         .always_handled()

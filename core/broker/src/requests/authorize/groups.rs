@@ -116,7 +116,11 @@ pub(super) fn describe(check: &mut Check<'_>, request: &mut DescribeGroupsReques
 
 pub(super) fn delete(check: &mut Check<'_>, request: &mut DeleteGroupsRequest) -> Decision {
     let denial = |group: &String| {
-        Some(DeletableGroupResult { error_code: check.group(Delete, group).err()?.code(), group_id: group.clone() })
+        Some(DeletableGroupResult {
+            error_code: check.group(Delete, group).err()?.code(),
+            group_id: group.clone(),
+            ..Default::default()
+        })
     };
     Decision::per_item(&mut request.groups_names, |it: &mut DeleteGroupsResponse| &mut it.results, denial)
 }

@@ -129,19 +129,17 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
     use RequestBody as Api;
     match body {
         // A backup has every record and every password hash, so no ACL grants it.
-        Api::DescribeClusterV2(it) if !it.backup.is_empty() => denied!(check.super_user(), DescribeClusterV2Response),
-        Api::DescribeClusterV2(it) if it.include_members || it.include_tiers => {
-            denied!(check.cluster(Describe), DescribeClusterV2Response)
+        Api::DescribeCluster(it) if !it.backup.is_empty() => denied!(check.super_user(), DescribeClusterResponse),
+        Api::DescribeCluster(it) if it.include_members || it.include_tiers => {
+            denied!(check.cluster(Describe), DescribeClusterResponse)
         }
 
         // These need no rights, or only their responses are filtered.
         Api::ApiVersions(_)
-        | Api::ApiVersionsV5(_)
         | Api::ApiVersionsUnsupported
         | Api::SaslHandshake(_)
         | Api::SaslAuthenticate(_)
         | Api::DescribeCluster(_)
-        | Api::DescribeClusterV2(_)
         | Api::ListGroups(_)
         | Api::ListTransactions(_) => Decision::Allowed,
 
@@ -157,7 +155,6 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::Metadata(it) => topics::metadata(check, it),
         Api::DescribeTopicPartitions(it) => topics::describe_partitions(check, it),
         Api::ListOffsets(it) => topics::list_offsets(check, &mut it.topics),
-        Api::ListOffsetsV10(it) => topics::list_offsets(check, &mut it.topics),
         Api::OffsetForLeaderEpoch(it) => topics::epoch_offsets(check, it),
         Api::DescribeProducers(it) => topics::describe_producers(check, it),
         Api::CreateTopics(it) => topics::create(check, it),
@@ -201,7 +198,6 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::DescribeQuorum(_) => denied!(check.cluster(Describe), DescribeQuorumResponse),
         Api::DescribeUserScramCredentials(_) => denied!(check.cluster(Describe), DescribeUserScramCredentialsResponse),
         Api::ListPartitionReassignments(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
-        Api::DescribeMoves(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeClientQuotas(_) => denied!(check.cluster(DescribeConfigs), DescribeClientQuotasResponse),
         Api::ListConfigResources(_) => denied!(check.cluster(DescribeConfigs), ListConfigResourcesResponse),
         Api::UpdateFeatures(_) => denied!(check.cluster(Alter), UpdateFeaturesResponse),

@@ -68,7 +68,6 @@ pub(super) fn filter(cx: &Cx<'_>, caller: &Caller, authorizer: Authorizer<'_>, b
             }
         }
         Api::DescribeCluster(it) => narrow(&mut it.cluster_authorized_operations, Cluster, CLUSTER_RESOURCE),
-        Api::DescribeClusterV2(it) => narrow(&mut it.cluster_authorized_operations, Cluster, CLUSTER_RESOURCE),
         Api::DescribeGroups(response) => {
             response.groups.iter_mut().for_each(|it| narrow(&mut it.authorized_operations, Group, &it.group_id));
         }
@@ -140,12 +139,10 @@ pub(super) fn filter(cx: &Cx<'_>, caller: &Caller, authorizer: Authorizer<'_>, b
         | Api::DescribeLogDirs(_)
         | Api::CreatePartitions(_)
         | Api::DeleteGroups(_)
-        | Api::DeleteGroupsV3(_)
         | Api::ElectLeaders(_)
         | Api::IncrementalAlterConfigs(_)
         | Api::AlterPartitionReassignments(_)
         | Api::ListPartitionReassignments(_)
-        | Api::DescribeMoves(_)
         | Api::AlterReplicaLogDirs(_)
         | Api::OffsetDelete(_)
         | Api::DescribeClientQuotas(_)

@@ -10,7 +10,6 @@ use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, Records};
 use crate::mutants::Mutant;
 use crate::requests::topic_partitions;
-use crate::requests::unsupported::build;
 
 /// The first versions that identify topics by id.
 const PRODUCE_IDS_FROM: i16 = 13;
@@ -93,7 +92,7 @@ pub(super) fn describe_partitions(check: &mut Check<'_>, request: &mut DescribeT
         // The handler would take an empty list for all topics.
         return Decision::Denied(DescribeTopicPartitionsResponse::default().into());
     }
-    let topic = |name: &str| build::<DescribeTopicPartitionsTopic>(|it| name.clone_into(&mut it.name));
+    let topic = |name: &str| DescribeTopicPartitionsTopic { name: name.to_owned() };
     request.topics = names.into_iter().map(topic).collect();
     let denial = |topic: &DescribeTopicPartitionsTopic| {
         Some(topic_partitions::failed(&topic.name, check.topic(Describe, &topic.name).err()?))

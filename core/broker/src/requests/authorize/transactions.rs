@@ -8,14 +8,13 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
 use crate::mutants::Mutant;
 use crate::requests::groups::txn_offsets::IDS_FROM;
-use crate::requests::unsupported::build;
 
 /// From this version on, Kafka reserves AddPartitionsToTxn for brokers.
 const BROKERS_ONLY_FROM: i16 = 4;
 
 fn topic_result(name: &str, partitions: impl Iterator<Item = (i32, i16)>) -> TxnTopicResult {
-    let result = |result| build::<TxnPartitionResult>(|it| (it.partition_index, it.error_code) = result);
-    build::<TxnTopicResult>(|it| (it.name, it.partitions) = (name.to_owned(), partitions.map(result).collect()))
+    let result = |(partition_index, error_code)| TxnPartitionResult { partition_index, error_code };
+    TxnTopicResult { name: name.to_owned(), partitions: partitions.map(result).collect(), ..Default::default() }
 }
 
 pub(super) fn init_producer_id(check: &mut Check<'_>, request: &InitProducerIdRequest) -> Decision {
@@ -49,8 +48,9 @@ pub(super) fn add_partitions(check: &mut Check<'_>, request: &AddPartitionsToTxn
         };
         topic_result(&topic.name, topic.partitions.iter().map(|index| (*index, error(index).code())))
     });
-    Decision::whole(id.and(accesses.iter().copied().collect()), |_| {
-        build::<AddPartitionsToTxnResponse>(|it| it.results_by_topic_v3_and_below = results.collect())
+    Decision::whole(id.and(accesses.iter().copied().collect()), |_| AddPartitionsToTxnResponse {
+        results_by_topic_v3_and_below: results.collect(),
+        ..Default::default()
     })
 }
 
@@ -80,16 +80,16 @@ pub(super) fn write_markers(check: &mut Check<'_>, request: &WriteTxnMarkersRequ
         let topic = |topic: &TxnTopic| topic_result(&topic.name, topic.partitions.iter().map(|index| (*index, code)));
         let markers = request.markers.iter().map(|marker| {
             let topics = marker.topics.iter().map(topic).collect();
-            build::<WritableTxnMarkerResult>(|it| (it.producer_id, it.topics) = (marker.producer_id, topics))
+            WritableTxnMarkerResult { producer_id: marker.producer_id, topics }
         });
-        build::<WriteTxnMarkersResponse>(|it| it.markers = markers.collect())
+        WriteTxnMarkersResponse { markers: markers.collect() }
     })
 }
 
 pub(super) fn describe(check: &mut Check<'_>, request: &mut DescribeTransactionsRequest) -> Decision {
     let denial = |id: &String| {
         let code = check.transactional_id(Describe, id).err()?.code();
-        Some(build::<DescribedTransaction>(|it| (it.error_code, it.transactional_id) = (code, id.clone())))
+        Some(DescribedTransaction { error_code: code, transactional_id: id.clone(), ..Default::default() })
     };
     Decision::per_item(
         &mut request.transactional_ids,

@@ -37,7 +37,6 @@ const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
 /// The fetch sessions of one broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct FetchSessionMetrics {
     /// The number of cached sessions.
     pub sessions: u64,

@@ -11,7 +11,6 @@ use crate::kafka::messages::{
     ShareGroupHeartbeatResponse,
 };
 use crate::kafka::{ApiKey, ErrorCode};
-use crate::requests::unsupported::build;
 
 /// The first version in which the consumer generates its member id (KIP-1082).
 const OWN_MEMBER_ID_FROM: i16 = 1;
@@ -105,13 +104,8 @@ pub(super) fn complete_static_leave(stored: Option<&State>, request: &mut Heartb
 }
 
 fn assignment(partitions: Partitions) -> GroupHeartbeatAssignment {
-    let topic = |(topic_id, partitions)| {
-        build::<GroupHeartbeatTopic>(|it| {
-            it.topic_id = topic_id;
-            it.partitions = partitions;
-        })
-    };
-    build::<GroupHeartbeatAssignment>(|it| it.topic_partitions = by_topic(partitions).into_iter().map(topic).collect())
+    let topic = |(topic_id, partitions)| GroupHeartbeatTopic { topic_id, partitions };
+    GroupHeartbeatAssignment { topic_partitions: by_topic(partitions).into_iter().map(topic).collect() }
 }
 
 /// A rejection that has nothing to add to its error code.
@@ -141,12 +135,13 @@ pub(super) fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<Accepted,
 
 /// The two responses have the same fields.
 fn share_response(response: ConsumerGroupHeartbeatResponse) -> ShareGroupHeartbeatResponse {
-    build::<ShareGroupHeartbeatResponse>(|it| {
-        it.error_code = response.error_code;
-        it.error_message = response.error_message;
-        it.member_id = response.member_id;
-        it.member_epoch = response.member_epoch;
-        it.heartbeat_interval_ms = response.heartbeat_interval_ms;
-        it.assignment = response.assignment;
-    })
+    ShareGroupHeartbeatResponse {
+        error_code: response.error_code,
+        error_message: response.error_message,
+        member_id: response.member_id,
+        member_epoch: response.member_epoch,
+        heartbeat_interval_ms: response.heartbeat_interval_ms,
+        assignment: response.assignment,
+        ..Default::default()
+    }
 }

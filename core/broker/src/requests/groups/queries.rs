@@ -29,7 +29,6 @@ use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::requests::Kind;
 use crate::requests::coordinator::leadership::Leadership;
 use crate::requests::coordinator::{partitions, partitions_of};
-use crate::requests::unsupported::build;
 use crate::slices::Budget;
 
 /// The first OffsetFetch version that takes several groups.
@@ -240,10 +239,11 @@ impl GroupCoordinator {
             budget.remaining()?;
             let mut group = match self.find_modern(cx, leadership, name, GroupType::Consumer) {
                 Ok(state) => consumer_describe::group(cx, name, state),
-                Err(rejection) => build::<DescribedConsumerGroup>(|it| {
-                    it.error_code = rejection.error.code();
-                    it.error_message = Some(rejection.message);
-                }),
+                Err(rejection) => DescribedConsumerGroup {
+                    error_code: rejection.error.code(),
+                    error_message: Some(rejection.message),
+                    ..Default::default()
+                },
             };
             budget.spend(consumer_describe::units(&group));
             group.group_id = std::mem::take(name);
@@ -251,7 +251,7 @@ impl GroupCoordinator {
             group.authorized_operations = if has_operations { OPERATIONS } else { OPERATIONS_OMITTED };
             described.push(group);
         }
-        Some(build::<ConsumerGroupDescribeResponse>(|it| it.groups = std::mem::take(described)))
+        Some(ConsumerGroupDescribeResponse { groups: std::mem::take(described), ..Default::default() })
     }
 
     /// Continues a ShareGroupDescribe response, and returns it once it is complete.
@@ -273,7 +273,7 @@ impl GroupCoordinator {
             }
             described.push(group);
         }
-        Some(build::<ShareGroupDescribeResponse>(|it| it.groups = std::mem::take(described)))
+        Some(ShareGroupDescribeResponse { groups: std::mem::take(described), ..Default::default() })
     }
 
     /// Calls `inspect` with the group's state machine, or with a temporary one loaded from the group table.

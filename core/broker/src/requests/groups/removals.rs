@@ -68,8 +68,10 @@ impl GroupCoordinator {
 
     fn begin_removal(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, target: Target, groups: Vec<String>) {
         let error_code = ErrorCode::CoordinatorNotAvailable.code();
-        let results: Vec<_> =
-            groups.into_iter().map(|group_id| DeletableGroupResult { group_id, error_code }).collect();
+        let results: Vec<_> = groups
+            .into_iter()
+            .map(|group_id| DeletableGroupResult { group_id, error_code, ..Default::default() })
+            .collect();
         let (is_empty, until) = (results.is_empty(), cx.now.mono + cx.config.settings.request_timeout);
         self.removals.insert(key, Removal { caller, target, results, started: 0, finished: 0, until });
         if is_empty {

@@ -14,7 +14,6 @@ use crate::kafka::messages::{
 use crate::peer::TxnMessage;
 use crate::requests::coordinator::stale_connections::Admission;
 use crate::requests::transactions::{partition_result, topic_result, validate_id};
-use crate::requests::unsupported::build;
 use crate::requests::verification::{Claim, Verified};
 
 /// The first version that may return TRANSACTION_ABORTABLE.
@@ -139,5 +138,5 @@ pub(super) fn response(response: OffsetCommitResponse, version: i16) -> TxnOffse
         result.topic_id = topic.topic_id;
         result
     });
-    build::<TxnOffsetCommitResponse>(|it| it.topics = topics.collect())
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }

@@ -7,7 +7,6 @@ use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
 use crate::requests::audit::{self, CLUSTER};
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx};
 use crate::security::SecurityOutcome;
 use crate::security::acl::{Acl, AclFilter, Codes, Kinds};
@@ -84,8 +83,8 @@ impl Alteration for Creations {
             audit::changed(cx, caller, AclOperation::Alter, CLUSTER, &acl.to_string(), error_fields(result).0);
         }
         let errors = self.0.iter().map(|acl| error_fields(acl.as_ref().and(result)));
-        let results = errors.map(|error| build::<AclCreationResult>(|it| (it.error_code, it.error_message) = error));
-        build::<CreateAclsResponse>(|it| it.results = results.collect()).into()
+        let results = errors.map(|(error_code, error_message)| AclCreationResult { error_code, error_message });
+        CreateAclsResponse { results: results.collect(), ..Default::default() }.into()
     }
 }
 
@@ -124,11 +123,17 @@ impl Alteration for Deletions {
             (item.error_code, item.error_message) = error_fields(filter.as_ref().and(result));
             for acl in filter.as_ref().ok().and_then(|_| deleted.next()).into_iter().flatten() {
                 audit::changed(cx, caller, AclOperation::Alter, CLUSTER, &acl.to_string(), 0);
-                item.matching_acls.push(build::<DeleteAclsMatchingAcl>(|it| {
-                    [it.resource_type, it.pattern_type, it.operation, it.permission_type] = acl.kinds.codes();
-                    (it.resource_name, it.principal, it.host) =
-                        (acl.name.clone(), acl.principal.clone(), acl.host.clone());
-                }));
+                let [resource_type, pattern_type, operation, permission_type] = acl.kinds.codes();
+                item.matching_acls.push(DeleteAclsMatchingAcl {
+                    resource_type,
+                    resource_name: acl.name.clone(),
+                    pattern_type,
+                    principal: acl.principal.clone(),
+                    host: acl.host.clone(),
+                    operation,
+                    permission_type,
+                    ..Default::default()
+                });
             }
             response.filter_results.push(item);
         }

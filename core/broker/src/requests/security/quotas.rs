@@ -10,7 +10,6 @@ use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
 use crate::requests::audit::{self, CLUSTER};
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx};
 use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaType};
 use crate::security::state::SecurityChange;
@@ -179,13 +178,18 @@ impl Alteration for Changes {
     fn response(&self, cx: &mut Cx<'_>, caller: &Caller, result: Result<&SecurityOutcome, &Rejection>) -> ResponseBody {
         let mut response = AlterClientQuotasResponse::default();
         for Entry { entity, changes } in &self.entries {
-            let error = error_fields(changes.as_ref().and(result));
+            let (error_code, error_message) = error_fields(changes.as_ref().and(result));
             for change in changes.iter().flatten().filter(|_| !self.validate_only) {
-                audit::changed(cx, caller, AclOperation::AlterConfigs, CLUSTER, &audit_text(entity, change), error.0);
+                audit::changed(
+                    cx,
+                    caller,
+                    AclOperation::AlterConfigs,
+                    CLUSTER,
+                    &audit_text(entity, change),
+                    error_code,
+                );
             }
-            response.entries.push(build::<ClientQuotaAlterationResult>(|it| {
-                (it.entity, (it.error_code, it.error_message)) = (entity.clone(), error);
-            }));
+            response.entries.push(ClientQuotaAlterationResult { entity: entity.clone(), error_code, error_message });
         }
         response.into()
     }

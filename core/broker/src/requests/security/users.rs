@@ -10,7 +10,6 @@ use crate::controller::image::Rejection;
 use crate::kafka::messages::*;
 use crate::kafka::{ErrorCode, ResponseBody};
 use crate::requests::audit::{self, CLUSTER};
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx};
 use crate::security::state::{CredentialChange, SecurityChange};
 use crate::security::{NAME_BYTES_MAX, SecurityOutcome};
@@ -122,15 +121,14 @@ impl Alteration for Changes {
         let (mut response, not_found) = (AlterUserScramCredentialsResponse::default(), not_found());
         for (user, changes) in &self.0 {
             let is_unchanged = result.is_ok_and(|outcome| outcome.unchanged_users.contains(user));
-            let error = error_fields(changes.as_ref().and(if is_unchanged { Err(&not_found) } else { result }));
+            let (error_code, error_message) =
+                error_fields(changes.as_ref().and(if is_unchanged { Err(&not_found) } else { result }));
             for change in changes.iter().flatten() {
                 let verb = if change.credential.is_some() { "set" } else { "delete" };
                 let detail = format!("{verb} the {} credential of user {user}", change.mechanism.name());
-                audit::changed(cx, caller, AclOperation::Alter, CLUSTER, &detail, error.0);
+                audit::changed(cx, caller, AclOperation::Alter, CLUSTER, &detail, error_code);
             }
-            response.results.push(build::<AlterUserScramCredentialsResult>(|it| {
-                (it.user, (it.error_code, it.error_message)) = (user.clone(), error);
-            }));
+            response.results.push(AlterUserScramCredentialsResult { user: user.clone(), error_code, error_message });
         }
         response.into()
     }

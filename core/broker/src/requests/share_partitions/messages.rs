@@ -16,7 +16,6 @@ use crate::kafka::{ApiKey, ErrorCode, Records, RequestBody, ResponseBody};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX, GROUP_NAME_BYTES_MAX};
 use crate::partition::share::{AcknowledgeType, Delivery, MEMBER_ID_BYTES_MAX, OffsetRange};
 use crate::requests::session_epochs::{FINAL_EPOCH, INITIAL_EPOCH};
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx};
 use crate::time::Duration;
 
@@ -41,11 +40,12 @@ impl Rejection {
     }
 
     pub(super) fn response(self, caller: &Caller) -> ResponseBody {
-        let error = (self.error.code(), self.message.map(str::to_owned));
+        let error_code = self.error.code();
+        let error_message = self.message.map(str::to_owned);
         if caller.header.api_key == ApiKey::ShareFetch {
-            build::<ShareFetchResponse>(|it| (it.error_code, it.error_message) = error).into()
+            ShareFetchResponse { error_code, error_message, ..Default::default() }.into()
         } else {
-            build::<ShareAcknowledgeResponse>(|it| (it.error_code, it.error_message) = error).into()
+            ShareAcknowledgeResponse { error_code, error_message, ..Default::default() }.into()
         }
     }
 }
@@ -216,21 +216,23 @@ pub(super) fn response(cx: &Cx<'_>, request: &mut Request) -> ResponseBody {
     let parts = parts.filter(|part| part.is_named || part.error != ErrorCode::None || part.acquisition.is_some());
     if request.caller.header.api_key == ApiKey::ShareFetch {
         let topics = by_topic(parts, |part| fetch_result(cx, part, &mut endpoints));
-        let topic = |topic| build::<ShareFetchTopicResponse>(|it| (it.topic_id, it.partitions) = topic);
-        return ResponseBody::from(build::<ShareFetchResponse>(|it| {
-            it.acquisition_lock_timeout_ms = lock_ms;
-            it.responses = topics.into_iter().map(topic).collect();
-            it.node_endpoints = endpoints;
-            it.is_loading = request.is_loading;
-        }));
+        let topic = |(topic_id, partitions)| ShareFetchTopicResponse { topic_id, partitions };
+        return ResponseBody::from(ShareFetchResponse {
+            acquisition_lock_timeout_ms: lock_ms,
+            responses: topics.into_iter().map(topic).collect(),
+            node_endpoints: endpoints,
+            is_loading: request.is_loading,
+            ..Default::default()
+        });
     }
     let topics = by_topic(parts, |part| acknowledge_result(cx, &part, &mut endpoints));
-    let topic = |topic| build::<ShareAcknowledgeTopicResponse>(|it| (it.topic_id, it.partitions) = topic);
-    ResponseBody::from(build::<ShareAcknowledgeResponse>(|it| {
-        it.acquisition_lock_timeout_ms = lock_ms;
-        it.responses = topics.into_iter().map(topic).collect();
-        it.node_endpoints = endpoints;
-    }))
+    let topic = |(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions };
+    ResponseBody::from(ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms: lock_ms,
+        responses: topics.into_iter().map(topic).collect(),
+        node_endpoints: endpoints,
+        ..Default::default()
+    })
 }
 
 fn by_topic<T>(parts: impl Iterator<Item = Part>, mut result: impl FnMut(Part) -> T) -> Vec<(TopicId, Vec<T>)> {
@@ -269,25 +271,25 @@ fn leader_hint(cx: &Cx<'_>, part: &Part, endpoints: &mut Vec<NodeEndpoint>) -> L
 }
 
 fn fetch_result(cx: &Cx<'_>, part: Part, endpoints: &mut Vec<NodeEndpoint>) -> ShareFetchPartitionResponse {
-    let acquired = |delivery: &Delivery| {
-        build::<AcquiredRecords>(|it| {
-            it.first_offset = delivery.offsets.start.0;
-            it.last_offset = delivery.offsets.last().0;
-            it.delivery_count = delivery.count.try_into().unwrap_or(i16::MAX);
-        })
+    let acquired = |delivery: &Delivery| AcquiredRecords {
+        first_offset: delivery.offsets.start.0,
+        last_offset: delivery.offsets.last().0,
+        delivery_count: delivery.count.try_into().unwrap_or(i16::MAX),
     };
-    build(|it: &mut ShareFetchPartitionResponse| {
-        let (error, message) = acknowledge_error(&part);
-        it.partition_index = part.id.1;
-        it.error_code = part.error.code();
-        it.acknowledge_error_code = error.code();
-        it.acknowledge_error_message = message;
-        it.current_leader = leader_hint(cx, &part, endpoints);
-        if let Some(acquisition) = part.acquisition {
-            it.acquired_records = acquisition.deliveries.iter().map(acquired).collect();
-            it.records = Records(acquisition.batches);
-        }
-    })
+    let (error, acknowledge_error_message) = acknowledge_error(&part);
+    let mut result = ShareFetchPartitionResponse {
+        partition_index: part.id.1,
+        error_code: part.error.code(),
+        acknowledge_error_code: error.code(),
+        acknowledge_error_message,
+        current_leader: leader_hint(cx, &part, endpoints),
+        ..Default::default()
+    };
+    if let Some(acquisition) = part.acquisition {
+        result.acquired_records = acquisition.deliveries.iter().map(acquired).collect();
+        result.records = Records(acquisition.batches);
+    }
+    result
 }
 
 fn acknowledge_result(
@@ -296,10 +298,10 @@ fn acknowledge_result(
     endpoints: &mut Vec<NodeEndpoint>,
 ) -> ShareAcknowledgePartitionResponse {
     let (error, message) = acknowledge_error(part);
-    build(|it: &mut ShareAcknowledgePartitionResponse| {
-        it.partition_index = part.id.1;
-        it.error_code = error.code();
-        it.error_message = message;
-        it.current_leader = leader_hint(cx, part, endpoints);
-    })
+    ShareAcknowledgePartitionResponse {
+        partition_index: part.id.1,
+        error_code: error.code(),
+        error_message: message,
+        current_leader: leader_hint(cx, part, endpoints),
+    }
 }

@@ -4,7 +4,6 @@ use crate::partition::share::{AcknowledgeType, Changes, OperationKind};
 
 /// Statistics on the share groups that read from a broker. The counters start at zero when the broker starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct SharePartitionMetrics {
     /// The number of share sessions.
     pub sessions: u64,

@@ -34,7 +34,7 @@ fn list_offsets_waits_for_a_read_barrier() {
         let mut harness = Harness::new();
         let partition = ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() };
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics };
+        let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, ..Default::default() };
         let output = harness.send(ApiKey::ListOffsets, 5, RequestBody::ListOffsets(request), Vec::new());
         let Action::Barrier { waiter, .. } = output.action() else { panic!("expected a read barrier") };
         let mut output = harness.resume(waiter, Outcome::Confirmed(true));

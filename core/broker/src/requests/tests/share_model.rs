@@ -23,7 +23,6 @@ use crate::partition::share::{
     LockId, OffsetRange, Operation, OperationKind, OperationResult, ShareRecords, StateEpoch, Step,
 };
 use crate::requests::handler::Handler;
-use crate::requests::unsupported::build;
 
 const LOCK: Duration = Duration::from_secs(30);
 const LOCKS_MAX: u32 = 8;
@@ -268,18 +267,16 @@ impl Fixture {
     }
 
     fn topic(&self, acknowledgements: &[(i64, i8)]) -> ShareFetchTopic {
-        let batch = |run: &[(i64, i8)]| {
-            build::<AcknowledgementBatch>(|it| {
-                it.first_offset = run[0].0;
-                it.last_offset = run[run.len() - 1].0;
-                it.acknowledge_types = run.iter().map(|(_, kind)| *kind).collect();
-            })
+        let batch = |run: &[(i64, i8)]| AcknowledgementBatch {
+            first_offset: run[0].0,
+            last_offset: run[run.len() - 1].0,
+            acknowledge_types: run.iter().map(|(_, kind)| *kind).collect(),
         };
         let batches = acknowledgements.chunk_by(|a, b| a.0 + 1 == b.0).map(batch).collect();
-        build(|it: &mut ShareFetchTopic| {
-            it.topic_id = self.harness.view.image.topic_named("t").unwrap().id;
-            it.partitions = vec![build::<ShareFetchPartition>(|it| it.acknowledgement_batches = batches)];
-        })
+        ShareFetchTopic {
+            topic_id: self.harness.view.image.topic_named("t").unwrap().id,
+            partitions: vec![ShareFetchPartition { acknowledgement_batches: batches, ..Default::default() }],
+        }
     }
 
     fn request(&mut self, at: usize) {
@@ -291,19 +288,20 @@ impl Fixture {
         let topics = vec![self.topic(&acknowledgements)];
         let is_renew_ack = acknowledgements.iter().any(|(_, kind)| *kind == 4);
         let is_fetch = epoch == 0 || !(is_renew_ack || self.draw.one_in(4));
-        let fetch = build::<ShareFetchRequest>(|it| {
-            it.group_id = Some("g".into());
-            it.member_id = Some(at.to_string());
-            it.share_session_epoch = epoch;
-            it.topics = topics;
-            if is_fetch && epoch >= 0 {
-                it.max_wait_ms = self.draw.of(&[0, 0, 500]);
-                it.min_bytes = 1;
-                it.max_bytes = self.draw.of(&[1, 200, 9_000, 9_000]);
-                it.max_records = self.draw.of(&[1, 3, 6, 20]);
-                it.share_acquire_mode = self.draw.of(&[0, 1]);
-            }
-        });
+        let mut fetch = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some(at.to_string()),
+            share_session_epoch: epoch,
+            topics,
+            ..Default::default()
+        };
+        if is_fetch && epoch >= 0 {
+            fetch.max_wait_ms = self.draw.of(&[0, 0, 500]);
+            fetch.min_bytes = 1;
+            fetch.max_bytes = self.draw.of(&[1, 200, 9_000, 9_000]);
+            fetch.max_records = self.draw.of(&[1, 3, 6, 20]);
+            fetch.share_acquire_mode = self.draw.of(&[0, 1]);
+        };
         let error = match session {
             None if epoch != 0 => ErrorCode::ShareSessionNotFound,
             Some(next) if epoch > 0 && epoch != next => ErrorCode::InvalidShareSessionEpoch,
@@ -326,11 +324,13 @@ impl Fixture {
         let output = if is_fetch {
             self.harness.send(ApiKey::ShareFetch, 2, fetch.into(), Vec::new())
         } else {
-            let request = build::<ShareAcknowledgeRequest>(|it| {
-                (it.group_id, it.member_id, it.topics) = (fetch.group_id, fetch.member_id, fetch.topics);
-                it.share_session_epoch = epoch;
-                it.is_renew_ack = is_renew_ack;
-            });
+            let request = ShareAcknowledgeRequest {
+                group_id: fetch.group_id,
+                member_id: fetch.member_id,
+                topics: fetch.topics,
+                share_session_epoch: epoch,
+                is_renew_ack,
+            };
             self.harness.send(ApiKey::ShareAcknowledge, 2, request.into(), Vec::new())
         };
         self.take(output);
@@ -558,7 +558,10 @@ impl Fixture {
                 let error = it.responses.first().map(|topic| topic.partitions[0].error_code);
                 (
                     it.error_code,
-                    error.map(|error| build(|it: &mut ShareFetchPartitionResponse| it.acknowledge_error_code = error)),
+                    error.map(|error| ShareFetchPartitionResponse {
+                        acknowledge_error_code: error,
+                        ..Default::default()
+                    }),
                 )
             }
             other => panic!("{other:?}"),

@@ -15,7 +15,6 @@ use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
 use crate::requests::coordinator::served;
 use crate::requests::coordinator::stale_connections::Admission;
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx, Key};
 
 /// The first AddPartitionsToTxn version with several transactional ids.
@@ -47,32 +46,29 @@ impl ClientRequest {
             ApiKey::InitProducerId => {
                 InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }.into()
             }
-            ApiKey::AddOffsetsToTxn => build::<AddOffsetsToTxnResponse>(|it| it.error_code = error_code).into(),
+            ApiKey::AddOffsetsToTxn => AddOffsetsToTxnResponse { error_code, ..Default::default() }.into(),
             ApiKey::EndTxn if self.caller.header.api_version < EPOCH_BUMP_FROM => {
-                build::<EndTxnResponse>(|it| it.error_code = error_code).into()
+                EndTxnResponse { error_code, ..Default::default() }.into()
             }
-            ApiKey::EndTxn => build::<EndTxnResponse>(|it| {
-                (it.error_code, it.producer_id, it.producer_epoch) = (error_code, producer_id, producer_epoch);
-            })
-            .into(),
+            ApiKey::EndTxn => EndTxnResponse { error_code, producer_id, producer_epoch, ..Default::default() }.into(),
             _ if self.caller.header.api_version < BATCHED_FROM => {
                 let topics = self.results.pop().unwrap_or_default().topic_results;
-                build::<AddPartitionsToTxnResponse>(|it| it.results_by_topic_v3_and_below = topics).into()
+                AddPartitionsToTxnResponse { results_by_topic_v3_and_below: topics, ..Default::default() }.into()
             }
-            _ => build::<AddPartitionsToTxnResponse>(|it| it.results_by_transaction = self.results).into(),
+            _ => AddPartitionsToTxnResponse { results_by_transaction: self.results, ..Default::default() }.into(),
         }
     }
 }
 
 pub(in crate::requests) fn partition_result(partition_index: i32, error: ErrorCode) -> TxnPartitionResult {
-    build::<TxnPartitionResult>(|it| (it.partition_index, it.error_code) = (partition_index, error.code()))
+    TxnPartitionResult { partition_index, error_code: error.code() }
 }
 
 pub(in crate::requests) fn topic_result(
     name: String,
     partitions: impl Iterator<Item = TxnPartitionResult>,
 ) -> TxnTopicResult {
-    build::<TxnTopicResult>(|it| (it.name, it.partitions) = (name, partitions.collect()))
+    TxnTopicResult { name, partitions: partitions.collect(), ..Default::default() }
 }
 
 /// Replaces the errors that the request's version does not have.
@@ -138,11 +134,13 @@ impl TransactionCoordinator {
         mut request: AddPartitionsToTxnRequest,
     ) {
         if caller.header.api_version < BATCHED_FROM {
-            request.transactions = vec![build::<AddPartitionsToTxnTransaction>(|it| {
-                (it.transactional_id, it.topics) = (request.v3_and_below_transactional_id, request.v3_and_below_topics);
-                (it.producer_id, it.producer_epoch) =
-                    (request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
-            })];
+            request.transactions = vec![AddPartitionsToTxnTransaction {
+                transactional_id: request.v3_and_below_transactional_id,
+                topics: request.v3_and_below_topics,
+                producer_id: request.v3_and_below_producer_id,
+                producer_epoch: request.v3_and_below_producer_epoch,
+                ..Default::default()
+            }];
         }
         let (mut results, mut operations) = (Vec::new(), Vec::new());
         for transaction in request.transactions {
@@ -153,9 +151,7 @@ impl TransactionCoordinator {
                 false => Operation::Add { producer, partitions },
             });
             let id = transaction.transactional_id;
-            results.push(build::<AddPartitionsToTxnResult>(|it| {
-                (it.transactional_id, it.topic_results) = (id.clone(), topics)
-            }));
+            results.push(AddPartitionsToTxnResult { transactional_id: id.clone(), topic_results: topics });
             operations.push((id, operation.ok_or(ErrorCode::OperationNotAttempted)));
         }
         self.begin(cx, key, caller, results, operations);

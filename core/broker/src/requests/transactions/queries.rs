@@ -20,7 +20,6 @@ use crate::limits::TRANSACTIONAL_ID_PATTERN_BYTES_MAX;
 use crate::re2::{self, Subject};
 use crate::requests::coordinator::leadership::Leadership;
 use crate::requests::coordinator::{partition_of, partitions, partitions_of};
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx, Key, Kind, Outcome, Wait, Waiter};
 
 /// Kafka's states that tidelog never reports. A filter may still name them.
@@ -76,17 +75,20 @@ impl TransactionCoordinator {
                 // Each id is described once, so that a small request cannot cause a huge response.
                 let mut seen = BTreeSet::new();
                 let states = request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())).map(|id| {
-                    let mut state = self
-                        .describe(cx, &leadership, id)
-                        .unwrap_or_else(|error| build::<DescribedTransaction>(|it| it.error_code = error.code()));
+                    let mut state = self.describe(cx, &leadership, id).unwrap_or_else(|error| DescribedTransaction {
+                        error_code: error.code(),
+                        ..Default::default()
+                    });
                     state.transactional_id.clone_from(id);
                     state
                 });
-                let response = build::<DescribeTransactionsResponse>(|it| it.transaction_states = states.collect());
+                let response =
+                    DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() };
                 cx.respond(&caller, response);
             }
             RequestBody::ListTransactions(request) => {
-                let failed = |error: ErrorCode| build::<ListTransactionsResponse>(|it| it.error_code = error.code());
+                let failed =
+                    |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
                 let response = list(cx, &leadership, request).unwrap_or_else(failed);
                 cx.respond(&caller, response);
             }
@@ -103,14 +105,16 @@ impl TransactionCoordinator {
         let shard = self.shards.get(&partition).filter(|_| metadata.state.is_prepared());
         let is_open = |group: &RaftGroupId| !shard.is_some_and(|shard| shard.has_marker(id, *group));
         let topics = by_topic(partitions.iter().filter(|(group, _)| is_open(group)).map(|(_, name)| name));
-        let topic =
-            |(name, indexes): (&str, _)| build::<TxnTopic>(|it| (it.name, it.partitions) = (name.into(), indexes));
-        Ok(build::<DescribedTransaction>(|it| {
-            it.transaction_state = metadata.state.name().to_owned();
-            (it.transaction_timeout_ms, it.transaction_start_time_ms) = (metadata.timeout_ms, metadata.started.0);
-            (it.producer_id, it.producer_epoch) = (metadata.owner().id.0, metadata.owner().epoch);
-            it.topics = topics.into_iter().map(topic).collect();
-        }))
+        let topic = |(name, indexes): (&str, _)| TxnTopic { name: name.into(), partitions: indexes };
+        Ok(DescribedTransaction {
+            transaction_state: metadata.state.name().to_owned(),
+            transaction_timeout_ms: metadata.timeout_ms,
+            transaction_start_time_ms: metadata.started.0,
+            producer_id: metadata.owner().id.0,
+            producer_epoch: metadata.owner().epoch,
+            topics: topics.into_iter().map(topic).collect(),
+            ..Default::default()
+        })
     }
 }
 
@@ -148,10 +152,11 @@ fn list(
             && (request.duration_filter < 0 || age > request.duration_filter)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
         if is_listed {
-            response.transaction_states.push(build::<ListedTransaction>(|it| {
-                (it.transactional_id, it.producer_id) = (id.to_string(), producer);
-                it.transaction_state = metadata.state.name().to_owned();
-            }));
+            response.transaction_states.push(ListedTransaction {
+                transactional_id: id.to_string(),
+                producer_id: producer,
+                transaction_state: metadata.state.name().to_owned(),
+            });
         }
     }
     let is_state = |name: &str| State::ALL.iter().any(|state| state.name() == name) || OTHER_STATES.contains(&name);

@@ -17,7 +17,6 @@ pub struct OpenedFile {
 
 /// The metadata of a file. Renaming the file does not change it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FileInfo {
     /// The inode number. A new file may get the number of a deleted one.
     pub id: u64,

@@ -77,13 +77,11 @@ impl LastOffsets {
     }
 
     /// Plants a bug that truncates hashes to eight bits.
-    #[doc(hidden)]
     pub fn shorten(&mut self) {
         self.short = true;
     }
 
     /// Plants a bug that treats empty values as tombstones.
-    #[doc(hidden)]
     pub fn confuse_empty_values(&mut self) {
         self.empty_deletes = true;
     }
@@ -119,12 +117,6 @@ impl LastOffsets {
         }
         self.offsets.extend(found);
         Ok(())
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `scan`")]
-    pub fn look_at(&mut self, batches: Bytes) -> Result<(), Damage> {
-        self.scan(batches)
     }
 }
 

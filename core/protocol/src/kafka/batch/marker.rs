@@ -15,7 +15,6 @@ const COMMIT: [u8; 2] = [0, 1];
 
 /// The end of a transaction in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Marker {
     /// The producer whose transaction ends.
     pub producer_id: ProducerId,

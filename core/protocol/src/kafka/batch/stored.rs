@@ -61,7 +61,6 @@ impl Stored {
     ///
     /// A large payload is not read, because the CRC in the header covers it. If the payload was corrupted after its
     /// validation, the file therefore fails its check, as the batch does.
-    #[doc(hidden)]
     pub fn append_to_crc(&self, crc: u32) -> u32 {
         append_batch(crc, &self.head, self.head.len() + self.body.len())
             .unwrap_or_else(|| crc32c::crc32c_append(crc32c::crc32c_append(crc, &self.head), &self.body))
@@ -199,7 +198,6 @@ impl StoredView {
     ///
     /// # Errors
     /// As [`Self::records`].
-    #[doc(hidden)]
     pub fn select(&self, is_wanted: &dyn Fn(Offset) -> bool) -> Result<Vec<Record>, Damage> {
         let payload = self.payload()?;
         let mut records = Vec::new();

@@ -219,7 +219,6 @@ impl Batch {
     }
 
     /// Returns a copy with another timestamp, of a batch whose records all have the same one.
-    #[doc(hidden)]
     pub fn with_create_time(&self, at: Timestamp) -> Self {
         Self { earliest: at.0, ..self.rebuilt(Header { base_timestamp: at.0, max_timestamp: at.0, ..self.header }) }
     }
@@ -357,7 +356,6 @@ impl Batch {
 
     /// The size of the largest record that the producer has compressed, without its length prefix, or else zero. Known
     /// only for a batch returned by [`validate`].
-    #[doc(hidden)]
     pub fn largest_compressed_record(&self) -> u32 {
         self.largest_compressed
     }

@@ -1,7 +1,7 @@
 //! Where tasks run, and how they move.
 
 use serde_json::json;
-use tidelog_core::connect::WorkerEffect;
+use tidelog_connect::WorkerEffect;
 use tidelog_spi::contract::ToConnector;
 
 use super::fixture::{Workers, source, with};

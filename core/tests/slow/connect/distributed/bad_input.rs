@@ -1,7 +1,7 @@
 //! Settings, topics and groups that a worker cannot use.
 
 use serde_json::json;
-use tidelog_core::client::{GroupConfig, MembershipConfig, Operation};
+use tidelog_client::{GroupConfig, MembershipConfig, Operation};
 
 use super::fixture::{Workers, source, with, worker_config};
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Assignment, IsolationLevel, OffsetSpec, Operation, Outcome, Record};
-use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask};
-use tidelog_core::connect::builtin::{Builtin, ConnectorClass};
-use tidelog_core::connect::{
+use tidelog_client::{Assignment, IsolationLevel, OffsetSpec, Operation, Outcome, Record};
+use tidelog_connect::builtin::connector::{Connector, ConnectorTask};
+use tidelog_connect::builtin::{Builtin, ConnectorClass};
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, RestResponse, Settings, Task, TaskEffect, TaskId, TaskInput, Worker,
     WorkerConfig, WorkerEffect, WorkerInput,
 };
-use tidelog_core::id::NodeId;
-use tidelog_core::time::{Duration, Instant};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::{Duration, Instant};
 use tidelog_schemas::client::Response;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceRecord, ToConnector};

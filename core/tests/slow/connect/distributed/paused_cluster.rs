@@ -1,6 +1,6 @@
 //! What workers do while their cluster is paused after a restore.
 
-use tidelog_core::client::{Operation, PartitionOperation};
+use tidelog_client::{Operation, PartitionOperation};
 
 use super::fixture::{Workers, source};
 

@@ -1,7 +1,7 @@
 //! Tasks whose converters wait for a schema registry. The fixture's registry knows only the schema `"string"`.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Operation, Record};
+use tidelog_client::{Operation, Record};
 use tidelog_spi::contract::{FromConnector, SourceRecord, ToConnector};
 use tidelog_spi::{Datum, Kind, Schema, Value};
 

@@ -1,7 +1,7 @@
 //! The REST API of a cluster.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::WorkerEffect;
+use tidelog_connect::WorkerEffect;
 
 use super::fixture::{Workers, source, task_id, with};
 

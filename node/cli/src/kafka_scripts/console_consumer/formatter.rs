@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::client::Consumed;
+use tidelog_client::Consumed;
 use tidelog_spi::Value;
 
 use crate::kafka_scripts::properties::Properties;

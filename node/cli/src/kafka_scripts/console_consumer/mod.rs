@@ -6,7 +6,7 @@ mod formatter;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use tidelog_core::client::{Consumed, call};
+use tidelog_client::{Consumed, call};
 
 use super::connection::Connection;
 use super::print;

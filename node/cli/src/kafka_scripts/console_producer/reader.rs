@@ -1,7 +1,7 @@
 //! Turns a line into a record, with the properties of Kafka's `LineMessageReader`.
 
 use bytes::Bytes;
-use tidelog_core::client::Record;
+use tidelog_client::Record;
 
 use crate::kafka_scripts::properties::Properties;
 

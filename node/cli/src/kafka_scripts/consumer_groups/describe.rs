@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{GroupDescription, GroupMember, OffsetSpec, call};
+use tidelog_client::{GroupDescription, GroupMember, OffsetSpec, call};
 
 use super::flags::Flags;
 use super::lookup::{find_group, print_error};

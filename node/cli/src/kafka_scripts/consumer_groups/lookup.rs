@@ -1,7 +1,7 @@
 //! What the actions of `kafka-consumer-groups.sh` have in common.
 
-use tidelog_core::client::{Failure, GroupDescription, GroupType, call};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Failure, GroupDescription, GroupType, call};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::client::lookup::TopicPartition;
 use crate::client::{find_topic, operation_error};

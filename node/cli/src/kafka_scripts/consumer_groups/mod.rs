@@ -5,8 +5,8 @@ mod flags;
 mod lookup;
 mod reset;
 
-use tidelog_core::client::{Failure, GroupListing, GroupType, Operation};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{Failure, GroupListing, GroupType, Operation};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::connection::Connection;
 use super::print;

@@ -1,6 +1,6 @@
 //! The checks for both sources and sinks.
 
-use tidelog_core::connect::{Finding, SourceOffsets};
+use tidelog_connect::{Finding, SourceOffsets};
 use tidelog_sdk::protocol::{FromPlugin, VERSION};
 
 use super::harness::{Case, CheckError, CheckResult};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use tempfile::TempDir;
-use tidelog_core::connect::{Settings, SourceOffsets, WorkerConfig};
+use tidelog_connect::{Settings, SourceOffsets, WorkerConfig};
 use tidelog_sdk::protocol::TestCase;
 use tidelog_service::warn;
 use tidelog_spi::contract::{FromConnector, ToConnector};

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use tidelog_core::connect::{Settings, WorkerConfig};
+use tidelog_connect::{Settings, WorkerConfig};
 use tidelog_sdk::protocol::{Capability, ConnectorType, MANIFEST_FILE, Manifest};
 
 use crate::error::CommandError;
@@ -23,7 +23,6 @@ use tidelog_worker::plugins::project;
 
 /// Arguments of `tidelog plugin test`.
 #[derive(Clone, Debug, Args)]
-#[non_exhaustive]
 pub struct TestArgs {
     /// The plugin's directory, which contains plugin.json
     #[arg(value_name = "DIR", default_value = ".")]

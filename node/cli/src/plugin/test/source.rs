@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde_json::json;
-use tidelog_core::connect::{Finding, SourceOffsets};
+use tidelog_connect::{Finding, SourceOffsets};
 use tidelog_sdk::protocol::Capability;
 use tidelog_spi::contract::{FromConnector, SourceRecord, ToConnector, TopicPartition};
 use tokio::time::Instant;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use tidelog_core::client::{PartitionTiers, call};
-use tidelog_core::id::Offset;
+use tidelog_client::{PartitionTiers, call};
+use tidelog_protocol::id::Offset;
 use tidelog_service::client::Driver;
 use tidelog_service::damage::damaged_partitions;
 use tidelog_service::warn;

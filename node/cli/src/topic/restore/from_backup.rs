@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use serde_json::json;
-use tidelog_core::backup::{Backup, TopicReader};
-use tidelog_core::controller::command::TopicKind;
-use tidelog_core::id::RaftGroupId;
+use tidelog_broker::backup::{Backup, TopicReader};
+use tidelog_broker::controller::command::TopicKind;
+use tidelog_protocol::id::RaftGroupId;
 
 use super::RestoreArgs;
 use super::target::{self, Reader, Source, Tally};

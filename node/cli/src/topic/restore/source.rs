@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::id::{Index, Offset};
-use tidelog_core::remote::restore::{Cause, Histories, History, Loss};
-use tidelog_core::store::StoreError;
-use tidelog_core::store::names::{self, Folder, Kind, Object};
+use tidelog_broker::remote::restore::{Cause, Histories, History, Loss};
+use tidelog_broker::store::StoreError;
+use tidelog_broker::store::names::{self, Folder, Kind, Object};
+use tidelog_protocol::id::{Index, Offset};
 use tidelog_store::{Error, Store};
 
 use crate::error::{CommandError, Failures};

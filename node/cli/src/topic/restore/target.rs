@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use tidelog_core::client::{
-    Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record, call,
-};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{self, Compressor};
-use tidelog_core::remote::restore::{Committed, Loss};
-use tidelog_core::time::Duration;
+use tidelog_broker::remote::restore::{Committed, Loss};
+use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record, call};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{self, Compressor};
+use tidelog_protocol::time::Duration;
 use tidelog_service::client::{Driver, OperationResult};
 use tidelog_service::limits;
 use tokio::sync::mpsc;

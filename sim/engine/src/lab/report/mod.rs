@@ -36,7 +36,6 @@ const NOTES_MAX: usize = 4;
 
 /// One finished run of an experiment.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RunResult {
     /// The position of the run's point in [`Experiment::points`].
     pub point: usize,
@@ -67,7 +66,6 @@ impl RunResult {
 
 /// The values of a measure over several seeds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Spread {
     /// The lowest value.
     pub min: u64,
@@ -148,7 +146,6 @@ impl<'a> Report<'a> {
 
     /// Returns the means of a measure and their intervals, as clauses that follow [`Report::describe`]. The text is
     /// empty if all runs of the point have the same value.
-    #[doc(hidden)]
     pub fn describe_mean(&self, point: usize, measure: Measure) -> String {
         let mut text = String::new();
         let varies = self.spread(point, measure).is_some_and(|spread| spread.min < spread.max);
@@ -166,7 +163,6 @@ impl<'a> Report<'a> {
     }
 
     /// Returns the paired differences between the points.
-    #[doc(hidden)]
     pub fn comparisons(&self) -> &[Comparison] {
         &self.comparisons
     }

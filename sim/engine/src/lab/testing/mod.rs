@@ -39,11 +39,11 @@ const REPLAY_VARIABLE: &str = "TIDELOG_LAB_REPLAY";
 /// The most bytes that are read of a file. The parser's own limit is lower.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Runs an application that is written for [`Kafka`](tidelog_core::client::Kafka) against a simulated cluster, with
+/// Runs an application that is written for [`Kafka`](tidelog_client::Kafka) against a simulated cluster, with
 /// every seed of a lab file. The same seed always gives the same run.
 ///
 /// ```no_run
-/// # use {tidelog_core::client as tidelog_client, tidelog_sim_engine as tidelog_sim};
+/// # use {tidelog_client as tidelog_client, tidelog_sim_engine as tidelog_sim};
 /// use tidelog_client::{Failure, Kafka, Record};
 /// use tidelog_sim::lab::Lab;
 ///

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use tidelog_core::client::{Assignment, Consumed, Failure, IsolationLevel, Kafka, OffsetSpec, call};
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, Consumed, Failure, IsolationLevel, Kafka, OffsetSpec, call};
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::time::Duration;
 
 use super::journal::Journal;
 use super::process::LabKafka;

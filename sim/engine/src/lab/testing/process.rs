@@ -10,10 +10,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use tidelog_core::client::{CallId, Config, Failure, Kafka, Operation, Outcome};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Instant, Now};
+use tidelog_client::{CallId, Config, Failure, Kafka, Operation, Outcome};
 use tidelog_properties::Details;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Instant, Now};
 
 use super::journal::{Journal, Status};
 use crate::panics::catch_panic;

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-use tidelog_core::client::{Config, Consumed};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{Config, Consumed};
 use tidelog_properties::Details;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::journal::Journal;
 use super::observer::{Condition, Observer, Records};

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileId, Index, RaftGroupId, Term};
+use tidelog_broker::disk::FileRange;
+use tidelog_protocol::id::{FileId, Index, RaftGroupId, Term};
 
 use super::{Disk, Extent, SECTOR};
 

@@ -1,10 +1,10 @@
 //! Damages stored data: flips bits, and truncates or removes files.
 
 use bytes::Bytes;
-use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileId, FileKind};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::FileRange;
+use tidelog_protocol::id::{FileId, FileKind};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::rng::Rng;
 
 use super::{Disk, Extent, File};
 

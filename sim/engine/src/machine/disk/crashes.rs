@@ -1,8 +1,8 @@
 //! Decides what remains of operations in flight and of unsynced data after an I/O error, a kill or a power loss.
 
-use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
-use tidelog_core::id::{FileId, OpId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskResult};
+use tidelog_protocol::id::{FileId, OpId};
+use tidelog_protocol::rng::Rng;
 
 use super::{Damage, Disk, PendingOp, SECTOR, UsedOpIds, joined, length};
 

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
-use tidelog_core::id::FileId;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_protocol::id::FileId;
 
 use super::{Disk, File, SECTOR, length};
 

@@ -25,9 +25,8 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
-use tidelog_core::id::{FileId, FileKind, OpId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_protocol::id::{FileId, FileKind, OpId};
 
 pub(crate) use blocks::Frame;
 use holes::accessed;
@@ -463,37 +462,7 @@ impl Disk {
     }
 }
 
-impl Disk {
-    #[doc(hidden)]
-    #[deprecated(note = "use `fail_allocation`")]
-    pub fn refuse(&mut self, op: OpId) -> Option<DiskResult> {
-        self.fail_allocation(op)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `flip_bit`")]
-    pub fn rot(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
-        self.flip_bit(kind, rng)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `flip_bit_within`")]
-    pub fn rot_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
-        self.flip_bit_within(file, bytes, rng)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `truncate_or_remove`")]
-    pub fn harm(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
-        self.truncate_or_remove(kind, rng)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `remove_all`")]
-    pub fn vanish(&mut self, kind: FileKind) -> usize {
-        self.remove_all(kind)
-    }
-}
+impl Disk {}
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! A disk of limited size: allocations fail when they do not fit, and on some file systems writes fail too.
 
-use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
-use tidelog_core::id::OpId;
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskResult};
+use tidelog_protocol::id::OpId;
+use tidelog_protocol::rng::Rng;
 
 use super::{Disk, File, length};
 

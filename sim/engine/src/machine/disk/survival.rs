@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use tidelog_core::disk::{DiskCommand, FileRange};
-use tidelog_core::id::FileId;
+use tidelog_broker::disk::{DiskCommand, FileRange};
+use tidelog_protocol::id::FileId;
 
 use super::{Disk, SECTOR, length, overlaps};
 

@@ -1,7 +1,8 @@
 //! Tests of the simulated disk's crash semantics.
 
 use super::*;
-use tidelog_core::id::FileKind;
+use tidelog_protocol::id::FileKind;
+use tidelog_protocol::rng::Rng;
 
 fn file(sequence: u64) -> FileId {
     FileId::new(FileKind::Segment, 1, sequence)
@@ -276,7 +277,7 @@ fn bit_flips_spare_the_last_journal_block() {
 
 /// Returns a disk with a bulk file of eight sectors, all durably filled with ones.
 fn with_bulk_file(seed: u64) -> (Fixture, FileId) {
-    let (mut fixture, file) = (Fixture::new(seed), tidelog_core::id::FileIds::new(1).mint_bulk());
+    let (mut fixture, file) = (Fixture::new(seed), tidelog_protocol::id::FileIds::new(1).mint_bulk());
     fixture.execute(DiskCommand::Allocate { file, len: 4096 }).expect("allocated");
     let bytes = vec![Bytes::from(vec![1; 4096])];
     fixture.execute(DiskCommand::Write { file, at: 0, bytes, durable: true, cold: false }).expect("written");

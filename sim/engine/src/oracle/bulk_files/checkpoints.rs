@@ -2,8 +2,8 @@
 //! oracle does not depend on the broker's code for them.
 
 use prost::Message;
-use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileId, FileKind};
+use tidelog_broker::disk::FileRange;
+use tidelog_protocol::id::{FileId, FileKind};
 
 use crate::machine::disk::Disk;
 

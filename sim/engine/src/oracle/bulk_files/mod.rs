@@ -6,12 +6,12 @@ pub(super) mod checkpoints;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use tidelog_core::broker::{Inspection, Settings};
-use tidelog_core::disk::{DiskCommand, FileRange};
-use tidelog_core::formation::Written;
-use tidelog_core::id::{FileId, FileKind, NodeId};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::broker::{Inspection, Settings};
+use tidelog_broker::disk::{DiskCommand, FileRange};
+use tidelog_broker::formation::Written;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{FileId, FileKind, NodeId};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::hooks::{Context, Oracle};
 use crate::machine::disk::{SECTOR, overlaps};

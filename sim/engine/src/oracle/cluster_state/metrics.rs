@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::broker::{Broker, Metrics, MetricsScan, Status};
-use tidelog_core::controller::moves::Cause;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::MetadataResponse;
+use tidelog_broker::broker::{Broker, Metrics, MetricsScan, Status};
+use tidelog_broker::controller::moves::Cause;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::MetadataResponse;
 
 use crate::machine::host::Host;
 use crate::scenario::SECOND;

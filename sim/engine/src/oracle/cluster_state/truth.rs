@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::{GroupStatus, Status};
-use tidelog_core::id::{Index, NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::{MetadataResponse, MetadataResponsePartition};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::broker::{GroupStatus, Status};
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::{MetadataResponse, MetadataResponsePartition};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::metrics;
 use crate::machine::host::Host;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::store::names::Count;
-use tidelog_core::store::{StoreCommand, StoreHealth};
+use tidelog_broker::store::names::Count;
+use tidelog_broker::store::{StoreCommand, StoreHealth};
 use tidelog_properties::{Details, Stamp};
+use tidelog_protocol::id::NodeId;
 
 use super::report;
 use crate::oracle::hooks::Context;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::batch::{Marker, Record, StoredView};
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::batch::{Marker, Record, StoredView};
 
 /// The batches that replicas have applied between two forced recoveries, and those that the history inherited.
 #[derive(Clone, Debug, Default)]

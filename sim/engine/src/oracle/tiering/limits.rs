@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::store::names::Kind;
-use tidelog_core::time::Instant;
+use tidelog_broker::store::StoreCommand;
+use tidelog_broker::store::names::Kind;
 use tidelog_properties::Details;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::time::Instant;
 
 use super::report;
 use crate::oracle::hooks::Context;

@@ -12,16 +12,16 @@ mod settled;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::broker::{Inspection, Tiers};
-use tidelog_core::controller::command::TopicKind;
-use tidelog_core::event::{BatchOutcome, Event, PlacementEvent};
-use tidelog_core::id::{ConnId, Index, NodeId, Offset, RaftGroupId, TopicId};
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::store::StoreCommand;
-use tidelog_core::store::names::{self, Kind, Object};
+use tidelog_broker::broker::{Inspection, Tiers};
+use tidelog_broker::controller::command::TopicKind;
+use tidelog_broker::event::{BatchOutcome, Event, PlacementEvent};
+use tidelog_broker::store::StoreCommand;
+use tidelog_broker::store::names::{self, Kind, Object};
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::{ConnId, Index, NodeId, Offset, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::level::FeatureLevel;
 
 use super::fastest_clock::FastestClock;
 use super::findings::Findings;

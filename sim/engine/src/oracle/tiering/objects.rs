@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::kafka::batch::{Check, StoredView, views};
-use tidelog_core::remote::summary::Summary;
-use tidelog_core::store::names::{Kind, Object};
+use tidelog_broker::remote::summary::Summary;
+use tidelog_broker::store::names::{Kind, Object};
 use tidelog_properties::Stamp;
+use tidelog_protocol::kafka::batch::{Check, StoredView, views};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::Tiers;
-use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, TopicId};
-use tidelog_core::kafka::batch::{Check, StoredView, views};
-use tidelog_core::kafka::messages::{FetchResponse, ListOffsetsPartitionResponse, PartitionData};
-use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_broker::broker::Tiers;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, ProducerId, RaftGroupId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, StoredView, views};
+use tidelog_protocol::kafka::messages::{FetchResponse, ListOffsetsPartitionResponse, PartitionData};
+use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 
 use super::history::History;
 use super::{Partition, report};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{Inspection, Tiers};
-use tidelog_core::id::{NodeId, Offset, RaftGroupId};
-use tidelog_core::kafka::batch::Record;
-use tidelog_core::remote::restore::Histories;
-use tidelog_core::store::names::{Kind, Object};
-use tidelog_core::store::{StoreError, StoreHealth};
+use tidelog_broker::broker::{Inspection, Tiers};
+use tidelog_broker::remote::restore::Histories;
+use tidelog_broker::store::names::{Kind, Object};
+use tidelog_broker::store::{StoreError, StoreHealth};
 use tidelog_properties::{DetailedViolation, Details, Fact};
+use tidelog_protocol::id::{NodeId, Offset, RaftGroupId};
+use tidelog_protocol::kafka::batch::Record;
 
 use super::objects::State;
 use super::{PartitionName, TieringOracle};

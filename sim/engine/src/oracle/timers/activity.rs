@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, NodeId, TopicId};
-use tidelog_core::kafka::messages::{ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::id::{ConnId, NodeId, TopicId};
+use tidelog_protocol::kafka::messages::{ConsumerGroupHeartbeatResponse, GroupHeartbeatTopic};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use crate::oracle::hooks::RequestKey;
 

@@ -9,10 +9,10 @@ mod waits;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::event::Event;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId};
+use tidelog_protocol::time::Timestamp;
 
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use super::reads::reads;

@@ -1,12 +1,12 @@
 //! The table of timers: which states a timer must end, and after how long. Times are in microseconds.
 
-use tidelog_core::broker::Inspection;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::kafka::messages::{
+use tidelog_broker::broker::Inspection;
+use tidelog_properties::Subject;
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::kafka::messages::{
     DescribedConsumerGroup, DescribedGroup, DescribedShareGroup, DescribedTransaction, ProducerState,
 };
-use tidelog_core::time::Timestamp;
-use tidelog_properties::Subject;
+use tidelog_protocol::time::Timestamp;
 
 use super::activity::{Activities, Activity, Owner, micros};
 use crate::oracle::reads::Read;

@@ -1,11 +1,11 @@
 //! Describes the events that a broker reports, and its disk operations. Each text follows the broker's name.
 
-use tidelog_core::broker::Cleanup;
-use tidelog_core::coverage;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
-use tidelog_core::event::{AppliedBatch, BatchOutcome, Event, PlacementEvent};
-use tidelog_core::id::{FileId, Index, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::broker::Cleanup;
+use tidelog_broker::coverage;
+use tidelog_broker::disk::{DiskCommand, DiskError, DiskResult};
+use tidelog_broker::event::{AppliedBatch, BatchOutcome, Event, PlacementEvent};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{FileId, Index, RaftGroupId, ReplicaId, Term};
 
 use super::{Describer, producer};
 use crate::recording::event::{Description, Kind, Tag, Weight};
@@ -113,7 +113,6 @@ impl Describer<'_> {
                 "commits a compaction of {name} below offset {to}; tombstones below offset {tombstones_to} may be \
                  removed"
             ),
-            _ => return None,
         };
         Some(Description::new(text).tagged([Tag::Group(group)]).weight(Weight::Major))
     }

@@ -1,10 +1,10 @@
 //! Describes the requests and responses that are about the members and the committed offsets of groups.
 
-use tidelog_core::client::{Subscription, decode_assignment};
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{GroupHeartbeatAssignment, GroupHeartbeatTopic};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_client::{Subscription, decode_assignment};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::{GroupHeartbeatAssignment, GroupHeartbeatTopic};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::Describer;
 use crate::recording::event::{Description, Tag, Weight};

@@ -1,7 +1,7 @@
 //! Describes the messages between brokers.
 
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
+use tidelog_protocol::id::RaftGroupId;
 
 use super::{Describer, span};
 use crate::recording::event::{Description, Tag, Weight};

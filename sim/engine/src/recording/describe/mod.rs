@@ -12,9 +12,9 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 pub(super) use broker::{disk_command, disk_result};
-use tidelog_core::id::{RaftGroupId, TopicId};
-use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{RaftGroupId, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::event::{Description, Tag, Weight};
 use crate::report::partition_names::PartitionNames;

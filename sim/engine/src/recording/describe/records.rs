@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::kafka::Flaw;
-use tidelog_core::kafka::batch::{Header, Marker, Record, StoredView};
-use tidelog_core::kafka::wire::Reader;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::kafka::Flaw;
+use tidelog_protocol::kafka::batch::{Header, Marker, Record, StoredView};
+use tidelog_protocol::kafka::wire::Reader;
 use tidelog_registry::DEFAULT_TOPIC;
 
 use super::{Describer, count, offsets, producer};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{FetchResponse, ProduceRequest, ProduceResponse};
-use tidelog_core::kafka::{Request, RequestBody, Response, ResponseBody};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{FetchResponse, ProduceRequest, ProduceResponse};
+use tidelog_protocol::kafka::{Request, RequestBody, Response, ResponseBody};
 
 use super::records::batch_producer;
 use super::{Describer, count, error_name, offsets, unless_error};
@@ -24,13 +24,9 @@ impl Describer<'_> {
         let api = request.header.api_key;
         match (fields, &request.body) {
             (Some(fields), _) => fields.map(|fields| format!("{api:?} [{fields}]")),
-            (
-                None,
-                RequestBody::ApiVersions(_)
-                | RequestBody::ApiVersionsV5(_)
-                | RequestBody::Metadata(_)
-                | RequestBody::FindCoordinator(_),
-            ) => Description::new(format!("{api:?}")).weight(Weight::Routine),
+            (None, RequestBody::ApiVersions(_) | RequestBody::Metadata(_) | RequestBody::FindCoordinator(_)) => {
+                Description::new(format!("{api:?}")).weight(Weight::Routine)
+            }
             (None, _) => Description::new(format!("{api:?}")),
         }
     }

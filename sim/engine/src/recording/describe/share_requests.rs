@@ -1,12 +1,12 @@
 //! Describes the requests with which share groups fetch and acknowledge records, and reset their offsets.
 
-use tidelog_core::client::AcknowledgeType;
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::messages::{
+use tidelog_client::AcknowledgeType;
+use tidelog_properties::Subject;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::messages::{
     AcknowledgementBatch, ShareFetchPartitionResponse, ShareFetchResponse, ShareFetchTopic,
 };
-use tidelog_properties::Subject;
 
 use super::group_requests::member;
 use super::{Describer, error_name, offsets};

@@ -1,8 +1,8 @@
 //! Describes the requests and responses of transactions.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 
 use super::{Describer, producer};
 use crate::recording::event::{Description, Weight};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::{FrameReader, Request, Response, decode_request};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::kafka::{FrameReader, Request, Response, decode_request};
 
 use super::Scope;
 use crate::recording::event::{Call, Description, EventId, Kind, Process, Weight};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use tidelog_core::broker::{Broker, Cleanup};
-use tidelog_core::id::{Index, Offset, RaftGroupId};
-use tidelog_core::kafka::batch::{Check, Record, StoredView, views};
-use tidelog_core::store::StoreCommand;
-use tidelog_core::store::names::Kind as ObjectKind;
+use tidelog_broker::broker::{Broker, Cleanup};
+use tidelog_broker::store::StoreCommand;
+use tidelog_broker::store::names::Kind as ObjectKind;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{Index, Offset, RaftGroupId};
+use tidelog_protocol::kafka::batch::{Check, Record, StoredView, views};
 
 use super::Scope;
 use crate::machine::disk::Disk;
@@ -69,7 +69,6 @@ impl Log {
             Cleanup::Compaction { to, tombstones_to } => {
                 vec![advance(&mut self.compacted_to, to), advance(&mut self.tombstones_to, tombstones_to)]
             }
-            _ => Vec::new(),
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_core::broker::Broker;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Input;
-use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::broker::Broker;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::Input;
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::{ConnId, NodeId, OpId, RaftGroupId, ReplicaId, Term};
 
 use super::Scope;
 use crate::machine::disk::Disk;
@@ -178,7 +178,7 @@ impl Scope<'_> {
     pub(crate) fn end_step(&mut self, broker: Option<&Broker>) {
         let (Some((node, input)), Some(broker)) = (self.recorder.steps.running.take(), broker) else { return };
         let votes = &self.process(node).votes;
-        let state = |status: &tidelog_core::broker::GroupStatus| {
+        let state = |status: &tidelog_broker::broker::GroupStatus| {
             let vote = votes.get(&status.group).filter(|(term, _)| *term == status.term);
             ReplicaState::new(node, status, vote.map_or(ReplicaId(0), |(_, vote)| *vote))
         };

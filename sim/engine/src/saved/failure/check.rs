@@ -4,7 +4,7 @@
 //! Values that are merely unusual are accepted, because trying them is the reason to edit a run.
 
 use std::ops::RangeInclusive;
-use tidelog_core::level::FeatureLevel;
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::network::NetworkFaults;
 use crate::scenario::Target;

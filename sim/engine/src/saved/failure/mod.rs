@@ -82,9 +82,6 @@ pub struct SavedFailure {
     pub course: String,
 }
 
-#[doc(hidden)]
-pub use SavedFailure as Proof;
-
 impl SavedFailure {
     /// Formats the `failed` lines.
     pub(crate) fn write(&self) -> String {

@@ -1,7 +1,7 @@
 //! The inputs of a run, and transformations that simplify them. The caller decides whether a simplified run still
 //! fails.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::network::NetworkFaults;
 use crate::report::digest::Digest;

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 pub use case::Case;
 pub use fingerprint::Fingerprint;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::saved::failure;

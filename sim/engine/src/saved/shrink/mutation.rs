@@ -3,7 +3,7 @@
 //! A mutation adds only faults and settings that a seed could have drawn for the same features, so a correct cluster
 //! survives every mutated run.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::case::Case;
 use crate::saved::failure;
@@ -18,7 +18,6 @@ const FOCUS_MAX: usize = 4;
 
 impl Case {
     /// Returns a random variant of this run, which reached something rare at the virtual time `moment`.
-    #[doc(hidden)]
     pub fn mutated(&self, moment: u64, rng: &mut Rng) -> Self {
         let is_during_faults = moment < self.scenario.chaos;
         let mutated = match rng.below(10) {

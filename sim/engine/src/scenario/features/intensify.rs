@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU8;
 
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::Feature;
 use crate::scenario::{PACE, SECOND, Scenario};

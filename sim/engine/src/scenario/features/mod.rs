@@ -7,8 +7,8 @@
 mod intensify;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::{LivenessCheck, Rates, Scenario};
 use crate::report::tally::Tally;
@@ -65,7 +65,6 @@ macro_rules! register {
     ($($variant:ident, $name:literal, $description:literal, $entry:expr;)+) => {
         /// A workload or a cluster setup that a run can have, and that a seed can focus on.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        #[non_exhaustive]
         pub enum Feature {
             $(#[doc = $description] $variant,)+
         }

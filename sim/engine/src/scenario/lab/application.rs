@@ -1,6 +1,6 @@
 //! The parts of a [`LabSpec`] that concern the user's application.
 
-use tidelog_core::kafka::ApiKey;
+use tidelog_protocol::kafka::ApiKey;
 
 use super::LabSpec;
 use super::clients::CLIENTS_MAX;
@@ -23,7 +23,6 @@ const CONSUMER_MEASURES: [Measure; 6] = [
     Measure::DeliveryMax,
 ];
 
-#[doc(hidden)]
 impl LabSpec {
     /// Whether `serve` runs a schema registry.
     pub fn has_schema_registry(&self) -> bool {

@@ -1,9 +1,7 @@
 //! The tables `[producer.NAME]` and `[consumer.NAME]`. Their configs start from the defaults of tidelog's client.
 
-use tidelog_core::client::{
-    Assignor, Config, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec, TransactionConfig,
-};
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignor, Config, GroupConfig, GroupProtocol, IsolationLevel, OffsetSpec, TransactionConfig};
+use tidelog_protocol::time::Duration;
 
 use super::cluster::{Cluster, Topic, find_topic};
 use super::error::{Invalid, LabError};

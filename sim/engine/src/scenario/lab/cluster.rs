@@ -1,13 +1,13 @@
 //! The tables `[cluster]` and `[topic.NAME]`.
 
-use tidelog_core::broker::{
+use tidelog_broker::broker::{
     Bounded, GroupProtocolSettings, GroupSettings, MemberSettings, MigrationPolicy, Options, Settings,
     TransactionSettings,
 };
-use tidelog_core::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::store::StoreSettings;
-use tidelog_core::time::Duration;
+use tidelog_broker::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
+use tidelog_broker::store::StoreSettings;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
 
 use super::error::{Invalid, LabError, suggestion};
 use super::policies;

@@ -3,8 +3,8 @@
 //! To add a kind of fault, add a variant to [`Action`] and a row to [`KINDS`], and carry it out in
 //! `world/lab/faults.rs`.
 
-use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
-use tidelog_core::request_faults::{REJECTABLE, SUCCESSES};
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, SUPPORTED};
+use tidelog_protocol::request_faults::{REJECTABLE, SUCCESSES};
 
 use super::bad_records::{self, BadRecord};
 use super::cluster::{BROKERS_MAX, NEEDS_STORE, Topic, parse_partition};

@@ -9,7 +9,6 @@ macro_rules! measures {
     ($($variant:ident, $name:literal, $is_duration:literal, $about:literal;)*) => {
         /// A number that the lab measures in each run.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        #[non_exhaustive]
         pub enum Measure {
             $(#[doc = $about] $variant,)*
         }

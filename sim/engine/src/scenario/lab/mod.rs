@@ -19,7 +19,7 @@ pub(crate) mod scaling;
 pub(crate) mod section;
 pub(crate) mod values;
 
-use tidelog_core::kafka::ApiKey;
+use tidelog_protocol::kafka::ApiKey;
 
 use clients::{CLIENTS_MAX, Consumer, Producer};
 use cluster::{Cluster, PARTITIONS_MAX, Topic};

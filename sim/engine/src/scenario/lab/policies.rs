@@ -1,6 +1,6 @@
 //! Resolves the names of policies.
 
-use tidelog_core::policy::Placer;
+use tidelog_broker::policy::Placer;
 
 use super::error::Invalid;
 use crate::policy::Policies;

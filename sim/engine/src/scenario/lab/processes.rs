@@ -10,7 +10,6 @@ use super::values;
 
 /// A program of the application, in one or more instances.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ProcessSpec {
     /// The name by which faults refer to all its instances.
     pub name: String,

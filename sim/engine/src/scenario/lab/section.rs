@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use tidelog_config::definition::nearest;
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 
 use super::document::{Item, Value};
 use super::error::{Invalid, LabError, quoted, suggestion};

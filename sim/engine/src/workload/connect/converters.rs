@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_core::connect::TaskInput;
+use tidelog_connect::TaskInput;
 use tidelog_schemas::client::Request;
 use tidelog_spi::contract::FromConnector;
 use tidelog_spi::data::{Schema, Value};

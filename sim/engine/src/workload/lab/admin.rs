@@ -1,8 +1,8 @@
 //! Creates the topics of a lab file.
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_properties::history::{self, Op, OpId};
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::RETRY_BACKOFF;
 use crate::scenario::lab::cluster::Topic;

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{
+use tidelog_client::{
     Assignment, CallId, Client, Config, ConsumerGroupConfig, Failure, GroupProtocol, OffsetSpec, Operation, Outcome,
     Progress,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::Duration;
 
 use super::RETRY_BACKOFF;
 use super::instance::Instance;

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use tidelog_core::client::{Consumed, Failure};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{Consumed, Failure};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::distribution::Latency;
 use crate::scenario::lab::clients::Consumer;

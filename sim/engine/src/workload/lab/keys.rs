@@ -1,6 +1,6 @@
 //! Draws the keys of a producer's records.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::logarithm::{log2, reciprocal};
 use crate::scenario::lab::load::Keys;

@@ -12,9 +12,9 @@ mod share_consumer;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Config, Failure, ShareConfig};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{Config, Failure, ShareConfig};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::lab::LabSpec;

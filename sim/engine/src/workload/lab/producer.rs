@@ -4,11 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, BytesMut};
-use tidelog_core::client::{
-    CallId, Client, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure,
-};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Client, Config, Failure, OffsetSpec, Operation, Outcome, Record, TransactionFailure};
 use tidelog_properties::history::{self, OpId};
+use tidelog_protocol::rng::Rng;
 
 use super::RETRY_BACKOFF;
 use super::keys::KeySource;

@@ -3,10 +3,8 @@
 
 use std::collections::VecDeque;
 
-use tidelog_core::client::{
-    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome,
-};
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::RETRY_BACKOFF;
 use crate::scenario::lab::LabSpec;

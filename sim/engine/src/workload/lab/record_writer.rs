@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, Record};
 use tidelog_registry::{Call, Request};
 use tidelog_schemas::wire::SchemaId;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{self, CallId, Config, Failure, Outcome};
+use tidelog_client::{CallId, Config, Failure, Outcome};
 use tidelog_registry::{CONTENT_TYPE, Effect, Input, Registry, Response, Settings};
 
 use crate::workload::outside_connections::{Caller, Output};
@@ -83,7 +83,7 @@ impl Program for LabRegistry {
         self.step(Input::Wake, cx);
     }
 
-    fn on_network_input(&mut self, input: client::Input, cx: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: tidelog_client::Input, cx: &mut WorkloadContext<'_>) {
         self.step(Input::Net(input), cx);
     }
 

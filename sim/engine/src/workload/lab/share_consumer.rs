@@ -1,10 +1,10 @@
 //! A member of a share group that processes the records of a poll, accepts them all, and polls again.
 
-use tidelog_core::client::{
+use tidelog_client::{
     AcknowledgeType, Acknowledgement, CallId, Client, Config, Failure, GroupOperation, Operation, Outcome, ShareConfig,
     ShareConsumerOperation,
 };
-use tidelog_core::time::Duration;
+use tidelog_protocol::time::Duration;
 
 use super::RETRY_BACKOFF;
 use super::instance::Instance;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::Client;
-use tidelog_core::kafka::ResponseBody;
+use tidelog_client::Client;
+use tidelog_protocol::kafka::ResponseBody;
 
 use super::Ledger;
 use crate::random::distribution::Latency;

@@ -7,7 +7,7 @@ pub(crate) mod lag;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::Consumed;
+use tidelog_client::Consumed;
 
 use crate::workload::incarnations::number;
 use groups::{Group, Member, Ownership};

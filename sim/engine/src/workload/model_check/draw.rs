@@ -6,10 +6,10 @@ mod groups;
 mod records;
 mod topics;
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{ApiKey, RequestBody};
-use tidelog_core::rng::Rng;
 use tidelog_properties::model::{Model, OFFSETS_TOPIC};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
+use tidelog_protocol::rng::Rng;
 
 use crate::scenario::Scenario;
 

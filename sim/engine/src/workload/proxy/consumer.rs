@@ -2,7 +2,7 @@
 //! it has lost or deleted its own.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::server::{Request, USERS};
 use super::{PROXIES, TOPIC};

@@ -14,11 +14,11 @@ mod server;
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 use tidelog_proxy::{Input as ProxyInput, Proxy, Response, Settings};
 
 use super::connect::cluster::connections::Owner;

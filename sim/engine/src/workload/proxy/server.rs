@@ -1,7 +1,7 @@
 //! One process of a REST proxy, and the HTTP requests to it.
 
 use serde_json::Value as Json;
-use tidelog_core::time::Now;
+use tidelog_protocol::time::Now;
 use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Response, Settings};
 use tidelog_schemas::client as registry;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::rng::Rng;
 use tidelog_properties::history::OpId;
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::rng::Rng;
 
 use crate::workload::history::SendOptions;
 use crate::workload::producer;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 use tidelog_registry::{Call, Request};
 use tidelog_schemas::client::{Query, Response};
 use tidelog_schemas::wire::SchemaId;

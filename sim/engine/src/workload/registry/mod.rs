@@ -17,11 +17,11 @@ mod traffic;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 use tidelog_registry::{DEFAULT_TOPIC, Response, Settings};
 
 use super::program::{Program, WorkloadContext, client_config};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::Config;
-use tidelog_core::time::{Duration, Instant, Now};
+use tidelog_client::Config;
+use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_registry::{Call, Effect, Input, Registry, Response, Settings};
 
 use crate::workload::connect::cluster::connections::Owner;

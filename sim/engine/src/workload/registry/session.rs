@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::rng::Rng;
 use tidelog_registry::DEFAULT_TOPIC;
 
 use super::checker::{Checked, Reply, Sent};

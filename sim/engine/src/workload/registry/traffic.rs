@@ -1,6 +1,6 @@
 //! Draws the requests of the fault phase, and the requests that follow their responses.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::checker::Reply;
 use super::request::{Kind, Request, Schema, Setting, Subject};

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
-use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use crate::machine::host::rack_of;
 use crate::scenario::{SECOND, Scenario};

@@ -1,7 +1,7 @@
 //! Carries out the joins, decommissions and moves of a lab file, one after another.
 
-use tidelog_core::client::{CallId, Config, Failure, Outcome};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{CallId, Config, Failure, Outcome};
+use tidelog_protocol::kafka::ErrorCode;
 
 use crate::scenario::SECOND;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext};

@@ -7,9 +7,9 @@ mod orphans;
 mod recovered_clients;
 pub(super) mod recovered_topic;
 
-use tidelog_core::client::Config;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::random::streams;
 use crate::scenario::Scenario;

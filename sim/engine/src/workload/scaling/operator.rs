@@ -3,11 +3,11 @@
 //! Any call may fail or take effect late. After the faults, the operator removes the throttle, resolves what cannot
 //! finish by itself, waits until the balancer has stopped, and turns it off.
 
-use tidelog_core::client::{
+use tidelog_client::{
     CallId, Config, Election, Failure, NodeOperation, Operation, Outcome, PartitionOperation, Reassignment,
 };
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, ScalingSpec, Scenario};
 use crate::workload::cluster_view::{ClusterView, NodeView, PartitionView, SharedScaling};

@@ -3,9 +3,9 @@
 //! The operator does so at once. If that has not finished before the brokers return, it starts again after the faults.
 //! As the manual says, it repeats the command while a producer of the first transaction protocol seems to continue.
 
-use tidelog_core::client::{ActiveProducer, CallId, Config, Failure, Operation, Outcome};
-use tidelog_core::kafka::ErrorCode;
+use tidelog_client::{ActiveProducer, CallId, Config, Failure, Operation, Outcome};
 use tidelog_properties::model::OFFSETS_TOPIC;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::recovered_clients::transactional_id;
 use crate::scenario::{SECOND, Scenario};

@@ -4,15 +4,15 @@
 //! After a failure, a client restarts, and the producer often leaves its transactional id behind. Once the cluster has
 //! settled, the producer commits a last transaction. Both consumers read with `read_committed`, and must receive it.
 
-use tidelog_core::client::{
+use tidelog_client::{
     AcknowledgeType, CallId, Config, Failure, GroupConfig, GroupMetadata, GroupOperation, IsolationLevel, OffsetSpec,
     OffsetToCommit, Operation, Outcome, Record, ShareConfig, ShareConsumerOperation, TransactionConfig,
     TransactionProtocol,
 };
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::SECOND;
 use crate::workload::log_reader::Log;

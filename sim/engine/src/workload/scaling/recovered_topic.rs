@@ -8,14 +8,14 @@
 //! may then be missing only if its producer had not written a later one that the recovery keeps.
 
 use bytes::Bytes;
-use tidelog_core::client::{
+use tidelog_client::{
     CallId, Config, Election, Failure, Operation, Outcome, PartitionOperation, PartitionResult, Record,
 };
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::time::Duration;
 use tidelog_properties::model::TRANSACTIONS_TOPIC;
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario};
 use crate::workload::log_reader::{Log, LogReader};

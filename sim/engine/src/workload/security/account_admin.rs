@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
-use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType};
 
 use super::accounts::{self, Grant, MECHANISM, SALTED_PASSWORDS, SALTS};
-use super::{build, changes, one};
+use super::{changes, one};
 use crate::scenario::security::ITERATIONS;
 use crate::scenario::{LoginSpec, SECOND, Scenario};
 use crate::workload::program::{Program, WorkloadContext};
@@ -78,13 +78,19 @@ impl AccountAdmin {
     fn set_passwords(&self, users: impl IntoIterator<Item = &'static str>) -> RequestBody {
         let upsertion = |user: &str| {
             let nth = self.passwords.of(user);
-            build::<ScramCredentialUpsertion>(|it| {
-                (it.name, it.mechanism, it.iterations) = (user.to_owned(), MECHANISM.code(), ITERATIONS.cast_signed());
-                (it.salt, it.salted_password) = (SALTS[nth].into(), SALTED_PASSWORDS[nth].clone());
-            })
+            ScramCredentialUpsertion {
+                name: user.to_owned(),
+                mechanism: MECHANISM.code(),
+                iterations: ITERATIONS.cast_signed(),
+                salt: SALTS[nth].into(),
+                salted_password: SALTED_PASSWORDS[nth].clone(),
+            }
         };
-        build::<AlterUserScramCredentialsRequest>(|it| it.upsertions = users.into_iter().map(upsertion).collect())
-            .into()
+        AlterUserScramCredentialsRequest {
+            upsertions: users.into_iter().map(upsertion).collect(),
+            ..Default::default()
+        }
+        .into()
     }
 
     fn restore(&self, now: u64) -> Vec<RequestBody> {

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use tidelog_core::sasl::{Credentials, salt_password};
-use tidelog_core::security::AclOperation::{
+use tidelog_protocol::security::AclOperation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use tidelog_core::security::PatternType::{self, Literal, Prefixed};
-use tidelog_core::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use tidelog_core::security::{CLUSTER_RESOURCE, ScramMechanism, Secret};
+use tidelog_protocol::security::PatternType::{self, Literal, Prefixed};
+use tidelog_protocol::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use tidelog_protocol::security::{CLUSTER_RESOURCE, ScramMechanism, Secret};
 use tidelog_registry::DEFAULT_TOPIC;
+use tidelog_sasl::{Credentials, salt_password};
 
 use super::changes::Pattern;
 use crate::scenario::security::{ITERATIONS, MIRROR_USER, password};

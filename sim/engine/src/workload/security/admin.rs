@@ -1,9 +1,9 @@
 //! Creates the tenants' topics, changes users, ACLs and quotas, and restores the tenants' rights after the faults.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::changes;
 use crate::scenario::SECOND;

@@ -1,17 +1,17 @@
 //! Builds the requests that change users, ACLs and quotas.
 
-use tidelog_core::kafka::RequestBody;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::rng::Rng;
-use tidelog_core::security::AclOperation::{
+use tidelog_protocol::kafka::RequestBody;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::AclOperation::{
     self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
 };
-use tidelog_core::security::PatternType::{self, Literal, Prefixed};
-use tidelog_core::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use tidelog_core::security::{AclPermission, CLUSTER_RESOURCE, ScramMechanism};
+use tidelog_protocol::security::PatternType::{self, Literal, Prefixed};
+use tidelog_protocol::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use tidelog_protocol::security::{AclPermission, CLUSTER_RESOURCE, ScramMechanism};
 
-use super::{build, one};
+use super::one;
 use crate::scenario::security::{ITERATIONS, SALT, SALTED_PASSWORDS, SANDBOX_PREFIX, TENANT_TOPICS, USERS};
 use crate::workload::resources::Resources;
 
@@ -47,24 +47,31 @@ pub(super) fn acl(
     operation: AclOperation,
     (resource, pattern, name): Pattern<'_>,
 ) -> AclCreation {
-    build::<AclCreation>(|it| {
-        (it.resource_type, it.resource_pattern_type, it.resource_name) = (resource.code(), pattern.code(), name.into());
-        (it.principal, it.host) = (format!("User:{user}"), "*".to_owned());
-        (it.operation, it.permission_type) = (operation.code(), permission.code());
-    })
+    AclCreation {
+        resource_type: resource.code(),
+        resource_pattern_type: pattern.code(),
+        resource_name: name.into(),
+        principal: format!("User:{user}"),
+        host: "*".to_owned(),
+        operation: operation.code(),
+        permission_type: permission.code(),
+    }
 }
 
 pub(super) fn create_acls(acls: impl Iterator<Item = AclCreation>) -> RequestBody {
-    build::<CreateAclsRequest>(|it| it.creations = acls.collect()).into()
+    CreateAclsRequest { creations: acls.collect() }.into()
 }
 
 pub(super) fn delete_acls(user: Option<&str>, permission: AclPermission, operation: AclOperation) -> RequestBody {
-    let filter = build::<DeleteAclsFilter>(|it| {
-        (it.resource_type_filter, it.pattern_type_filter) = (ResourceType::Any.code(), PatternType::Any.code());
-        (it.operation, it.permission_type) = (operation.code(), permission.code());
-        it.principal_filter = user.map(|user| format!("User:{user}"));
-    });
-    build::<DeleteAclsRequest>(|it| it.filters.push(filter)).into()
+    let filter = DeleteAclsFilter {
+        resource_type_filter: ResourceType::Any.code(),
+        pattern_type_filter: PatternType::Any.code(),
+        operation: operation.code(),
+        permission_type: permission.code(),
+        principal_filter: user.map(|user| format!("User:{user}")),
+        ..Default::default()
+    };
+    DeleteAclsRequest { filters: vec![filter] }.into()
 }
 
 pub(super) fn delete_all_acls(user: Option<&str>) -> RequestBody {
@@ -72,10 +79,13 @@ pub(super) fn delete_all_acls(user: Option<&str>) -> RequestBody {
 }
 
 pub(super) fn describe_acls() -> RequestBody {
-    build::<DescribeAclsRequest>(|it| {
-        (it.resource_type_filter, it.pattern_type_filter) = (ResourceType::Any.code(), PatternType::Any.code());
-        (it.operation, it.permission_type) = (AclOperation::Any.code(), AclPermission::Any.code());
-    })
+    DescribeAclsRequest {
+        resource_type_filter: ResourceType::Any.code(),
+        pattern_type_filter: PatternType::Any.code(),
+        operation: AclOperation::Any.code(),
+        permission_type: AclPermission::Any.code(),
+        ..Default::default()
+    }
     .into()
 }
 
@@ -85,30 +95,29 @@ pub(super) fn allow_everything() -> RequestBody {
 }
 
 pub(super) fn delete_user(user: &str, mechanism: ScramMechanism) -> RequestBody {
-    let deletion = build::<ScramCredentialDeletion>(|it| (it.name, it.mechanism) = (user.into(), mechanism.code()));
-    build::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(deletion)).into()
+    let deletion = ScramCredentialDeletion { name: user.into(), mechanism: mechanism.code() };
+    AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() }.into()
 }
 
 fn create_users() -> RequestBody {
-    let users = USERS.iter().zip(SALTED_PASSWORDS.iter()).map(|((user, mechanism), salted)| {
-        build::<ScramCredentialUpsertion>(|it| {
-            (it.name, it.mechanism, it.iterations) = ((*user).to_owned(), mechanism.code(), ITERATIONS.cast_signed());
-            (it.salt, it.salted_password) = (SALT.into(), salted.clone());
-        })
+    let users = USERS.iter().zip(SALTED_PASSWORDS.iter()).map(|((user, mechanism), salted)| ScramCredentialUpsertion {
+        name: (*user).to_owned(),
+        mechanism: mechanism.code(),
+        iterations: ITERATIONS.cast_signed(),
+        salt: SALT.into(),
+        salted_password: salted.clone(),
     });
-    build::<AlterUserScramCredentialsRequest>(|it| it.upsertions = users.collect()).into()
+    AlterUserScramCredentialsRequest { upsertions: users.collect(), ..Default::default() }.into()
 }
 
 /// Sets a quota, or removes it if `rate` is zero.
 pub(super) fn set_quota(user: &str, key: &str, rate: u32) -> RequestBody {
     let value = f64::from(rate).to_bits().cast_signed();
-    let entry = build::<ClientQuotaAlteration>(|it| {
-        it.entity.push(EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()) });
-        it.ops.push(build::<ClientQuotaOperation>(|it| {
-            (it.key, it.value, it.remove) = (key.to_owned(), value, rate == 0)
-        }));
-    });
-    build::<AlterClientQuotasRequest>(|it| it.entries.push(entry)).into()
+    let entry = ClientQuotaAlteration {
+        entity: vec![EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()) }],
+        ops: vec![ClientQuotaOperation { key: key.to_owned(), value, remove: rate == 0 }],
+    };
+    AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }.into()
 }
 
 /// Sets the guest's produce quota, or removes it if `rate` is zero.

@@ -3,15 +3,15 @@
 //! A guest logs in with PLAIN or a token, and sometimes lets its login expire. The intruder sends wrong credentials, or
 //! the right ones out of order.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use tidelog_core::kafka::{ApiKey, RequestBody, SUPPORTED};
-use tidelog_core::rng::Rng;
-use tidelog_core::security::Secret;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_protocol::kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use tidelog_protocol::kafka::{ApiKey, RequestBody, SUPPORTED};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::Secret;
 
 use super::changes::{DEPUTY, MISSING_TOPIC, OUTSIDER};
+use super::one;
 use super::requests::{self, Targets};
-use super::{build, one};
 use crate::scenario::security::{FORBIDDEN_TOPIC, INTRUDER_CLIENT_ID, SASL_PORT, SECRET_MARKER, TENANT_TOPICS, USERS};
 use crate::scenario::{SECOND, Scenario};
 use crate::workload::program::{Program, WorkloadContext};
@@ -61,11 +61,11 @@ pub(super) struct Guest {
 }
 
 fn handshake(mechanism: &str) -> RequestBody {
-    build::<SaslHandshakeRequest>(|it| it.mechanism = mechanism.to_owned()).into()
+    SaslHandshakeRequest { mechanism: mechanism.to_owned() }.into()
 }
 
 fn message(text: String) -> RequestBody {
-    build::<SaslAuthenticateRequest>(|it| it.auth_bytes = Secret::new(text)).into()
+    SaslAuthenticateRequest { auth_bytes: Secret::new(text) }.into()
 }
 
 fn plain(user: &str) -> RequestBody {

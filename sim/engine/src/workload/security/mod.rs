@@ -12,7 +12,7 @@ mod guest;
 mod requests;
 mod tenant;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, client_config};
 use crate::random::streams;
@@ -48,11 +48,4 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
 
 fn one<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
     *rng.pick(items).expect("the list of choices is not empty")
-}
-
-/// Builds a non-exhaustive message.
-fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
-    let mut message = T::default();
-    set(&mut message);
-    message
 }

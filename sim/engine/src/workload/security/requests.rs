@@ -7,15 +7,15 @@
 //! [`scenario::security`](crate::scenario::security) where it can. The exception is a request that ACLs may allow: one
 //! for a [sandbox](is_sandbox) resource, or any request of a guest whose [`Targets`] are harmless.
 
-use tidelog_core::id::{ProducerId, TopicId};
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, RequestBody};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Timestamp;
+use tidelog_protocol::id::{ProducerId, TopicId};
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Timestamp;
 
 use super::changes::{self, MISSING_TOPIC};
-use super::{build, one};
+use super::one;
 use crate::scenario::security::{FORBIDDEN_CONFIG, FORBIDDEN_NUMBER, FORBIDDEN_PARTITIONS, SANDBOX_PREFIX, USERS};
 
 const TIMEOUT_MS: i32 = 1_000;
@@ -48,7 +48,7 @@ impl Targets {
     }
 
     fn txn_topics(&self) -> Vec<TxnTopic> {
-        self.topics(|name, _| build::<TxnTopic>(|it| (it.name, it.partitions) = (name, vec![0])))
+        self.topics(|name, _| TxnTopic { name, partitions: vec![0] })
     }
 
     fn may_create_topic(&self) -> bool {
@@ -101,13 +101,16 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
         ApiKey::Produce => produce(on, rng),
         ApiKey::Fetch => fetch(on, rng),
         ApiKey::Metadata => metadata(version, on, rng),
-        ApiKey::DescribeTopicPartitions => build::<DescribeTopicPartitionsRequest>(|it| {
-            it.response_partition_limit = one(rng, &[1, 2, 2_000]);
+        ApiKey::DescribeTopicPartitions => {
+            let mut request = DescribeTopicPartitionsRequest {
+                response_partition_limit: one(rng, &[1, 2, 2_000]),
+                ..Default::default()
+            };
             if rng.per_mille(500) {
-                it.topics = on.topics(|name, _| build::<DescribeTopicPartitionsTopic>(|it| it.name = name));
+                request.topics = on.topics(|name, _| DescribeTopicPartitionsTopic { name });
             }
-        })
-        .into(),
+            request.into()
+        }
         ApiKey::ListOffsets => {
             let topics = on.topics(|name, _| ListOffsetsTopic { name, partitions: vec![Default::default()] });
             ListOffsetsRequest { topics, ..Default::default() }.into()
@@ -197,28 +200,36 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
             let member = MemberIdentity { group_instance_id: Some("member-0".to_owned()), ..Default::default() };
             LeaveGroupRequest { group_id, member_id, members: vec![member] }.into()
         }
-        ApiKey::ConsumerGroupHeartbeat => build::<ConsumerGroupHeartbeatRequest>(|it| {
-            (it.group_id, it.member_id, it.member_epoch) = (group_id, UNKNOWN.to_owned(), 1);
-            it.subscribed_topic_names = Some(on.topics(|name, _| name));
-        })
+        ApiKey::ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest {
+            group_id,
+            member_id: UNKNOWN.to_owned(),
+            member_epoch: 1,
+            subscribed_topic_names: Some(on.topics(|name, _| name)),
+            ..Default::default()
+        }
         .into(),
-        ApiKey::ShareGroupHeartbeat => build::<ShareGroupHeartbeatRequest>(|it| {
-            (it.group_id, it.member_id, it.member_epoch) = (group_id, UNKNOWN.to_owned(), 1);
-            it.subscribed_topic_names = Some(on.topics(|name, _| name));
-        })
+        ApiKey::ShareGroupHeartbeat => ShareGroupHeartbeatRequest {
+            group_id,
+            member_id: UNKNOWN.to_owned(),
+            member_epoch: 1,
+            subscribed_topic_names: Some(on.topics(|name, _| name)),
+            ..Default::default()
+        }
         .into(),
         ApiKey::ConsumerGroupDescribe => {
-            build::<ConsumerGroupDescribeRequest>(|it| it.group_ids = on.groups.clone()).into()
+            ConsumerGroupDescribeRequest { group_ids: on.groups.clone(), ..Default::default() }.into()
         }
-        ApiKey::ShareGroupDescribe => build::<ShareGroupDescribeRequest>(|it| it.group_ids = on.groups.clone()).into(),
-        ApiKey::ShareFetch => build::<ShareFetchRequest>(|it| it.group_id = Some(group_id)).into(),
-        ApiKey::ShareAcknowledge => build::<ShareAcknowledgeRequest>(|it| it.group_id = Some(group_id)).into(),
+        ApiKey::ShareGroupDescribe => {
+            ShareGroupDescribeRequest { group_ids: on.groups.clone(), ..Default::default() }.into()
+        }
+        ApiKey::ShareFetch => ShareFetchRequest { group_id: Some(group_id), ..Default::default() }.into(),
+        ApiKey::ShareAcknowledge => ShareAcknowledgeRequest { group_id: Some(group_id), ..Default::default() }.into(),
         ApiKey::DescribeShareGroupOffsets => {
-            let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| it.group_id = group_id);
-            build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group)).into()
+            let group = DescribeShareGroupOffsetsRequestGroup { group_id, ..Default::default() };
+            DescribeShareGroupOffsetsRequest { groups: vec![group] }.into()
         }
-        ApiKey::AlterShareGroupOffsets => build::<AlterShareGroupOffsetsRequest>(|it| it.group_id = group_id).into(),
-        ApiKey::DeleteShareGroupOffsets => build::<DeleteShareGroupOffsetsRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::AlterShareGroupOffsets => AlterShareGroupOffsetsRequest { group_id, ..Default::default() }.into(),
+        ApiKey::DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest { group_id, ..Default::default() }.into(),
         ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
         ApiKey::OffsetCommit => {
             let offset = OffsetCommitRequestPartition { committed_offset: FORBIDDEN_NUMBER, ..Default::default() };
@@ -247,47 +258,46 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
         }
         .into(),
         ApiKey::AddPartitionsToTxn => add_partitions(on),
-        ApiKey::AddOffsetsToTxn => build::<AddOffsetsToTxnRequest>(|it| {
-            (it.transactional_id, it.producer_id, it.group_id) = (transactional_id, producer_id, group_id);
-        })
-        .into(),
+        ApiKey::AddOffsetsToTxn => {
+            AddOffsetsToTxnRequest { transactional_id, producer_id, group_id, ..Default::default() }.into()
+        }
         ApiKey::TxnOffsetCommit => txn_offset_commit(on),
-        ApiKey::EndTxn => {
-            build::<EndTxnRequest>(|it| (it.transactional_id, it.producer_id) = (transactional_id, producer_id)).into()
-        }
+        ApiKey::EndTxn => EndTxnRequest { transactional_id, producer_id, ..Default::default() }.into(),
         ApiKey::WriteTxnMarkers => {
-            let marker = build::<WritableTxnMarker>(|it| (it.producer_id, it.topics) = (producer_id, on.txn_topics()));
-            build::<WriteTxnMarkersRequest>(|it| it.markers.push(marker)).into()
+            let marker = WritableTxnMarker { producer_id, topics: on.txn_topics(), ..Default::default() };
+            WriteTxnMarkersRequest { markers: vec![marker] }.into()
         }
-        ApiKey::DescribeTransactions => build::<DescribeTransactionsRequest>(|it| {
-            it.transactional_ids = on.transactions.iter().map(|(id, _)| id.clone()).collect();
-        })
+        ApiKey::DescribeTransactions => DescribeTransactionsRequest {
+            transactional_ids: on.transactions.iter().map(|(id, _)| id.clone()).collect(),
+        }
         .into(),
         ApiKey::ListTransactions => ListTransactionsRequest::default().into(),
 
-        ApiKey::DescribeCluster if version < 2 => {
-            DescribeClusterRequest { include_cluster_authorized_operations: true, endpoint_type: 1 }.into()
+        ApiKey::DescribeCluster if version < 2 => DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            endpoint_type: 1,
+            ..Default::default()
         }
-        ApiKey::DescribeCluster => build::<DescribeClusterV2Request>(|it| {
-            (it.include_cluster_authorized_operations, it.endpoint_type) = (true, 1);
-        })
+        .into(),
+        ApiKey::DescribeCluster => DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            endpoint_type: 1,
+            ..Default::default()
+        }
         .into(),
         ApiKey::DescribeQuorum => DescribeQuorumRequest::default().into(),
         ApiKey::DescribeLogDirs => DescribeLogDirsRequest { topics: None }.into(),
-        ApiKey::ListPartitionReassignments => ListPartitionReassignmentsRequest { timeout_ms, topics: None }.into(),
+        ApiKey::ListPartitionReassignments => {
+            ListPartitionReassignmentsRequest { timeout_ms, topics: None, ..Default::default() }.into()
+        }
         ApiKey::AlterPartitionReassignments => {
-            let partition = build::<ReassignablePartition>(|it| it.replicas = Some(vec![1]));
-            let topic =
-                |name, _| build::<ReassignableTopic>(|it| (it.name, it.partitions) = (name, vec![partition.clone()]));
-            build::<AlterPartitionReassignmentsRequest>(|it| {
-                (it.timeout_ms, it.topics) = (timeout_ms, on.topics(topic))
-            })
-            .into()
+            let partition = ReassignablePartition { replicas: Some(vec![1]), ..Default::default() };
+            let topic = |name, _| ReassignableTopic { name, partitions: vec![partition.clone()] };
+            AlterPartitionReassignmentsRequest { timeout_ms, topics: on.topics(topic), ..Default::default() }.into()
         }
         ApiKey::ElectLeaders => {
-            let topics =
-                on.topics(|name, _| build::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (name, vec![0])));
-            build::<ElectLeadersRequest>(|it| (it.timeout_ms, it.topic_partitions) = (timeout_ms, Some(topics))).into()
+            let topics = on.topics(|name, _| ElectLeadersTopic { topic: name, partitions: vec![0] });
+            ElectLeadersRequest { timeout_ms, topic_partitions: Some(topics), ..Default::default() }.into()
         }
         ApiKey::UpdateFeatures => {
             let update = FeatureUpdateKey { feature: UNKNOWN.to_owned(), ..Default::default() };
@@ -299,22 +309,19 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
                 .into()
         }
         ApiKey::RemoveRaftVoter => {
-            build::<RemoveRaftVoterRequest>(|it| it.voter_id = if on.is_harmless { -1 } else { 1 }).into()
+            RemoveRaftVoterRequest { voter_id: if on.is_harmless { -1 } else { 1 }, ..Default::default() }.into()
         }
         ApiKey::UnregisterBroker => {
-            build::<UnregisterBrokerRequest>(|it| it.broker_id = if on.is_harmless { -1 } else { 1 }).into()
+            UnregisterBrokerRequest { broker_id: if on.is_harmless { -1 } else { 1 }, ..Default::default() }.into()
         }
         ApiKey::AlterReplicaLogDirs => {
-            let topics =
-                on.topics(|name, _| build::<AlterReplicaLogDirTopic>(|it| (it.name, it.partitions) = (name, vec![0])));
-            let directory = build::<AlterReplicaLogDir>(|it| it.topics = topics);
-            build::<AlterReplicaLogDirsRequest>(|it| it.dirs.push(directory)).into()
+            let topics = on.topics(|name, _| AlterReplicaLogDirTopic { name, partitions: vec![0] });
+            let directory = AlterReplicaLogDir { topics, ..Default::default() };
+            AlterReplicaLogDirsRequest { dirs: vec![directory] }.into()
         }
 
         ApiKey::DescribeAcls => changes::describe_acls(),
-        ApiKey::CreateAcls if on.is_harmless => {
-            build::<CreateAclsRequest>(|it| it.creations.push(Default::default())).into()
-        }
+        ApiKey::CreateAcls if on.is_harmless => CreateAclsRequest { creations: vec![Default::default()] }.into(),
         ApiKey::CreateAcls => changes::allow_everything(),
         ApiKey::DeleteAcls => changes::delete_all_acls(on.is_harmless.then_some(UNKNOWN)),
         ApiKey::DescribeUserScramCredentials => DescribeUserScramCredentialsRequest { users: None }.into(),
@@ -380,30 +387,33 @@ fn offset_fetch(version: i16, on: &Targets, rng: &mut Rng) -> RequestBody {
 }
 
 fn add_partitions(on: &Targets) -> RequestBody {
-    let transaction = build::<AddPartitionsToTxnTransaction>(|it| {
-        (it.transactional_id, it.producer_id) = on.transaction();
-        it.topics = on.txn_topics();
-    });
-    build::<AddPartitionsToTxnRequest>(|it| {
-        (it.v3_and_below_transactional_id, it.v3_and_below_producer_id) = on.transaction();
-        it.v3_and_below_topics = on.txn_topics();
-        it.transactions.push(transaction);
-    })
+    let (transactional_id, producer_id) = on.transaction();
+    let transaction =
+        AddPartitionsToTxnTransaction { transactional_id, producer_id, topics: on.txn_topics(), ..Default::default() };
+    let (v3_and_below_transactional_id, v3_and_below_producer_id) = on.transaction();
+    AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id,
+        v3_and_below_producer_id,
+        v3_and_below_topics: on.txn_topics(),
+        transactions: vec![transaction],
+        ..Default::default()
+    }
     .into()
 }
 
 fn txn_offset_commit(on: &Targets) -> RequestBody {
-    let offset = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = FORBIDDEN_NUMBER);
-    let topic = |name, id| {
-        build::<TxnOffsetCommitRequestTopic>(|it| {
-            (it.name, it.topic_id, it.partitions) = (name, id, vec![offset.clone()])
-        })
-    };
-    build::<TxnOffsetCommitRequest>(|it| {
-        (it.transactional_id, it.producer_id) = on.transaction();
-        (it.generation_id, it.member_id) = on.member();
-        it.group_id = on.group();
-        it.topics = on.topics(topic);
-    })
+    let offset = TxnOffsetCommitRequestPartition { committed_offset: FORBIDDEN_NUMBER, ..Default::default() };
+    let topic = |name, id| TxnOffsetCommitRequestTopic { name, topic_id: id, partitions: vec![offset.clone()] };
+    let (transactional_id, producer_id) = on.transaction();
+    let (generation_id, member_id) = on.member();
+    TxnOffsetCommitRequest {
+        transactional_id,
+        producer_id,
+        generation_id,
+        member_id,
+        group_id: on.group(),
+        topics: on.topics(topic),
+        ..Default::default()
+    }
     .into()
 }

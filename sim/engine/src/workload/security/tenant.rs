@@ -1,10 +1,10 @@
 //! Logs in with SCRAM, writes a record to its topic and reads it back. After the faults, that must succeed once.
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::Credentials;
-use tidelog_core::time::Duration;
+use tidelog_client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
+use tidelog_sasl::Credentials;
 
 use crate::scenario::SECOND;
 use crate::scenario::security::{SASL_PORT, TENANT_TOPICS, USERS, password};

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareOffset};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, GroupOperation, Operation, Outcome, ShareOffset};
 use tidelog_properties::transactions::Partition;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
 
 use super::RETRY_BACKOFF;
 use crate::scenario::{DeadLetterSpec, SECOND, Scenario, ShareGroupSpec};

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{
+use tidelog_client::{
     AcknowledgeType, AcquiredRecord, CallId, Config, Failure, Outcome, ShareConfig, ShareConsumerOperation,
 };
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::RETRY_BACKOFF;
 use crate::scenario::ShareGroupSpec;

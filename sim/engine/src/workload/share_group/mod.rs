@@ -6,7 +6,7 @@
 mod admin;
 mod member;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, client_config};
 use super::shared_topics::workload_topics;

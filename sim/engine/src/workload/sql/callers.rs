@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::connect::WorkerInput;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_connect::WorkerInput;
 use tidelog_properties::{DetailedViolation, Details};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 use tidelog_sql_service::{Call, Caller, Input as ServiceInput};
 
 use super::script::{self, Kind, Statement};

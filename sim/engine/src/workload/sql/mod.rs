@@ -13,9 +13,9 @@ mod writer;
 
 use std::sync::Arc;
 
-use tidelog_core::client::Config;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
+use tidelog_client::Config;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
 
 use super::program::{Program, client_config};
 use crate::random::streams;

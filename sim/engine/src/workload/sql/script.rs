@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use tidelog_core::rng::Rng;
 use tidelog_properties::sql::Case;
+use tidelog_protocol::rng::Rng;
 
 use super::setup::{Setup, is_table};
 

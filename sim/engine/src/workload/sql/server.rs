@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use tidelog_core::client;
-use tidelog_core::connect::{
-    FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, Worker, WorkerEffect, WorkerInput,
-};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Instant, Now};
+use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, Worker, WorkerEffect, WorkerInput};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_spi::{Class, FromConnector};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine;
@@ -174,7 +171,7 @@ impl Server {
     }
 
     /// Returns the message that delivers a network input to `owner`, or else wakes it.
-    fn message_to(&self, owner: Owner, input: Option<client::Input>) -> Message {
+    fn message_to(&self, owner: Owner, input: Option<tidelog_client::Input>) -> Message {
         match owner {
             Owner::Worker => Message::Worker(input.map_or(WorkerInput::Wake, WorkerInput::Net)),
             Owner::Task(..FIRST_KEY) => Message::Service(input.map_or(ServiceInput::Wake, ServiceInput::Net)),
@@ -312,8 +309,7 @@ impl Server {
         self.end_query(key);
         let Some(task) = self.tasks.get_mut(&key) else { return };
         let connector: &QueryConnector = task.spec.builtin.downcast_ref().expect("the worker runs only queries");
-        let mut settings = engine::Settings::default();
-        settings.cache_bytes = self.setup.spec.cache_bytes as usize;
+        let mut settings = engine::Settings { cache_bytes: self.setup.spec.cache_bytes as usize, ..Default::default() };
         if self.setup.spec.restarts > 0 {
             settings.cache_bytes = (settings.cache_bytes >> self.rng.below(4)).max(CACHE_BYTES_MIN);
         }

@@ -1,10 +1,10 @@
 //! Everything that is fixed for a run: the queries, the users, and the settings of the servers.
 
-use tidelog_core::client::Config;
-use tidelog_core::connect::{Settings, Worker, WorkerConfig};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_connect::{Settings, Worker, WorkerConfig};
 use tidelog_properties::sql::{Case, KINDS};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 use tidelog_sql_service::{MemoryStores, Service};
 
 use crate::scenario::{Scenario, SqlSpec};

@@ -1,7 +1,7 @@
 //! The local store of a persistent query, with the faults of a disk.
 
 use bytes::Bytes;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 use tidelog_sql::engine::{Change, MemoryStore, Store, StoreError};
 use tidelog_sql_connect::LocalStore;
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value as Json;
-use tidelog_core::client::{CallId, Config, Consumed, Failure, Outcome};
+use tidelog_client::{CallId, Config, Consumed, Failure, Outcome};
 use tidelog_properties::sql::{Arrival, Case, Record, Topic};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Subject};

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record, TransactionConfig};
-use tidelog_core::id::NodeId;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, Record, TransactionConfig};
 use tidelog_properties::sql::Case;
 use tidelog_properties::transactions::Partition;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::setup::{Setup, is_table};
 use crate::disturbances::{Disturbance, Rule};

@@ -3,7 +3,7 @@
 mod operator;
 mod reader;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::Scenario;

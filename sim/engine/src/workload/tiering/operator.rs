@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{CallId, Config, Failure, NodeOperation, Operation, Outcome, Record};
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, NodeOperation, Operation, Outcome, Record};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use crate::scenario::{SECOND, Scenario, TieringSpec};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};

@@ -1,9 +1,9 @@
 //! Reads and searches old records of any topic, from offsets and times that it draws.
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::{Duration, Timestamp};
+use tidelog_client::{Assignment, CallId, Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::scenario::SECOND;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};

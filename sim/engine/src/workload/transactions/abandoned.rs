@@ -1,12 +1,10 @@
 //! A producer that leaves a transaction with a record and an offset open, so that only the timeout can end it.
 
-use tidelog_core::client::{
-    CallId, Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig,
-};
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig};
 use tidelog_properties::transactions::{Content, Session};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{ABANDONED_ID, LEDGER, RETRY_BACKOFF, record};
 use crate::scenario::SECOND;

@@ -2,12 +2,12 @@
 //! asks for that, and acts as an operator that deletes records and aborts open transactions. In some runs it
 //! changes the ledger, and writes records without a transaction.
 
-use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record};
-use tidelog_core::id::Offset;
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::kafka::batch::Compression;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome, Record};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::Compression;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{ACCOUNTS, INPUT, LEDGER, OUTPUT, PARTITIONS, RETRY_BACKOFF, SCRATCH};
 use crate::scenario::{Scenario, TransactionSpec};

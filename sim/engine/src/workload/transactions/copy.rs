@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{
+use tidelog_client::{
     Assignment, Assignor, Consumed, GroupConfig, GroupMetadata, GroupProtocol, OffsetSpec, OffsetToCommit, Operation,
     Outcome,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::transactions::Content;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::instance::{Application, Next, Step};
 use super::{COPY_GROUP, INPUT, OUTPUT, record};

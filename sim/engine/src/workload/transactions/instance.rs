@@ -6,14 +6,14 @@
 
 use std::collections::VecDeque;
 
-use tidelog_core::client::{
+use tidelog_client::{
     CallId, Config, Failure, IsolationLevel, Operation, Outcome, Record, TransactionConfig, TransactionFailure,
     TransactionProtocol,
 };
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::transactions::{Content, Partition, Session, Transaction};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{RETRY_BACKOFF, record};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};

@@ -1,12 +1,10 @@
 //! Commits the offsets of one group both in transactions and outside them, and reads them back. The `groups` oracle
 //! checks that the later commit wins, however late the transaction of an earlier one ends.
 
-use tidelog_core::client::{
-    CallId, Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig,
-};
-use tidelog_core::id::{Offset, TopicId};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig};
+use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{MIXED_ID, RETRY_BACKOFF};
 use crate::scenario::SECOND;

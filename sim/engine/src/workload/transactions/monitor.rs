@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_properties::model::OFFSETS_TOPIC;
+use tidelog_properties::transactions::Partition;
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::messages::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest, DescribedTransaction,
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, ListTransactionsRequest,
     TopicRequest,
 };
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
-use tidelog_properties::model::OFFSETS_TOPIC;
-use tidelog_properties::transactions::Partition;
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::{ABANDONED_ID, COPY_IDS, MIXED_ID, RAW_ID, TRANSFER_IDS, checked_partitions};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
@@ -115,8 +115,8 @@ impl Monitor {
 
     fn requests(&mut self) -> Vec<(Query, i16, RequestBody)> {
         if self.describes {
-            let mut describe = DescribeTransactionsRequest::default();
-            describe.transactional_ids = transactional_ids().map(str::to_owned).collect();
+            let describe =
+                DescribeTransactionsRequest { transactional_ids: transactional_ids().map(str::to_owned).collect() };
             let list = (Query::Listing, self.rng.below(3) as i16, ListTransactionsRequest::default().into());
             let list = self.rng.per_mille(200).then_some(list);
             return [(Query::Transactions, 0, describe.into())].into_iter().chain(list).collect();
@@ -133,7 +133,7 @@ impl Monitor {
                 partitions: all.iter().map(latest).collect(),
             };
             let topics = by_topic().map(topic).collect();
-            ListOffsetsRequest { replica_id: -1, isolation_level, topics }.into()
+            ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() }.into()
         };
         let topic = |all: &[Partition]| TopicRequest {
             name: all[0].0.clone(),

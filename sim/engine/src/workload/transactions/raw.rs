@@ -13,17 +13,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::{
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_properties::transactions::{Content, Session, Transaction};
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
     MetadataRequestTopic, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData, TxnTopic,
 };
-use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
-use tidelog_core::rng::Rng;
-use tidelog_properties::transactions::{Content, Session, Transaction};
-use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_protocol::rng::Rng;
 
 use super::{LEDGER, RAW_ID, RETRY_BACKOFF, SCRATCH};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
@@ -231,9 +231,8 @@ impl RawTransactions {
                 )
             }
             Step::Zombie { .. } => {
-                let mut end = EndTxnRequest::default();
-                end.transactional_id = transactional_id;
-                end.committed = self.rng.per_mille(500);
+                let mut end =
+                    EndTxnRequest { transactional_id, committed: self.rng.per_mille(500), ..Default::default() };
                 (end.producer_id, end.producer_epoch) = self.producer_for(step);
                 (self.coordinator, self.rng.below(6), end.into())
             }
@@ -253,9 +252,7 @@ impl RawTransactions {
                     Some(transaction) => cx.transactions().aborting(transaction),
                     None => {}
                 }
-                let mut end = EndTxnRequest::default();
-                (end.transactional_id, end.committed) = (transactional_id, commits);
-                (end.producer_id, end.producer_epoch) = (producer_id, producer_epoch);
+                let end = EndTxnRequest { transactional_id, committed: commits, producer_id, producer_epoch };
                 (self.coordinator, self.rng.below(5), end.into())
             }
             Step::Write { .. } | Step::WriteUnchecked(_) | Step::WriteOvertaken | Step::WriteIdempotent => {

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{
+use tidelog_client::{
     Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::transactions::Partition;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{COPY_GROUP, RETRY_BACKOFF, checked_partitions};
 use crate::scenario::TransactionSpec;

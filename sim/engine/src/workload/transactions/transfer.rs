@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Operation, Outcome};
-use tidelog_core::rng::Rng;
+use tidelog_client::{Operation, Outcome};
 use tidelog_properties::transactions::Content;
+use tidelog_protocol::rng::Rng;
 
 use super::instance::{Application, Next, Step};
 use super::reader::Scan;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{Broker, GroupAudit};
-use tidelog_core::id::{FileId, FileKind, NodeId, RaftGroupId};
-use tidelog_core::kafka::batch::{Check, views};
+use tidelog_broker::broker::{Broker, GroupAudit};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{FileId, FileKind, NodeId, RaftGroupId};
+use tidelog_protocol::kafka::batch::{Check, views};
 
 use crate::disturbances::{Disturbance, Rule};
 use crate::machine::host::{Host, Process};
@@ -235,6 +235,6 @@ fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Opti
 }
 
 /// The leader of a tiered partition rolls a segment that has passed the local retention.
-fn is_tiered(broker: &tidelog_core::broker::Broker, group: RaftGroupId) -> bool {
+fn is_tiered(broker: &tidelog_broker::broker::Broker, group: RaftGroupId) -> bool {
     broker.inspect().partition(group).is_some_and(|(topic, ..)| broker.inspect().was_tiered(topic))
 }

@@ -1,8 +1,8 @@
 //! Checks how a broker reacts to failed writes, lost peers and damaged files.
 
-use tidelog_core::coverage;
-use tidelog_core::id::{FileId, NodeId};
+use tidelog_broker::coverage;
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
+use tidelog_protocol::id::{FileId, NodeId};
 
 use super::audit::report_restless_journal;
 use crate::oracle::Oracles;
@@ -142,7 +142,7 @@ pub(crate) fn check_initial_voters(
     machines: &Machines,
     oracles: &mut Oracles,
     broker_index: u32,
-    members: &[(NodeId, tidelog_core::id::DirectoryId)],
+    members: &[(NodeId, tidelog_protocol::id::DirectoryId)],
 ) {
     let host = &machines[broker_index];
     let Some(process) = host.process.as_ref().filter(|process| process.wrote_formation) else { return };

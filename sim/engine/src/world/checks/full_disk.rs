@@ -1,7 +1,7 @@
 //! Checks that a broker that has run on a disk before recovers without free space.
 
-use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use crate::disturbances::{Disturbance, Rule};
 use crate::oracle::Oracles;

@@ -4,9 +4,9 @@
 //! `dropped-unstored` checks that the object store has the records that the disks may drop for it, and `tables` checks
 //! the records that compaction may remove.
 
-use tidelog_core::disk::{DiskCommand, FileRange};
-use tidelog_core::id::{FileKind, NodeId};
+use tidelog_broker::disk::{DiskCommand, FileRange};
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::{FileKind, NodeId};
 
 use crate::machine::disk::{destroyed_by, overlaps};
 use crate::oracle::Oracles;

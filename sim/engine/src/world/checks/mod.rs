@@ -8,8 +8,8 @@ pub(super) mod last_copy;
 pub(super) mod model;
 pub(super) mod steps;
 
-use tidelog_core::id::{ConnId, NodeId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::{ConnId, NodeId};
 
 use super::Phase;
 use super::clients::Clients;

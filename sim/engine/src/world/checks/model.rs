@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::Status;
-use tidelog_core::controller::command::TopicKind;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
+use tidelog_broker::broker::Status;
+use tidelog_broker::controller::command::TopicKind;
 use tidelog_properties::model::{Cluster, PREFIX, Placed};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
 
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;

@@ -3,12 +3,12 @@
 //! Checking every step is too slow, and checking at a fixed interval would miss the rare steps. So the more often a
 //! kind of step has occurred in a run, the less often it is checked. The checks do not affect the run.
 
-use tidelog_core::broker::Broker;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::{Effect, Effects, Input, PreparedInput};
-use tidelog_core::event::Event;
-use tidelog_core::peer::{Envelope, SnapshotBody};
-use tidelog_core::time::Now;
+use tidelog_broker::broker::Broker;
+use tidelog_broker::disk::DiskCommand;
+use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_protocol::time::Now;
 
 /// The number of hash bits that identify a kind of step.
 const KIND_BITS: u32 = 12;

@@ -1,10 +1,10 @@
 //! Starts and ends the brokers' processes, and replaces their disks.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_broker::effect::Input;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use crate::disturbances::Disturbance;
 use crate::machine::damage::FileUse;

@@ -1,8 +1,7 @@
 //! Runs the clients and their connections to the brokers.
 
-use tidelog_core::client;
-use tidelog_core::kafka::FrameReader;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::kafka::FrameReader;
+use tidelog_protocol::rng::Rng;
 
 use super::Cluster;
 use super::logins::new_session;
@@ -35,7 +34,7 @@ impl Cluster {
             self.rt.queue.push(at.max(self.rt.now), SimEvent::ClientWake { client, at });
         }
         if fires {
-            self.client_step(client, client::Input::Wake);
+            self.client_step(client, tidelog_client::Input::Wake);
         }
     }
 
@@ -114,13 +113,15 @@ impl Cluster {
         let mut renewals = Vec::new();
         for effect in wires {
             match effect {
-                client::Effect::Connect { conn, host, port } => {
+                tidelog_client::Effect::Connect { conn, host, port } => {
                     connect(rt, machines, network, clients, client, conn, (&host, port))
                 }
-                client::Effect::Transmit { conn, bytes } => clients.transmit(rt, network, client, conn, joined(bytes)),
-                client::Effect::Disconnect { conn } => clients.client_closes(rt, network, client, conn),
-                client::Effect::RenewLogin { conn } => renewals.push(conn),
-                client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
+                tidelog_client::Effect::Transmit { conn, bytes } => {
+                    clients.transmit(rt, network, client, conn, joined(bytes))
+                }
+                tidelog_client::Effect::Disconnect { conn } => clients.client_closes(rt, network, client, conn),
+                tidelog_client::Effect::RenewLogin { conn } => renewals.push(conn),
+                tidelog_client::Effect::WakeAt(_) | tidelog_client::Effect::Completed { .. } => {
                     unreachable!("a program sets timers through its context and does not complete calls")
                 }
             }
@@ -130,12 +131,12 @@ impl Cluster {
             if let Some(violation) = self.rt.loops.begin_call(client, self.rt.now) {
                 return report_loop(&mut self.rt, &mut self.oracles, violation);
             }
-            self.client_step(client, client::Input::Call { call, operation });
+            self.client_step(client, tidelog_client::Input::Call { call, operation });
             self.rt.loops.end_call();
         }
     }
 
-    pub(crate) fn client_step(&mut self, client: u32, input: client::Input) {
+    pub(crate) fn client_step(&mut self, client: u32, input: tidelog_client::Input) {
         let Self { rt, machines, network, clients, .. } = self;
         let state = &mut clients.all[client as usize];
         let now = state.clock.read(rt.now);
@@ -158,20 +159,22 @@ impl Cluster {
         let (mut ended, mut renewals) = (Vec::new(), Vec::new());
         for effect in client_effects.drain(..) {
             match effect {
-                client::Effect::Connect { conn, host, port } => {
+                tidelog_client::Effect::Connect { conn, host, port } => {
                     connect(rt, machines, network, clients, client, conn, (&host, port))
                 }
-                client::Effect::Transmit { conn, bytes } => clients.transmit(rt, network, client, conn, joined(bytes)),
-                client::Effect::Disconnect { conn } => clients.client_closes(rt, network, client, conn),
-                client::Effect::RenewLogin { conn } => renewals.push(conn),
-                client::Effect::WakeAt(moment) => {
+                tidelog_client::Effect::Transmit { conn, bytes } => {
+                    clients.transmit(rt, network, client, conn, joined(bytes))
+                }
+                tidelog_client::Effect::Disconnect { conn } => clients.client_closes(rt, network, client, conn),
+                tidelog_client::Effect::RenewLogin { conn } => renewals.push(conn),
+                tidelog_client::Effect::WakeAt(moment) => {
                     let state = &mut clients.all[client as usize];
                     let when = state.clock.when(moment).max(rt.now + 1);
                     if let Some(at) = state.alarm.set(when) {
                         rt.queue.push(at, SimEvent::ClientWake { client, at });
                     }
                 }
-                client::Effect::Completed { call, result } => ended.push((call, result)),
+                tidelog_client::Effect::Completed { call, result } => ended.push((call, result)),
             }
         }
         self.clients.effects = client_effects;
@@ -194,7 +197,7 @@ impl Cluster {
 
     pub(crate) fn connection_refused(&mut self, client: u32, incarnation: u64, name: u64) {
         if self.clients.all[client as usize].incarnation == incarnation {
-            self.client_step(client, client::Input::Disconnected { conn: name });
+            self.client_step(client, tidelog_client::Input::Disconnected { conn: name });
         }
     }
 
@@ -226,7 +229,7 @@ impl Cluster {
         let (client, name) = (wire.client, wire.name);
         if std::mem::take(&mut wire.client_open) {
             self.clients.all[client as usize].wires.remove(&name);
-            self.client_step(client, client::Input::Disconnected { conn: name });
+            self.client_step(client, tidelog_client::Input::Disconnected { conn: name });
         }
         self.network.drop_wire_if_closed(id);
     }
@@ -287,18 +290,22 @@ fn connect(
     rt.queue.push(at, SimEvent::Accept { wire });
 }
 
-fn show(input: &client::Input) -> String {
+fn show(input: &tidelog_client::Input) -> String {
     match input {
-        client::Input::Received { conn, bytes } => format!("receives {} bytes on connection {conn}", bytes.len()),
-        client::Input::Call { call, operation } => format!("{call:?} {}", clipped(format!("{operation:?}"), 300)),
-        client::Input::Calls(calls) => clipped(format!("{calls:?}"), 300),
+        tidelog_client::Input::Received { conn, bytes } => {
+            format!("receives {} bytes on connection {conn}", bytes.len())
+        }
+        tidelog_client::Input::Call { call, operation } => {
+            format!("{call:?} {}", clipped(format!("{operation:?}"), 300))
+        }
+        tidelog_client::Input::Calls(calls) => clipped(format!("{calls:?}"), 300),
         other => format!("{other:?}"),
     }
 }
 
-fn short(result: &Result<client::Outcome, client::Failure>) -> String {
+fn short(result: &Result<tidelog_client::Outcome, tidelog_client::Failure>) -> String {
     match result {
-        Ok(client::Outcome::Polled { records, .. }) => format!("{} records", records.len()),
+        Ok(tidelog_client::Outcome::Polled { records, .. }) => format!("{} records", records.len()),
         other => clipped(format!("{other:?}"), 300),
     }
 }

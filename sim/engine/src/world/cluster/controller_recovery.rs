@@ -1,14 +1,14 @@
 //! Follows the manual's recovery of a controller that has lost its majority: the operator stops all nodes, runs `tidelog
 //! cluster recover` on their disks, and starts them again.
 
-use tidelog_core::controller::command::Origin;
-use tidelog_core::effect::Effect;
-use tidelog_core::event::{CommandOutcome, Event};
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, Term, TopicId};
-use tidelog_core::membership::ControllerRecovery;
-use tidelog_core::rng::Rng;
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::effect::Effect;
+use tidelog_broker::event::{CommandOutcome, Event};
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::ControllerRecovery;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, Term, TopicId};
+use tidelog_protocol::rng::Rng;
 
 use super::brokers::end_process;
 use crate::machine::host::Host;

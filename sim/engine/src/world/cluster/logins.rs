@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::client;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::rng::Rng;
-use tidelog_core::sasl::{Mechanism, Nonces, Outcome, ServerConfig, ServerSession, Step, Verdict};
-use tidelog_core::security::{Identity, Login, Secret};
-use tidelog_core::time::{Now, Timestamp};
+use tidelog_broker::effect::Input;
+use tidelog_broker::security::{Identity, Login};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::security::Secret;
+use tidelog_protocol::time::{Now, Timestamp};
+use tidelog_sasl::{Mechanism, Nonces, Outcome, ServerConfig, ServerSession, Step, Verdict};
 
 use super::Cluster;
 use crate::disturbances::Disturbance;
@@ -44,7 +44,7 @@ fn verify_token(token: &Secret, now: Now) -> Verdict {
 
 impl Cluster {
     /// The input that lets a client use a connection: a login if the client has credentials.
-    pub(super) fn login_input(&mut self, client: u32, conn: u64) -> client::Input {
+    pub(super) fn login_input(&mut self, client: u32, conn: u64) -> tidelog_client::Input {
         let Self { rt, machines, network, clients, oracles } = self;
         let state = &clients.all[client as usize];
         let account = state.program.user_of(conn).or(state.user).zip(rt.scenario.variations.logins);
@@ -57,11 +57,11 @@ impl Cluster {
             observe_access(rt, machines, oracles, wire.broker, conn, Access::LoginBegan { salt });
         }
         match account.map(|(credentials, _)| credentials).or_else(|| state.program.credentials()) {
-            Some(it) => client::Input::Authenticate {
+            Some(it) => tidelog_client::Input::Authenticate {
                 conn,
-                login: Box::new(client::Login::new(it, nonce(&mut network.client_rngs[client as usize]))),
+                login: Box::new(tidelog_client::Login::new(it, nonce(&mut network.client_rngs[client as usize]))),
             },
-            None => client::Input::Connected { conn },
+            None => tidelog_client::Input::Connected { conn },
         }
     }
 
@@ -87,7 +87,6 @@ impl Cluster {
                     observe_access(rt, machines, oracles, broker_index, conn, Access::Admitted);
                     return Some(frame);
                 }
-                other => unreachable!("the simulator does not handle {other:?}"),
             };
         };
         let (bytes, placeholder) = (joined(reply.encode()), reply.placeholder.clone());

@@ -1,17 +1,17 @@
 //! Passes the requests, responses and applied batches of a broker to the oracles and the history.
 
-use tidelog_core::broker::Broker;
-use tidelog_core::event::BatchOutcome;
-use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::batch::Batch;
-use tidelog_core::kafka::messages::ProduceRequest;
-use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
-use tidelog_core::time::Timestamp;
+use tidelog_broker::broker::Broker;
+use tidelog_broker::event::BatchOutcome;
 use tidelog_properties::Stamp;
 use tidelog_properties::access::authorization_errors;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
 use tidelog_properties::producers::Offer;
+use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::kafka::batch::Batch;
+use tidelog_protocol::kafka::messages::ProduceRequest;
+use tidelog_protocol::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
+use tidelog_protocol::time::Timestamp;
 
 use super::logins::{Write, note_restrictions};
 use crate::oracle::{Access, Oracles, Received, Responded};

@@ -1,7 +1,7 @@
 //! Faults that hit a partition's leader while it replicates the acquisition of a share group's records.
 
-use tidelog_core::id::{Index, NodeId, RaftGroupId};
-use tidelog_core::rng::Rng;
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
+use tidelog_protocol::rng::Rng;
 
 use crate::random::{distribution, streams};
 use crate::scenario::plan::{Fault, IsolationDirection};

@@ -1,13 +1,13 @@
 //! Flips bits in encoded envelopes, and in the batches that leaders have in memory.
 
-use tidelog_core::broker::LeaderMemory;
-use tidelog_core::effect::{Effect, Effects};
-use tidelog_core::event::Event;
-use tidelog_core::id::{Index, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{Envelope, GroupMessage};
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::LeaderMemory;
+use tidelog_broker::effect::{Effect, Effects};
+use tidelog_broker::event::Event;
+use tidelog_broker::peer::{Envelope, GroupMessage};
 use tidelog_properties::Details;
+use tidelog_protocol::id::{Index, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use crate::disturbances::Disturbance;
 use crate::machine::host::Host;

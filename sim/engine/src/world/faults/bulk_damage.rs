@@ -3,9 +3,9 @@
 //! Only files that the journal has released are eligible. The others are damaged as journal files, which spares their
 //! last block.
 
-use tidelog_core::disk::{DiskCommand, FileRange};
-use tidelog_core::id::{FileKind, OpId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::{DiskCommand, FileRange};
+use tidelog_protocol::id::{FileKind, OpId};
+use tidelog_protocol::rng::Rng;
 
 use crate::machine::disk::Disk;
 use crate::machine::host::Host;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::id::NodeId;
-use tidelog_core::rng::Rng;
-use tidelog_core::store::names::{self, Count, Kind, ObjectHash};
+use tidelog_broker::store::names::{self, Count, Kind, ObjectHash};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::rng::Rng;
 
 use crate::disturbances::Disturbance;
 use crate::machine::store::ObjectStore;

@@ -5,10 +5,10 @@
 //!   recovered too.
 //! - Most separate controllers lose their disks. The node that the operator chooses may have missed moves.
 
-use tidelog_core::controller::image::Image;
-use tidelog_core::id::{NodeId, RaftGroupId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::controller::image::Image;
 use tidelog_properties::model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
+use tidelog_protocol::rng::Rng;
 
 use super::damage::expendable::show_watched_partitions;
 use crate::network::{CLIENTS, only};

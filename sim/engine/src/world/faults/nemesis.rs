@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::FileRange;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, OpId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::FileRange;
+use tidelog_broker::effect::Input;
+use tidelog_protocol::id::{FileKind, OpId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::bulk_damage::{damage_range, live_ranges, range_being_read};
 use super::repair_restarts::schedule_repair_restarts;

@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::kafka::ApiKey;
-use tidelog_core::membership::MembershipChange;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftEntry};
-use tidelog_core::rng::Rng;
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_broker::membership::MembershipChange;
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry};
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::kafka::ApiKey;
+use tidelog_protocol::rng::Rng;
 
 use crate::machine::host::Host;
 use crate::network::{CLIENTS, only};

@@ -3,7 +3,7 @@
 //! The restarts expose a repair that was made only in memory, and a broker that requests new replica ids at every start
 //! because it never removed the cause. Once the repair is complete, any further corruption on that disk is a finding.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use crate::oracle::Oracles;
 use crate::random::streams;

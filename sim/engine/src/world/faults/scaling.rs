@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::effect::Input;
-use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::membership::{MembershipChange, PeerTable};
-use tidelog_core::rng::Rng;
+use tidelog_broker::effect::Input;
+use tidelog_broker::halt::Halt;
+use tidelog_broker::membership::{MembershipChange, PeerTable};
+use tidelog_protocol::id::{DirectoryId, NodeId, RaftGroupId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::rng::Rng;
 
 use super::lost_majorities::LostMajorities;
 use crate::machine::host::Host;

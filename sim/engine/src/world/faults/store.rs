@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::broker::Inspection;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, OpId};
-use tidelog_core::rng::Rng;
-use tidelog_core::store::names::Kind;
-use tidelog_core::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
+use tidelog_broker::broker::Inspection;
+use tidelog_broker::effect::Input;
+use tidelog_broker::store::names::Kind;
+use tidelog_broker::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
+use tidelog_protocol::id::{NodeId, OpId};
+use tidelog_protocol::rng::Rng;
 
 use super::bit_flips::flip;
 use super::diverged_store::Divergence;

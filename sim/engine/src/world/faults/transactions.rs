@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::RequestId;
-use tidelog_core::kafka::{FrameReader, Request, RequestBody};
-use tidelog_core::peer::Envelope;
-use tidelog_core::rng::Rng;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::RequestId;
+use tidelog_protocol::kafka::{FrameReader, Request, RequestBody};
+use tidelog_protocol::rng::Rng;
 
 use crate::network::Delivery;
 use crate::network::connection::ClientConnection;

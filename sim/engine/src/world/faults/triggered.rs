@@ -1,10 +1,10 @@
 //! Faults that are triggered by a broker's events and messages.
 
-use tidelog_core::effect::Input;
-use tidelog_core::kafka::{Request, RequestBody};
-use tidelog_core::peer::{Envelope, SnapshotBody};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Now;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_protocol::kafka::{Request, RequestBody};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Now;
 
 use crate::oracle::Oracles;
 use crate::random::{distribution, streams};

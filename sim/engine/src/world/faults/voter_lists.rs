@@ -4,8 +4,8 @@
 //! Until then the broker must not join a cluster, no cluster may be bootstrapped with it as a voter, and its status
 //! must name the mismatch.
 
-use tidelog_core::id::NodeId;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::NodeId;
 
 use crate::oracle::Oracles;
 use crate::scenario::SECOND;

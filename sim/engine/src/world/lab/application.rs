@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_properties::{DetailedViolation, Details, Fact, Stamp, Subject};
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
 
 use super::measurements::FiredFault;
 use super::witness::processes::explain_deaths;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::client::Config;
-use tidelog_core::kafka::ResponseBody;
-use tidelog_core::kafka::batch::{Check, Record, views};
-use tidelog_core::time::Duration;
+use tidelog_client::Config;
+use tidelog_protocol::kafka::ResponseBody;
+use tidelog_protocol::kafka::batch::{Check, Record, views};
+use tidelog_protocol::time::Duration;
 
 use super::LabRun;
 use super::periods::Effect;

@@ -1,9 +1,9 @@
 //! Measures how evenly the partitions of the file's topics are spread over brokers and consumers, and how evenly
 //! records are spread over partitions. An imbalance is the highest count less the lowest.
 
-use tidelog_core::controller::image::PartitionInfo;
-use tidelog_core::id::NodeId;
+use tidelog_broker::controller::image::PartitionInfo;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::NodeId;
 
 use crate::scenario::lab::cluster::Topic;
 use crate::scenario::lab::measures::Measure;

@@ -1,8 +1,8 @@
 //! Watches the consumers of a lab file, and carries out the fault `slow_consumer`.
 
-use tidelog_core::id::ConnId;
-use tidelog_core::kafka::ResponseBody;
 use tidelog_properties::Details;
+use tidelog_protocol::id::ConnId;
+use tidelog_protocol::kafka::ResponseBody;
 
 use super::LabRun;
 use super::clients::record_client_fault;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::clients::LabClients;
 use super::consumers::slow_down_consumer;

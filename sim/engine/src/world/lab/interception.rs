@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::{ApiKey, FrameReader, Request, RequestBody, Response};
-use tidelog_core::request_faults::{Arrival, Selection, Selector, placeholder, rejection};
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
+use tidelog_protocol::kafka::{ApiKey, FrameReader, Request, RequestBody, Response};
+use tidelog_protocol::request_faults::{Arrival, Selection, Selector, placeholder, rejection};
 
 use super::periods::{Awaited, Effect};
 use super::requests::Exchange;

@@ -4,7 +4,7 @@
 //! included. A broker that is down or paused exchanges none. The true state of the machines and links decides, so
 //! elections and timeouts play no part.
 
-use tidelog_core::id::{RaftGroupId, TopicId};
+use tidelog_protocol::id::{RaftGroupId, TopicId};
 
 use crate::network::{EndpointSet, Net, only};
 use crate::scenario::lab::cluster::Topic;

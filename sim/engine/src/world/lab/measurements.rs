@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::balance::Shares;
 use super::majorities::Majorities;
@@ -16,7 +16,6 @@ pub(crate) const LOSSES: [Measure; 6] =
 
 /// The results of a lab run. Times are in microseconds since the start of the experiment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Measurements {
     values: BTreeMap<Measure, u64>,
     unbounded_losses: Vec<Measure>,
@@ -30,7 +29,6 @@ pub struct Measurements {
 
 /// The outcomes of the records that were due in one interval, and the events in it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Interval {
     /// The number of records that were due.
     pub sent: u64,
@@ -61,7 +59,6 @@ impl Interval {
 
 /// A fault that fired.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FiredFault {
     /// Its kind and target as the file spells them.
     pub label: String,

@@ -24,9 +24,9 @@ mod targets;
 pub(crate) mod verdict;
 mod witness;
 
-use tidelog_core::broker;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker;
 use tidelog_properties::Details;
+use tidelog_protocol::rng::Rng;
 
 use super::checks::report_stuck;
 use super::clients::Clients;

@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_core::client;
-use tidelog_core::client::{CallId, Config, Effect, Failure};
+use tidelog_client::{CallId, Config, Effect, Failure};
 use tidelog_properties::Details;
 use tidelog_text::escape;
 
@@ -145,11 +144,11 @@ impl Program for OutsideClient {
 
     fn wake(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn on_network_input(&mut self, input: client::Input, cx: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: tidelog_client::Input, cx: &mut WorkloadContext<'_>) {
         cx.net_effects = cx.shared.outside.on_network_input(input);
     }
 
-    fn completed(&mut self, call: CallId, _: Result<client::Outcome, Failure>, _: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _: Result<tidelog_client::Outcome, Failure>, _: &mut WorkloadContext<'_>) {
         unreachable!("a raw program makes no calls, but {call:?} completed");
     }
 
@@ -328,7 +327,6 @@ impl World {
     }
 }
 
-#[doc(hidden)]
 impl World {
     /// Creates the world of a lab run with outside clients. [`World::run`] first replays the inputs of `traffic`.
     pub fn with_traffic(spec: &LabSpec, seed: u64, mut traffic: Traffic, options: Options) -> Self {

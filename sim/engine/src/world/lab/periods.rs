@@ -3,7 +3,7 @@
 //! The file does not decide that alone: a graceful stop takes time, a rolling restart has gaps, a move takes as long as
 //! it takes, and one fault can end another. This module only watches, so it does not change the trace.
 
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::measurements::{FaultPeriod, FiredFault};
 use super::targets::Victim;

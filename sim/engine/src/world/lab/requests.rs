@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use tidelog_core::id::{ConnId, NodeId, RequestId, TopicId};
-use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::{AcknowledgementBatch, FetchResponse, ProduceRequest, ShareFetchTopic};
-use tidelog_core::kafka::{Request, RequestBody, Response, ResponseBody};
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{ConnId, NodeId, RequestId, TopicId};
+use tidelog_protocol::kafka::batch::{Check, views};
+use tidelog_protocol::kafka::messages::{AcknowledgementBatch, FetchResponse, ProduceRequest, ShareFetchTopic};
+use tidelog_protocol::kafka::{Request, RequestBody, Response, ResponseBody};
 
 use crate::workload::incarnations::number;
 use crate::world::runtime::Runtime;

@@ -1,8 +1,8 @@
 //! Starts the joins, decommissions and moves of a lab file.
 
-use tidelog_core::client::{NodeOperation, Operation, PartitionOperation, Reassignment};
-use tidelog_core::id::NodeId;
+use tidelog_client::{NodeOperation, Operation, PartitionOperation, Reassignment};
 use tidelog_properties::Details;
+use tidelog_protocol::id::NodeId;
 
 use crate::oracle::Oracles;
 use crate::scenario::lab::LabSpec;

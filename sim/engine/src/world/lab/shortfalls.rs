@@ -53,7 +53,6 @@ impl LabRun {
     }
 }
 
-#[doc(hidden)]
 impl World {
     /// The end of a warning of [`World::weak_faults`] about a kill in place of a graceful stop.
     pub const KILLED: &str = super::life_cycle::KILLED;

@@ -1,9 +1,9 @@
 //! Resolves the target of a lab fault from the true state of the cluster.
 
-use tidelog_core::broker::Broker;
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::Broker;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::rng::Rng;
 
 use super::LabRun;
 use crate::recording::event::Process;

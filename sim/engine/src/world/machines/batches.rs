@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use tidelog_core::broker::Inspection;
-use tidelog_core::disk::FileRange;
-use tidelog_core::event::{BatchOutcome, Event};
-use tidelog_core::id::{FileId, FileKind, Index, Offset, RaftGroupId};
+use tidelog_broker::broker::Inspection;
+use tidelog_broker::disk::FileRange;
+use tidelog_broker::event::{BatchOutcome, Event};
+use tidelog_protocol::id::{FileId, FileKind, Index, Offset, RaftGroupId};
 
 use crate::machine::disk::Disk;
 use crate::machine::host::Host;

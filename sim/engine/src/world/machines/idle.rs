@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::formation::Membership;
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_broker::broker::GroupStatus;
+use tidelog_broker::formation::Membership;
 use tidelog_properties::{Details, Subject};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::Machines;
 use crate::report::invariants;

@@ -8,13 +8,13 @@ pub(crate) mod quorums;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};
 
-use tidelog_core::broker::{Broker, Status};
-use tidelog_core::disk::DiskSpace;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ClusterId, ConnId, DirectoryId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::level::FeatureLevel;
-use tidelog_core::mutants::Mutants;
+use tidelog_broker::broker::{Broker, Status};
+use tidelog_broker::disk::DiskSpace;
+use tidelog_broker::effect::Input;
 use tidelog_properties::Fact;
+use tidelog_protocol::id::{ClusterId, ConnId, DirectoryId, NodeId, RaftGroupId, RequestId};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::mutants::Mutants;
 
 use super::runtime::Runtime;
 use super::{Phase, SimEvent};

@@ -1,8 +1,8 @@
 //! Compares the replicas that the brokers hold with the metadata image.
 
-use tidelog_core::broker::Status;
-use tidelog_core::controller::image::Image;
-use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId};
+use tidelog_broker::broker::Status;
+use tidelog_broker::controller::image::Image;
+use tidelog_protocol::id::{NodeId, RaftGroupId, ReplicaId};
 
 use crate::machine::host::Host;
 use crate::report::invariants::group_name;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::event::{Event, PlacementEvent};
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 
 use super::Machines;
 use super::placement::newest_image;
@@ -190,7 +190,7 @@ impl Machines {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_core::mutants::Mutants;
+    use tidelog_protocol::mutants::Mutants;
 
     use super::*;
     use crate::machine::damage::{DiskDamage, Loss};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use tidelog_core::broker::GroupStatus;
-use tidelog_core::id::{Index, NodeId, RaftGroupId};
-use tidelog_core::membership::PeerAddress;
-use tidelog_core::transport::AddressBook;
+use tidelog_broker::broker::GroupStatus;
+use tidelog_broker::membership::PeerAddress;
+use tidelog_broker::transport::AddressBook;
+use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
 
 use crate::machine::host::{Host, PEER_PORT};
 

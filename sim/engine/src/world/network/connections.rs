@@ -1,9 +1,9 @@
 //! Sends responses over client connections, and closes or breaks them.
 
 use bytes::Bytes;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, NodeId, RequestId};
+use tidelog_broker::effect::Input;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::{ConnId, NodeId, RequestId};
 
 use super::Network;
 use crate::network::CLIENTS;
@@ -169,7 +169,7 @@ impl Network {
         broker_index: u32,
         conn: ConnId,
         id: RequestId,
-    ) -> Option<tidelog_core::kafka::Response> {
+    ) -> Option<tidelog_protocol::kafka::Response> {
         let process = machines[broker_index].process.as_ref()?;
         process.sasl_connections.get(&conn)?;
         let wire = process.connections.get(&conn)?;

@@ -9,11 +9,11 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::controller::command::Origin;
-use tidelog_core::event::CommandOutcome;
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::peer::{Envelope, MessageKind};
-use tidelog_core::rng::Rng;
+use tidelog_broker::controller::command::Origin;
+use tidelog_broker::event::CommandOutcome;
+use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::rng::Rng;
 
 use crate::network::Delivery;
 use crate::random::{distribution, streams};

@@ -9,10 +9,10 @@ pub(super) mod withheld;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
-use tidelog_core::peer::Envelope;
-use tidelog_core::rng::Rng;
+use tidelog_broker::effect::Input;
+use tidelog_broker::peer::Envelope;
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::rng::Rng;
 
 use super::SimEvent;
 use super::machines::Machines;

@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, TxnMessage};
+use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, TxnMessage};
+use tidelog_protocol::id::RaftGroupId;
 
 use super::Network;
 use crate::disturbances::Disturbance;

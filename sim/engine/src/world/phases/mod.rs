@@ -7,9 +7,9 @@ mod transactions;
 
 use std::collections::BTreeSet;
 
-use tidelog_core::id::NodeId;
-use tidelog_core::limits::HAND_OVER_AGAIN_TICKS;
 use tidelog_properties::{Details, Fact, Subject};
+use tidelog_protocol::id::NodeId;
+use tidelog_protocol::limits::HAND_OVER_AGAIN_TICKS;
 
 use super::checks::audit::check_offsets_replicas;
 use super::checks::{notify_run, report_stuck};

@@ -28,7 +28,6 @@ pub trait Assignor: Send + Sync {
 
 /// The input of an assignor.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct GroupSpec {
     /// The subscribed topics that exist, in the order of their ids.
     pub topics: Vec<SubscribedTopic>,
@@ -38,7 +37,6 @@ pub struct GroupSpec {
 
 /// A topic to which a member subscribes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct SubscribedTopic {
     /// The topic's id.
     pub id: TopicId,
@@ -52,7 +50,6 @@ pub struct SubscribedTopic {
 
 /// A member of a group.
 #[derive(Default, Debug)]
-#[non_exhaustive]
 pub struct MemberSpec {
     /// The member id.
     pub id: String,

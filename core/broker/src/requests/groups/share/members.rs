@@ -9,7 +9,6 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::{DescribedShareGroup, DescribedShareGroupMember, ShareGroupHeartbeatRequest};
 use crate::partition::share::MEMBER_ID_BYTES_MAX;
 use crate::requests::groups::consumer_describe::assignment;
-use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx};
 
 /// The reason why a request is malformed, if it is.
@@ -65,28 +64,31 @@ pub(in crate::requests::groups) fn describe(cx: &Cx<'_>, found: Result<&State, R
     let state = match found {
         Ok(state) => state,
         Err(Rejection { error, message }) => {
-            return build::<DescribedShareGroup>(|it| {
-                (it.error_code, it.error_message) = (error.code(), Some(message))
-            });
+            return DescribedShareGroup {
+                error_code: error.code(),
+                error_message: Some(message),
+                ..Default::default()
+            };
         }
     };
     let members = state.members().iter().map(|(id, member)| {
         let current = state.assignment(id);
-        build::<DescribedShareGroupMember>(|it| {
-            it.member_id.clone_from(id);
-            it.rack_id.clone_from(&member.rack);
-            it.member_epoch = current.map_or(0, |current| current.epoch);
-            it.client_id.clone_from(&member.client_id);
-            it.client_host.clone_from(&member.client_host);
-            it.subscribed_topic_names = member.topics.iter().cloned().collect();
-            it.assignment = assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect_set());
-        })
+        DescribedShareGroupMember {
+            member_id: id.clone(),
+            rack_id: member.rack.clone(),
+            member_epoch: current.map_or(0, |current| current.epoch),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            subscribed_topic_names: member.topics.iter().cloned().collect(),
+            assignment: assignment(cx, &current.into_iter().flat_map(|current| current.held()).collect_set()),
+        }
     });
-    build::<DescribedShareGroup>(|it| {
-        it.group_state = state.name().to_owned();
-        it.group_epoch = state.epoch();
-        it.assignment_epoch = state.target_epoch();
-        it.assignor_name = "simple".to_owned();
-        it.members = members.collect();
-    })
+    DescribedShareGroup {
+        group_state: state.name().to_owned(),
+        group_epoch: state.epoch(),
+        assignment_epoch: state.target_epoch(),
+        assignor_name: "simple".to_owned(),
+        members: members.collect(),
+        ..Default::default()
+    }
 }

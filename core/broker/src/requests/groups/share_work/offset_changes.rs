@@ -8,7 +8,6 @@ use crate::coordinator::groups::share_topics::{SHARE_TOPICS_MAX, ShareChange, Sh
 use crate::id::{Offset, TopicId};
 use crate::kafka::messages::*;
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
-use crate::requests::unsupported::build;
 
 /// The result for one requested topic.
 #[derive(Debug)]
@@ -95,38 +94,30 @@ impl OffsetChange {
         };
         if api == ApiKey::DeleteShareGroupOffsets {
             let topics = self.results.into_iter().map(|TopicResult { name, id, items }| {
-                build::<DeleteShareGroupOffsetsResponseTopic>(|it| {
-                    it.topic_name = name;
-                    it.topic_id = id;
-                    (it.error_code, it.error_message) = fields(items.first().and_then(|(_, error)| *error));
-                })
+                let (error_code, error_message) = fields(items.first().and_then(|(_, error)| *error));
+                DeleteShareGroupOffsetsResponseTopic { topic_name: name, topic_id: id, error_code, error_message }
             });
-            return build::<DeleteShareGroupOffsetsResponse>(|it| it.responses = topics.collect()).into();
+            return DeleteShareGroupOffsetsResponse { responses: topics.collect(), ..Default::default() }.into();
         }
         let topics = self.results.into_iter().map(|TopicResult { name, id, items }| {
             let partitions = items.into_iter().map(|(index, error)| {
                 let refusal = self.refused.contains(&(id, index)).then_some(TOO_MANY_GROUPS);
-                build::<AlterShareGroupOffsetsResponsePartition>(|it| {
-                    it.partition_index = index;
-                    (it.error_code, it.error_message) = fields(error.or(refusal));
-                })
+                let (error_code, error_message) = fields(error.or(refusal));
+                AlterShareGroupOffsetsResponsePartition { partition_index: index, error_code, error_message }
             });
-            build::<AlterShareGroupOffsetsResponseTopic>(|it| {
-                it.topic_name = name;
-                it.topic_id = id;
-                it.partitions = partitions.collect();
-            })
+            AlterShareGroupOffsetsResponseTopic { topic_name: name, topic_id: id, partitions: partitions.collect() }
         });
-        build::<AlterShareGroupOffsetsResponse>(|it| it.responses = topics.collect()).into()
+        AlterShareGroupOffsetsResponse { responses: topics.collect(), ..Default::default() }.into()
     }
 }
 
 /// The response to a request that failed as a whole.
 pub(in crate::requests::groups) fn failure(api: ApiKey, Rejection { error, message }: Rejection) -> ResponseBody {
-    let fields = (error.code(), Some(message));
+    let error_code = error.code();
+    let error_message = Some(message);
     if api == ApiKey::DeleteShareGroupOffsets {
-        build::<DeleteShareGroupOffsetsResponse>(|it| (it.error_code, it.error_message) = fields).into()
+        DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() }.into()
     } else {
-        build::<AlterShareGroupOffsetsResponse>(|it| (it.error_code, it.error_message) = fields).into()
+        AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() }.into()
     }
 }

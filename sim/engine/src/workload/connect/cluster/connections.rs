@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::rng::Rng;
+use tidelog_client::{Effect, Input};
+use tidelog_protocol::rng::Rng;
 
 use crate::workload::program::conn_of;
 

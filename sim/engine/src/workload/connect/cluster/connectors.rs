@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
 
 use serde_json::Value as Json;
-use tidelog_core::connect::Settings;
-use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
-use tidelog_core::connect::builtin::{Builtin, ConnectorClass, ConnectorIo, File, HttpClient, Next};
-use tidelog_core::time::Duration;
+use tidelog_connect::Settings;
+use tidelog_connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
+use tidelog_connect::builtin::{Builtin, ConnectorClass, ConnectorIo, File, HttpClient, Next};
 use tidelog_properties::connect::{self as checkers, Attempt, Config};
+use tidelog_protocol::time::Duration;
 use tidelog_spi::Outbox;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition};

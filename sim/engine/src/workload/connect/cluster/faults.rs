@@ -1,7 +1,7 @@
 //! Injects the faults of single workers. Some wait until a worker is about to send a critical request.
 
-use tidelog_core::client::Effect;
-use tidelog_core::rng::Rng;
+use tidelog_client::Effect;
+use tidelog_protocol::rng::Rng;
 
 use super::settings::Setup;
 use super::traffic::Sent;

@@ -22,11 +22,11 @@ mod traffic;
 mod trouble;
 mod workers;
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::connect::RestResponse;
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
+use tidelog_connect::RestResponse;
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
 
 use crate::disturbances::Rule;
 use crate::random::streams;

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use tidelog_core::client::{
+use tidelog_client::{
     Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
 };
-use tidelog_core::id::Offset;
-use tidelog_core::time::Duration;
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, TargetState};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::time::Duration;
 
 use super::connectors::{parse_offset_record, partition_of_row};
 use super::rest::target_state;

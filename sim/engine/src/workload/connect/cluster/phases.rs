@@ -7,9 +7,9 @@
 //!    In others a fault [stays](super::lasting), and all tasks must run after it.
 //! 4. All rows must reach the sink, and the workers then shut down.
 
-use tidelog_core::rng::Rng;
 use tidelog_properties::connect::{ConfigRequest, Recovery};
 use tidelog_properties::{DetailedViolation, Fact};
+use tidelog_protocol::rng::Rng;
 
 use super::connectors::{PARTITIONS, row};
 use super::lasting::LastingCheck;

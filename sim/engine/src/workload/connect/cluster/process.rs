@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Effect, Input};
-use tidelog_core::connect::{
+use tidelog_client::{Effect, Input};
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, RestResponse, State, TaskEffect, TaskId, TaskInput, ToTask, Worker,
     WorkerEffect, WorkerInput,
 };
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Instant;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Instant;
 
 use super::connections::{Connections, Owner};
 use super::settings::Setup;

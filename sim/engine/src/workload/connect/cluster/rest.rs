@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::{RestRequest, RestResponse};
-use tidelog_core::rng::Rng;
+use tidelog_connect::{RestRequest, RestResponse};
 use tidelog_properties::Subject;
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, RequestId, TargetState};
+use tidelog_protocol::rng::Rng;
 
 use super::connectors::Role;
 use super::settings::{self, IDLE, SINK, SOURCE, Setup};

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use tidelog_core::client;
-use tidelog_core::connect::{Settings, WorkerConfig};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::time::Duration;
+use tidelog_connect::{Settings, WorkerConfig};
 use tidelog_properties::connect::Config;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::time::Duration;
 
 use super::connectors::{Model, ROW_BYTES_MAX, Role, SETTINGS, Systems};
 use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, TOPIC_PARTITIONS};
@@ -132,13 +131,13 @@ impl Setup {
     }
 
     /// Returns the configs for one start of a worker.
-    pub(super) fn worker(&self, worker: usize, seed: u64) -> (WorkerConfig, client::Config) {
+    pub(super) fn worker(&self, worker: usize, seed: u64) -> (WorkerConfig, tidelog_client::Config) {
         let (mut config, unknown) = WorkerConfig::read(&self.worker_settings()).expect("the worker config is valid");
         assert!(unknown.is_empty(), "the worker ignores {unknown:?}");
         for role in [Role::Source, Role::Sink, Role::Idle].into_iter().filter(|role| self.has_class(worker, *role)) {
             config.registry_mut().register(Model::class(role, &self.systems)).expect("the class names are distinct");
         }
-        let mut client = client::Config { mutants: self.mutants, ..config.client(seed) };
+        let mut client = tidelog_client::Config { mutants: self.mutants, ..config.client(seed) };
         if self.spec.request_timeout > 0 {
             client.request_timeout = Duration::from_micros(self.spec.request_timeout);
         }

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use tidelog_core::connect::{RestRequest, RestResponse};
-use tidelog_core::id::NodeId;
+use tidelog_connect::{RestRequest, RestResponse};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
+use tidelog_protocol::id::NodeId;
 
 use super::settings::Setup;
 use super::worker_name;

@@ -1,11 +1,11 @@
 //! Hosts one task and its connector, and reports what they do to the checkers.
 
-use tidelog_core::connect::builtin::{Builtin, Connector, Next};
-use tidelog_core::connect::{Task, TaskId, TaskInput, TaskSpec};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Instant;
+use tidelog_connect::builtin::{Builtin, Connector, Next};
+use tidelog_connect::{Task, TaskId, TaskInput, TaskSpec};
 use tidelog_properties::Subject;
 use tidelog_properties::connect::{Attempt, Config, TaskInstance};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Instant;
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
 use super::connectors::{Model, NoIo, Role, parse_offset};

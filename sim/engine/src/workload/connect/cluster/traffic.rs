@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_core::kafka::batch::{Check, Record, views};
-use tidelog_core::kafka::{ApiKey, Request, RequestBody, decode_request};
-use tidelog_core::rng::mix;
 use tidelog_properties::Subject;
+use tidelog_protocol::kafka::batch::{Check, Record, views};
+use tidelog_protocol::kafka::{ApiKey, Request, RequestBody, decode_request};
+use tidelog_protocol::rng::mix;
 
 use super::connectors::parse_offset_record;
 use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
@@ -43,7 +43,7 @@ pub(super) enum Sent {
     },
 }
 
-/// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit), and reports what it says about
+/// Classifies the frame of one [`Transmit`](tidelog_client::Effect::Transmit), and reports what it says about
 /// the members of the workers' group, their assignments and their offsets. The sender is `task`, or else the worker.
 #[expect(clippy::too_many_lines, reason = "one arm for each API")]
 pub(super) fn observe(

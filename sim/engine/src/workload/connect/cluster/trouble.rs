@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{Effect, Input};
+use tidelog_client::{Effect, Input};
 
 use super::traffic::Sent;
 use crate::scenario::SECOND;

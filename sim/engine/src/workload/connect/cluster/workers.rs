@@ -1,6 +1,6 @@
 //! The worker processes: starts, stops and kills them, and tracks what is known about their group.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::process::Process;
 use super::settings::Setup;

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_core::client::Consumed;
+use tidelog_client::Consumed;
 
 use crate::workload::history::digest;
 

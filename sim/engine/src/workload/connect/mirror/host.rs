@@ -1,8 +1,8 @@
 //! Starts the mirror's workers, and kills, restarts and stalls them until the faults end.
 
-use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::rng::Rng;
 
 use super::process::{Exit, Process};
 use super::settings::Setup;

@@ -13,8 +13,8 @@ mod settings;
 mod verifier;
 mod writer;
 
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::Scenario;

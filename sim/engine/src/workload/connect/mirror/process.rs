@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tidelog_core::client::Input;
-use tidelog_core::connect::{
+use tidelog_client::Input;
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, State, Task, TaskEffect, TaskInput, TaskSpec, Worker, WorkerEffect,
     WorkerInput,
 };
-use tidelog_core::rng::Rng;
 use tidelog_mirror::{Input as ConnectorInput, MirrorTask};
+use tidelog_protocol::rng::Rng;
 
 use super::settings::{CONNECTORS, Setup};
 use crate::scenario::SECOND;

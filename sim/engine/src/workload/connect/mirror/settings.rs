@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client;
-use tidelog_core::connect::{Settings, TargetState, Worker, WorkerConfig};
-use tidelog_core::mutants::Mutants;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_connect::{Settings, TargetState, Worker, WorkerConfig};
+use tidelog_protocol::mutants::Mutants;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{ALIAS, WORKER_GROUP, source_topics};
 use crate::scenario::{MirrorSpec, Scenario};
@@ -121,7 +120,7 @@ impl Setup {
         assert!(unknown.is_empty(), "the worker ignores {unknown:?}");
         tidelog_mirror::register(config.registry_mut()).expect("the class names are distinct");
         let request_timeout = Duration::from_secs(2);
-        let client = client::Config { mutants: self.mutants, request_timeout, ..config.client(rng.next_u64()) };
+        let client = tidelog_client::Config { mutants: self.mutants, request_timeout, ..config.client(rng.next_u64()) };
         let connectors = CONNECTORS.iter().map(|name| {
             let lines: Vec<_> = self.connector(name, rng).iter().map(|(key, value)| format!("{key}={value}")).collect();
             (config.read_connector(&read(&lines)).expect("the connector config is valid").0, TargetState::Started)

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Buf;
-use tidelog_core::client::{CallId, Config, Consumed, Failure, Operation, Outcome};
-use tidelog_core::id::Offset;
-use tidelog_core::rng::Rng;
+use tidelog_client::{CallId, Config, Consumed, Failure, Operation, Outcome};
 use tidelog_properties::transactions::Partition;
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::rng::Rng;
 
 use super::copies::{self, Delivery, Entry};
 use super::{CHECKPOINTS_TOPIC, GROUP, PARTITIONS, copy_of, source_topics};

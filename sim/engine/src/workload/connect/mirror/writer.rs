@@ -2,10 +2,10 @@
 //!
 //! After the faults, the writer commits one more transaction to every partition.
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, TransactionConfig};
-use tidelog_core::kafka::ErrorCode;
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_client::{CallId, Config, Failure, Operation, Outcome, TransactionConfig};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 use super::{CHECKPOINTS_TOPIC, PARTITIONS, SYNCS_TOPIC};
 use crate::scenario::{MirrorSpec, SECOND, Scenario};

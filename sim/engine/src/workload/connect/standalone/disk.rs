@@ -4,8 +4,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tidelog_core::connect::builtin::{File, FileInfo, FileResult, OpenedFile};
-use tidelog_core::rng::Rng;
+use tidelog_connect::builtin::{File, FileInfo, FileResult, OpenedFile};
+use tidelog_protocol::rng::Rng;
 use tidelog_spi::contract::Class;
 
 /// The clock of file times advances once per this many written bytes, so that consecutive files can have the same time.

@@ -1,6 +1,6 @@
 //! Rotates the file that the source connector reads, whether or not the worker is running.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::disk::Disk;
 use crate::random::streams;

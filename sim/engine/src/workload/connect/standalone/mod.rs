@@ -20,15 +20,15 @@ mod upstream;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next};
-use tidelog_core::connect::{
+use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next};
+use tidelog_connect::{
     FromTask, ProviderValues, RestRequest, State, Task, TaskEffect, TaskId, TaskInput, ToTask, Worker as Machine,
     WorkerEffect, WorkerInput,
 };
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
 use tidelog_properties::Subject;
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 use tidelog_spi::contract::ToConnector;
 
 use super::converters::{self, Requests};

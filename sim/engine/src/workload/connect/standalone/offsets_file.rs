@@ -1,6 +1,6 @@
 //! The Connect worker's file of source offsets, and the ways in which a write to it can fail.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::disk::Disk;
 use crate::random::streams;

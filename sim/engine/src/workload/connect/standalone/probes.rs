@@ -3,9 +3,9 @@
 //! Most are invalid changes. A worker that applied one in spite of its response would also stop copying lines.
 
 use serde_json::Value as Json;
-use tidelog_core::connect::RestResponse;
-use tidelog_core::rng::Rng;
+use tidelog_connect::RestResponse;
 use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
+use tidelog_protocol::rng::Rng;
 
 const FILE_SINK: &str = r#"{"name": "sink", "connector.class": "FileStreamSink", "file": "other", "topics": "other"}"#;
 const PATCH_SINK: &str = "PATCH /connectors/sink/config";

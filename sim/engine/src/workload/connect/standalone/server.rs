@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::builtin::{HttpClient, Request, Response, Secret};
-use tidelog_core::rng::Rng;
-use tidelog_core::time::Duration;
+use tidelog_connect::builtin::{HttpClient, Request, Response, Secret};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
 
 /// The credential that the HTTP sink must send.
 pub(super) const SECRET: &str = "geheimnis";

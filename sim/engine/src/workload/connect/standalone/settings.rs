@@ -1,6 +1,6 @@
 //! The configs of the worker and of its connectors.
 
-use tidelog_core::connect::{ConnectorConfig, Providers, Settings, TargetState, WorkerConfig};
+use tidelog_connect::{ConnectorConfig, Providers, Settings, TargetState, WorkerConfig};
 
 use super::server::SECRET;
 use super::shared_sink::{self, SharedSink};

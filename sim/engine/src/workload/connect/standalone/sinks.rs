@@ -1,6 +1,6 @@
 //! The files and the server to which the sink connectors write, and the check that all lines have reached them.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::disk::Disk;
 use super::server::Server;

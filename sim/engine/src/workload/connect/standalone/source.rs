@@ -1,6 +1,6 @@
 //! The file or the mock system from which the source connector reads, and the program that writes to it.
 
-use tidelog_core::rng::Rng;
+use tidelog_protocol::rng::Rng;
 
 use super::disk::Disk;
 use super::log_rotation::LogRotation;

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Subject};
+use tidelog_protocol::rng::Rng;
 use tidelog_spi::contract::{FromConnector, SinkRecord, ToConnector};
 use tidelog_spi::data::{Datum, Value};
 use tidelog_spi::json::{self, Envelope, Style};

@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use serde_json::Value as Json;
-use tidelog_core::connect::builtin::Next;
-use tidelog_core::time::Duration;
+use tidelog_connect::builtin::Next;
+use tidelog_protocol::time::Duration;
 use tidelog_spi::Outbox;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};

@@ -1,8 +1,8 @@
 //! Generates cluster-level requests. None of them changes the cluster.
 
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, RequestBody};
-use tidelog_core::level::FEATURE;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
+use tidelog_protocol::level::FEATURE;
 
 use super::{Draw, Kind, TIMEOUT_MS, UNKNOWN};
 
@@ -20,7 +20,12 @@ pub(super) const KINDS: &[Kind] = &[
 
 fn describe(draw: &mut Draw<'_>) -> RequestBody {
     let endpoint_type = draw.one(&[0, 1, 1, 1, 2, 3]);
-    DescribeClusterRequest { include_cluster_authorized_operations: draw.one_in(2), endpoint_type }.into()
+    DescribeClusterRequest {
+        include_cluster_authorized_operations: draw.one_in(2),
+        endpoint_type,
+        ..Default::default()
+    }
+    .into()
 }
 
 fn quorum(draw: &mut Draw<'_>) -> RequestBody {

@@ -1,8 +1,8 @@
 //! Generates consumer group requests. A group never gets a second member, because its join would block on the first.
 
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_properties::model::PREFIX;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
 
 use super::{Draw, Kind, LOG, TABLE, UNKNOWN};
 

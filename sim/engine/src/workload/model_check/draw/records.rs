@@ -1,11 +1,11 @@
 //! Generates requests that write, read and delete records. Record timestamps are not monotonic and often repeat.
 
-use tidelog_core::id::ProducerId;
-use tidelog_core::kafka::batch::Builder;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, Records, RequestBody};
-use tidelog_core::time::Timestamp;
 use tidelog_properties::model::{Log, OFFSETS_TOPIC};
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, Records, RequestBody};
+use tidelog_protocol::time::Timestamp;
 
 use super::{Draw, Kind, LOG, TABLE, TIMEOUT_MS, UNKNOWN};
 
@@ -151,7 +151,7 @@ fn list_offsets(draw: &mut Draw<'_>) -> RequestBody {
         }
     });
     let topics = by_topic.into_iter().map(|(name, _, partitions)| ListOffsetsTopic { name, partitions }).collect();
-    ListOffsetsRequest { replica_id: -1, isolation_level: draw.one(&[0, 1]), topics }.into()
+    ListOffsetsRequest { replica_id: -1, isolation_level: draw.one(&[0, 1]), topics, ..Default::default() }.into()
 }
 
 fn epoch_ends(draw: &mut Draw<'_>) -> RequestBody {

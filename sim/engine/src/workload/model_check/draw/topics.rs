@@ -1,9 +1,9 @@
 //! Generates requests for topics and their configs. Topics with records only get configs that do not delete records.
 
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_properties::model::{OFFSETS_TOPIC, PREFIX, SETTINGS, TRANSACTIONS_TOPIC, Values};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::messages::*;
+use tidelog_protocol::kafka::{ApiKey, RequestBody};
 
 use super::records::LARGE_BYTES;
 use super::{Draw, Kind, LOG, TABLE, TIMEOUT_MS};

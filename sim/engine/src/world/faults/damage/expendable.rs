@@ -5,9 +5,9 @@
 //! - In some runs, the controller may lose the entries that follow the last change of its topics and members. The
 //!   operator then runs `cluster recover` on the damaged disks. No record may be lost.
 
-use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
-use tidelog_core::rng::Rng;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
+use tidelog_protocol::rng::Rng;
 
 use crate::machine::damage::Loss;
 use crate::oracle::Oracles;

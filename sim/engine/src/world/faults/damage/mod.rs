@@ -9,9 +9,9 @@ mod places;
 
 use std::collections::BTreeSet;
 
-use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileId, FileKind, Index, RaftGroupId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::FileRange;
+use tidelog_protocol::id::{FileId, FileKind, Index, RaftGroupId};
+use tidelog_protocol::rng::Rng;
 
 use super::repair_restarts::schedule_repair_restarts;
 use crate::machine::damage::Loss;

@@ -1,7 +1,7 @@
 //! Lists the places on a stopped broker's disk that a fault can damage, each with what its replicas would lose.
 
-use tidelog_core::disk::FileRange;
-use tidelog_core::id::{FileKind, Index, RaftGroupId};
+use tidelog_broker::disk::FileRange;
+use tidelog_protocol::id::{FileKind, Index, RaftGroupId};
 
 use crate::machine::damage::Loss;
 use crate::machine::disk::Frame;

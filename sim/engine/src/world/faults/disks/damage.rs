@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::disk::{DiskCommand, DiskResult, FileRange};
-use tidelog_core::id::{FileId, FileKind, OpId};
-use tidelog_core::rng::Rng;
+use tidelog_broker::disk::{DiskCommand, DiskResult, FileRange};
+use tidelog_protocol::id::{FileId, FileKind, OpId};
+use tidelog_protocol::rng::Rng;
 
 use super::{DiskFaults, Kind, READ};
 use crate::machine::host::Host;

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{Inspection, ReplicaVersions};
-use tidelog_core::coverage;
-use tidelog_core::event::Event;
-use tidelog_core::id::RaftGroupId;
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::{Inspection, ReplicaVersions};
+use tidelog_broker::coverage;
+use tidelog_broker::event::Event;
+use tidelog_protocol::id::RaftGroupId;
+use tidelog_protocol::rng::Rng;
 
 use super::{DiskFaults, Kind, READ};
 use crate::machine::host::Host;

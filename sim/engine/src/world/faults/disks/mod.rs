@@ -8,10 +8,10 @@ mod holds;
 
 use std::fmt;
 
-use tidelog_core::broker::{Inspection, Work};
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileKind};
-use tidelog_core::rng::Rng;
+use tidelog_broker::broker::{Inspection, Work};
+use tidelog_broker::disk::DiskCommand;
+use tidelog_protocol::id::{FileId, FileKind};
+use tidelog_protocol::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::{DiskFaultSpec, Scenario};

@@ -1,7 +1,7 @@
 //! The witnesses of the measures of brokers, and of balance.
 
-use tidelog_core::id::NodeId;
 use tidelog_properties::Subject;
+use tidelog_protocol::id::NodeId;
 
 use super::{Evidence, Witness};
 use crate::network::only;

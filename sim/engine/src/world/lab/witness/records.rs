@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::Subject;
+use tidelog_protocol::kafka::ErrorCode;
 
 use super::{Evidence, Witness};
 use crate::report::text::count;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_properties::{Details, Fact, ReplicaField, Subject};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::{FAIL_OVER_ELECTIONS, Liveness, Step};
 use crate::oracle::Oracles;

@@ -6,12 +6,12 @@
 //! 3. The metrics must show what the probes have done.
 //! 4. The fault ends, and the reports must follow in time.
 
-use tidelog_core::broker::{Broker, Metrics};
-use tidelog_core::coverage;
-use tidelog_core::effect::Input;
-use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_broker::broker::{Broker, Metrics};
+use tidelog_broker::coverage;
+use tidelog_broker::effect::Input;
 use tidelog_properties::model::OFFSETS_TOPIC;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::{NodeId, RaftGroupId};
 
 use super::failover::voters_without;
 use super::{FAIL_OVER_ELECTIONS, Liveness, STEP_TIMEOUT};

@@ -1,7 +1,7 @@
 //! The check that a consumer in a long poll receives new records promptly.
 
-use tidelog_core::broker::Status;
-use tidelog_core::effect::Input;
+use tidelog_broker::broker::Status;
+use tidelog_broker::effect::Input;
 use tidelog_properties::{Details, Stamp, Subject};
 
 use super::{FAIL_OVER_ELECTIONS, Liveness, Step};

@@ -11,10 +11,10 @@ mod silence;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::RaftGroupId;
+use tidelog_broker::effect::Input;
 use tidelog_properties::fields::invalid_requests;
 use tidelog_properties::{Details, Fact};
+use tidelog_protocol::id::RaftGroupId;
 
 use crate::oracle::Oracles;
 use crate::scenario::{LivenessCheck, SECOND, Target};

@@ -1,8 +1,8 @@
 //! The check that a cluster without clients finishes its background work and stays quiescent.
 
-use tidelog_core::broker::Status;
-use tidelog_core::id::{Index, RaftGroupId, ReplicaId, Term};
+use tidelog_broker::broker::Status;
 use tidelog_properties::Details;
+use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId, Term};
 
 use super::{Liveness, Step};
 use crate::oracle::Oracles;
