@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_broker::transport::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
+use tidelog_broker::peer_links::{Backoff, Dial, DialEffect, DialInput, Frame, Lane, Outbox, Target};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_protocol::id::{Index, RaftGroupId, ReplicaId};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::mutants::Mutants;

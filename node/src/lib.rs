@@ -36,30 +36,16 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`server`] | Starts and stops a node. |
-//! | [`options`], [`cluster`], [`advertise`], [`kafka_settings`] | Node configuration. |
+//! | [`options`], [`cluster`], [`advertise`] | Node configuration. |
 //! | [`error`] | Startup errors. |
-//! | [`limits`] | Size limits and timeouts. |
-//! | [`driver`] | Feeds inputs to the broker and executes its effects. |
-//! | [`data_dir`], [`disk`] | Formats and locks the data directory, and performs file I/O. |
-//! | [`peer`] | Connections between brokers. |
-//! | [`record`] | Records a broker's inputs and replays them. |
 //! | [`client`] | Runs the core's Kafka client over TCP. |
-//! | [`connect`] | Runs a Kafka Connect worker. |
-//! | [`cli`] | The command line. |
 //!
-//! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
-//! operating system interface, and `cli`, `connect`, TLS and the web console are left out. All other code is the same.
+//! The default feature `cli` builds the program. The library does not need it.
 
 #[cfg(not(madsim))]
-pub mod cli;
-
-#[cfg(madsim)]
 #[doc(inline)]
-pub use tidelog_server::simulated;
+pub use tidelog_server::server;
 #[doc(inline)]
-pub use tidelog_server::{cluster, data_dir, disk, driver, error, kafka_settings, options, peer, record};
+pub use tidelog_server::{cluster, error, options};
 #[doc(inline)]
-pub use tidelog_service::{advertise, client, limits};
-#[cfg(not(madsim))]
-#[doc(inline)]
-pub use {tidelog_server::server, tidelog_worker::connect};
+pub use tidelog_service::{advertise, client};

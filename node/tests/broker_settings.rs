@@ -1,8 +1,8 @@
 //! A broker that is started from the command line describes the settings that it was given.
 
-use tidelog::kafka_settings::KafkaSettings;
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource};
+use tidelog_server::kafka_settings::KafkaSettings;
 use tidelog_testkit::Scratch;
 
 use crate::common::{Client, await_address, node_command};

@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use tidelog::data_dir::{DataDir, FORMAT};
 use tidelog::error::StartError;
 use tidelog_protocol::id::{DirectoryId, NodeId};
+use tidelog_server::data_dir::{DataDir, FORMAT};
 use tidelog_testkit::Scratch;
 
 const NODE: NodeId = NodeId(1);

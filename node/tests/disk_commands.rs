@@ -6,10 +6,10 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog::disk::{Disk, Executor, Files, Report};
-use tidelog::limits::FILES_OPEN_MAX;
 use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_protocol::id::{FileId, FileIds, FileKind, OpId};
+use tidelog_server::disk::{Disk, Executor, Files, Report};
+use tidelog_service::limits::FILES_OPEN_MAX;
 use tidelog_testkit::Scratch;
 
 use crate::common::hold_many_files;

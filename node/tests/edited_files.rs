@@ -1,6 +1,6 @@
 //! Files and input in the encodings and line ends that editors produce.
 
-use tidelog::kafka_settings::KafkaSettings;
+use tidelog_server::kafka_settings::KafkaSettings;
 use tidelog_testkit::Scratch;
 
 use crate::common::worker::Worker;

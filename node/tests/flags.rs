@@ -2,11 +2,11 @@
 
 use std::net::TcpListener;
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 use tidelog::advertise::Advertise;
-use tidelog::cli::{self, Cli};
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
+use tidelog_cli::NodeArgs;
 use tidelog_testkit::{Scratch, Signal};
 
 use crate::common::{FREE_ADMIN_PORT, TIDELOG, node_command, options, scripted, tidelog};
@@ -24,11 +24,9 @@ fn refused(arguments: &[&str]) -> String {
 
 fn parsed(arguments: &[&str]) -> Options {
     let all = [&["tidelog", "node"], arguments].concat();
-    match Cli::try_parse_from(all).expect("flags that are fine").command {
-        cli::Command::Node(args) => args.try_into().expect("settings that are fine"),
-        #[allow(unreachable_patterns, reason = "there will be more commands")]
-        _ => panic!("another command"),
-    }
+    let matches = tidelog_cli::command().try_get_matches_from(all).expect("flags that are fine");
+    let args = NodeArgs::from_arg_matches(matches.subcommand_matches("node").unwrap()).unwrap();
+    args.into_options().expect("settings that are fine").0
 }
 
 #[test]
@@ -89,7 +87,9 @@ fn flags_that_make_no_sense_are_refused() {
         ["--rack", ""],
         ["--log", "tidelog=loud"],
     ] {
-        let error = Cli::try_parse_from([&["tidelog", "node"], &flags[..]].concat()).expect_err(flags[1]);
+        let error = tidelog_cli::command()
+            .try_get_matches_from([&["tidelog", "node"], &flags[..]].concat())
+            .expect_err(flags[1]);
         assert!(error.to_string().contains(flags[0]), "{error}");
         assert_eq!(error.exit_code(), 2);
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
-use tidelog::server::{Server, start, start_with};
+use tidelog::server::{Server, start};
 use tidelog_broker::broker::{ConsumerGroups, Status};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::halt::Halt;
@@ -28,7 +28,7 @@ fn node(scratch: &Scratch, status: Status) -> (Server, SocketAddr) {
             out.push(Effect::Halt(Halt::Stopped));
         }
     };
-    let server = start_with(&options, |_, _| Script { step, status }).expect("it starts");
+    let server = crate::common::start_machine(&options, Script { step, status }).expect("it starts");
     assert!(server.wait_open());
     let address = server.admin_address().expect("asked for");
     (server, address)

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidelog::cluster::Cluster;
-use tidelog::driver::Machine;
 use tidelog::error::StartError;
 use tidelog::options::Options;
-use tidelog::server::{Ended, Server, start, start_with};
+use tidelog::server::{Ended, Server, start};
 use tidelog_broker::broker::Status;
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::halt::Halt;
 use tidelog_protocol::kafka::messages::MetadataRequest;
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::{Duration, Now};
+use tidelog_server::driver::Machine;
 use tidelog_testkit::{Scratch, connect, exchange, free_address, wait_until};
 
 use crate::common::{Client, api_versions, api_versions_response, options, tidelog};
@@ -31,7 +31,7 @@ impl Machine for Reluctant {
     fn step(&mut self, now: Now, input: Input, out: &mut Effects) {
         match input {
             // It is asked whether it answers after each step, so it makes some.
-            Input::Wake if !self.answers() => {
+            Input::Wake if !self.accepts_clients() => {
                 out.push(Effect::WakeAt(now.mono + Duration::from_millis(1)));
             }
             Input::Stop => self.asked_to_end = true,
@@ -62,7 +62,7 @@ impl Machine for Reluctant {
         Status { ready: true, ..Status::default() }
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         self.answers.load(Ordering::Acquire)
     }
 }
@@ -70,7 +70,7 @@ impl Machine for Reluctant {
 fn reluctant(options: &Options) -> (Server, Arc<AtomicBool>) {
     let answers = Arc::new(AtomicBool::new(false));
     let machine = Reluctant { answers: Arc::clone(&answers), asked_to_end: false, answered: 0 };
-    (start_with(options, |_, _| machine).expect("it starts"), answers)
+    (crate::common::start_machine(options, machine).expect("it starts"), answers)
 }
 
 fn is_refused(address: SocketAddr) -> bool {

@@ -7,16 +7,16 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
-use tidelog::peer::hello::{MAGIC, VERSION};
 use tidelog::server::{Ended, Server};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tidelog_protocol::rng::Rng;
+use tidelog_server::peer::hello::{MAGIC, VERSION};
 use tidelog_testkit::{Scratch, TIMEOUT, accept};
 
 use crate::common::{Client, api_versions, api_versions_response, options, scripted};

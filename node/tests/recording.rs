@@ -6,7 +6,6 @@ use std::path::Path;
 
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
-use tidelog::record::{ReplayError, Replayed, replay};
 use tidelog::server::{Ended, Server, start};
 use tidelog_broker::halt::Halt;
 use tidelog_protocol::id::NodeId;
@@ -17,6 +16,7 @@ use tidelog_protocol::kafka::messages::{
 };
 use tidelog_protocol::kafka::{RequestBody, ResponseBody};
 use tidelog_protocol::time::Timestamp;
+use tidelog_server::record::{ReplayError, Replayed, replay};
 use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 
 use crate::common::{Client, api_versions, options, tidelog};
@@ -238,14 +238,12 @@ fn a_recording_of_another_version_is_replayed_or_refused_by_name() {
         tidelog().arg("replay").arg(&file).output()
     };
 
-    for header in [&b"\x05\0"[..], b"\x06\0\x059.9.9"] {
-        let output = replay_as(header, entries);
-        assert!(output.status.success(), "{output:?}");
-    }
+    let output = replay_as(b"\x08\0\x059.9.9", entries);
+    assert!(output.status.success(), "{output:?}");
     for (header, entries, version) in [
         (&b"\x01\0"[..], entries, "0.1.0 (recording format 1)"),
-        (b"\x05\0", &diverging, "0.1.0 (recording format 5)"),
-        (b"\x06\0\x059.9.9", &diverging, "9.9.9"),
+        (b"\x05\0", entries, "0.1.0 (recording format 5)"),
+        (b"\x08\0\x059.9.9", &diverging, "9.9.9"),
         (b"\x63\0\x059.9.9", entries, "9.9.9"),
     ] {
         let output = replay_as(header, entries);

@@ -51,8 +51,7 @@ struct Host<'a> {
 
 impl<'a> Host<'a> {
     fn new(case: &'a Case, mut rng: Rng) -> Self {
-        let mut settings =
-            Settings { cache_bytes: *rng.pick(&[3_000, 20_000, 1 << 20]).unwrap(), ..Default::default() };
+        let settings = Settings { cache_bytes: *rng.pick(&[3_000, 20_000, 1 << 20]).unwrap(), ..Default::default() };
         let mut store = MemoryStore::default();
         let engine = Engine::open(plan(case), Progress::default(), settings, &mut store).unwrap();
         let now = Now { wall: START, elapsed: 0 };

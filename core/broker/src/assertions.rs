@@ -2,7 +2,7 @@
 //!
 //! A plain `assert!` also runs in the server. It must be cheap, and neither a planted bug nor any bytes from a client,
 //! a peer, a disk or an object store may reach it. All other assertions use these macros. Their first argument is the
-//! component's copy of [`Options::runs_checks`](crate::config::Options::runs_checks).
+//! component's copy of [`Config::runs_checks`](crate::config::Config::runs_checks).
 
 /// Like `assert!`, but evaluates the condition only if checks are on.
 macro_rules! test_assert {

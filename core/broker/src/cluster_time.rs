@@ -1,4 +1,4 @@
-//! The cluster's time, as a broker [derives it](crate::cluster::clock) from the clocks of all members.
+//! The cluster's time, as a broker [derives it](crate::cluster_view::clock) from the clocks of all members.
 
 use crate::id::NodeId;
 use crate::time::{Duration, Instant, Now, Timestamp, extrapolate};

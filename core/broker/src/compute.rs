@@ -11,7 +11,7 @@ pub use crate::coordinator::groups::jobs::{GroupJob, GroupJobOutput};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
-use crate::store::ChunkDigest;
+use crate::object_store::ChunkDigest;
 use crate::time::Timestamp;
 
 /// A computation for the host to run on another thread.

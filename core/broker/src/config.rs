@@ -16,14 +16,14 @@ use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use crate::membership::MembershipSettings;
 use crate::mutants::Mutants;
+use crate::object_store::StoreSettings;
 use crate::partition::producers::Bounds;
 use crate::security::{Endpoint, SecuritySettings};
 use crate::slices::SLICE_UNITS;
-use crate::store::StoreSettings;
 use crate::time::Duration;
 
 /// The identity and settings of a broker, which persist across restarts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Config {
     /// This broker's id.
     pub node: NodeId,
@@ -42,92 +42,25 @@ pub struct Config {
     pub log_dir: String,
     /// Whether a producer's Metadata request creates missing topics (Kafka: `auto.create.topics.enable`).
     pub auto_create: bool,
-    /// Sizes, limits and intervals.
+    /// Everything that does not identify the broker.
     pub settings: Settings,
     /// The newest feature level that this broker supports. It is [`FeatureLevel::NEWEST`] except when simulating an
     /// older version.
     pub newest_level: FeatureLevel,
     /// Planted bugs; none in a normal build.
+    #[serde(skip)]
     pub mutants: Mutants,
 }
 
-/// Broker settings in addition to those of [`Config`]. Start from [`Options::default`] and assign the fields to change.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Options {
-    /// How long a broker may be silent before the controller fences it and leaders remove it from the ISR (Kafka:
-    /// `broker.session.timeout.ms`).
-    pub broker_session_timeout: Duration,
-    /// How long a follower may take to catch up before its leader removes it from the ISR (Kafka:
-    /// `replica.lag.time.max.ms`).
-    pub replica_lag_time_max: Duration,
-    /// The `segment.bytes` with which `__consumer_offsets` is created (Kafka: `offsets.topic.segment.bytes`). A value
-    /// below the minimum of that config is raised to it.
-    pub offsets_segment_bytes: i32,
-    /// The settings that the broker was started with, by their Kafka names. DescribeConfigs reports them, and the
-    /// broker takes `max.request.partition.size.limit` and `remote.fetch.max.wait.ms` from them.
-    pub startup_settings: BTreeMap<String, StartupSetting>,
-    /// The level of the host's log, such as `INFO`, for DescribeConfigs. A host that performs
-    /// [`Effect::LogLevel`](crate::effect::Effect::LogLevel) lists its loggers instead: `root=INFO,tidelog.net=DEBUG`.
-    pub log_level: Option<String>,
-    /// Settings of the transaction coordinator.
-    pub transactions: TransactionSettings,
-    /// The client listeners. The first is the default listener, and has the address in [`Config`]. Empty if the only
-    /// listener is a plaintext one.
-    pub listeners: Vec<Endpoint>,
-    /// Settings of authorization and auditing.
-    pub security: SecuritySettings,
-    /// The minimum size of a batch that is written only once, to a bulk file. Zero turns bulk files off. So does
-    /// `None`, unless the host fills in its own default. The host must support
-    /// [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard).
-    pub bulk_batch_bytes_min: Option<u64>,
-    /// The same minimum for a partition with a large share of the broker's writes, and for most others at a high rate,
-    /// while bulk files are on. Zero turns it off. So does `None`, unless the host fills in its own default.
-    pub bulk_busy_batch_bytes_min: Option<u64>,
-    /// Whether a partition's leader leaves its commit index to the next append or heartbeat, instead of sending a
-    /// message for it. The server always sets this.
-    pub defers_commit_notices: bool,
-    /// How this node joins its cluster, and what it does there.
-    pub membership: MembershipSettings,
-    /// Whether a leader sends a consumer to a follower in the consumer's rack (Kafka: `replica.selector.class`).
-    pub follower_fetching: bool,
-    /// Whether the controller evens out replicas and leaders while this broker leads it (`tidelog.balancer.enable`).
-    /// `None` means on, unless the cluster was created below feature level 9. The dynamic config takes precedence.
-    pub balancer: Option<bool>,
-    /// Settings of the consumer protocol (KIP-848) and of share groups.
-    pub groups: GroupProtocolSettings,
-    /// The most bytes that the scrub reads per second. `None` means [`crate::limits::SCRUB_BYTES`] per tick.
-    pub scrub_bytes_per_second: Option<u64>,
-    /// The work in one slice of a tick, of offset lookups or of config descriptions, in units of about half a
-    /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a
-    /// step fall with it. Recordings do not store it.
-    pub slice_units: usize,
-    /// The settings of tiered storage, if the host has an object store.
-    pub store: Option<StoreSettings>,
-    /// The most fetch sessions that the broker caches (Kafka: `max.incremental.fetch.session.cache.slots`). Zero turns
-    /// sessions off. So does `None`, unless the host fills in its own default.
-    pub fetch_session_slots: Option<u32>,
-    /// The minimum election timeout, which the server puts into its [`Settings`]. The maximum is twice as long.
-    pub election_timeout: Option<Duration>,
-    /// Whether removed records are erased from the journal and its bulk files within `file.delete.delay.ms`. The host
-    /// must support a [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard) of partial sectors. The server always
-    /// sets this.
-    pub erases_removed_records: bool,
-    /// The default of `file.delete.delay.ms`. Only the simulator changes it, and recordings do not store it.
-    pub file_delete_delay: Duration,
-    /// Whether the broker also runs the assertions that are too costly or too strict for the server. Recordings do not
-    /// store it.
-    pub internal_checks: bool,
-    /// The placement policy. Only the simulator changes it, and recordings do not store it.
-    pub placer: Placer,
-    /// Further assignors that members may request. Only the simulator adds any, and recordings do not store them.
-    pub added_assignors: AddedAssignors,
-    /// Added to every producer id. Lower ids belong to the clusters that this one replaces, and their producers may
-    /// continue at any sequence. Only `tidelog test-broker` changes it, and recordings do not store it.
-    pub producer_id_base: i64,
+impl Config {
+    /// Returns whether the assertions for tests are on. A planted bug turns them off, so that it tests the oracles.
+    pub(crate) fn runs_checks(&self) -> bool {
+        self.settings.internal_checks && self.mutants == Mutants::NONE
+    }
 }
 
-/// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// Settings of the transaction coordinator.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TransactionSettings {
     /// The longest transaction timeout that a producer may request (Kafka: `transaction.max.timeout.ms`).
     pub timeout_max: Duration,
@@ -158,73 +91,8 @@ impl Default for TransactionSettings {
     }
 }
 
-impl Options {
-    /// Returns whether the assertions for tests are on. A planted bug turns them off, so that it tests the oracles.
-    pub(crate) fn runs_checks(&self, config: &Config) -> bool {
-        self.internal_checks && config.mutants == Mutants::NONE
-    }
-
-    /// Returns a startup setting that is a positive number. Release 0.4.0 accepted any value for the settings that are
-    /// read in this way, so an invalid one is ignored.
-    pub(crate) fn startup_number(&self, name: &str) -> Option<i32> {
-        let value = self.startup_settings.get(name)?.value.as_ref()?;
-        value.trim().parse().ok().filter(|number| *number >= 1)
-    }
-
-    /// Returns how long a remote read waits for all its batches, and delays the other partitions of its fetch.
-    pub(crate) fn download_wait(&self, image: Option<&Image>, node: NodeId) -> Duration {
-        let dynamic = image.and_then(|image| image.dynamic_number(Some(node), FETCH_WAIT));
-        let startup = || Some(self.startup_number(FETCH_WAIT)?.unsigned_abs().into());
-        Duration::from_millis(dynamic.or_else(startup).unwrap_or(500))
-    }
-
-    /// Lowers a limit on the work of one step in proportion to [`Options::slice_units`].
-    pub(crate) fn scaled(&self, limit: usize) -> usize {
-        (limit * self.slice_units.min(SLICE_UNITS) / SLICE_UNITS).max(1)
-    }
-
-    /// The server's default for [`Self::bulk_busy_batch_bytes_min`]: half of the Java producer's default batch size.
-    pub const BULK_BUSY_BATCH_BYTES_MIN: u64 = 8 * 1024;
-
-    /// The server's default for [`Self::fetch_session_slots`], which is Kafka's.
-    pub const FETCH_SESSION_SLOTS: u32 = 1_000;
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            broker_session_timeout: Duration::from_secs(9),
-            replica_lag_time_max: Duration::from_secs(30),
-            offsets_segment_bytes: 100 * 1024 * 1024,
-            startup_settings: BTreeMap::new(),
-            log_level: None,
-            transactions: TransactionSettings::default(),
-            listeners: Vec::new(),
-            security: SecuritySettings::default(),
-            bulk_batch_bytes_min: None,
-            bulk_busy_batch_bytes_min: None,
-            defers_commit_notices: false,
-            membership: MembershipSettings::default(),
-            follower_fetching: true,
-            balancer: None,
-            groups: GroupProtocolSettings::default(),
-            scrub_bytes_per_second: None,
-            slice_units: SLICE_UNITS,
-            store: None,
-            fetch_session_slots: None,
-            election_timeout: None,
-            erases_removed_records: false,
-            file_delete_delay: Duration::from_secs(60),
-            internal_checks: false,
-            placer: Placer::default(),
-            added_assignors: AddedAssignors::default(),
-            producer_id_base: 0,
-        }
-    }
-}
-
 /// The values that change on every start of a broker.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Boot {
     /// The number of starts on this data directory, including this one, so at least 1. The host makes it durable before
     /// the first step.
@@ -233,8 +101,8 @@ pub struct Boot {
     pub seed: u64,
 }
 
-/// A broker's sizes, limits and intervals. Servers use [`Settings::node`], and the simulator draws its own values.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A broker's settings. Servers start from [`Settings::node`], and the simulator draws its own values.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Settings {
     /// The interval between Raft ticks.
     pub tick: Duration,
@@ -320,10 +188,79 @@ pub struct Settings {
     pub retention_look_every: Duration,
     /// Settings of the consumer group coordinator.
     pub groups: GroupSettings,
+    /// How long a broker may be silent before the controller fences it and leaders remove it from the ISR (Kafka:
+    /// `broker.session.timeout.ms`).
+    pub broker_session_timeout: Duration,
+    /// How long a follower may take to catch up before its leader removes it from the ISR (Kafka:
+    /// `replica.lag.time.max.ms`).
+    pub replica_lag_time_max: Duration,
+    /// The `segment.bytes` with which `__consumer_offsets` is created (Kafka: `offsets.topic.segment.bytes`). A value
+    /// below the minimum of that config is raised to it.
+    pub offsets_segment_bytes: i32,
+    /// The settings that the broker was started with, by their Kafka names. DescribeConfigs reports them, and the
+    /// broker takes `max.request.partition.size.limit` and `remote.fetch.max.wait.ms` from them.
+    pub startup_settings: BTreeMap<String, StartupSetting>,
+    /// The level of the host's log, such as `INFO`, for DescribeConfigs. A host that performs
+    /// [`Effect::LogLevel`](crate::effect::Effect::LogLevel) lists its loggers instead: `root=INFO,tidelog.net=DEBUG`.
+    pub log_level: Option<String>,
+    /// Settings of the transaction coordinator.
+    pub transactions: TransactionSettings,
+    /// The client listeners. The first is the default listener, and has the address in [`Config`]. Empty if the only
+    /// listener is a plaintext one.
+    pub listeners: Vec<Endpoint>,
+    /// Settings of authorization and auditing.
+    pub security: SecuritySettings,
+    /// The minimum size of a batch that is written only once, to a bulk file. Zero turns bulk files off. So does
+    /// `None`, unless the host fills in its own default. The host must support
+    /// [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard).
+    pub bulk_batch_bytes_min: Option<u64>,
+    /// The same minimum for a partition with a large share of the broker's writes, and for most others at a high rate,
+    /// while bulk files are on. Zero turns it off. So does `None`, unless the host fills in its own default.
+    pub bulk_busy_batch_bytes_min: Option<u64>,
+    /// Whether a partition's leader leaves its commit index to the next append or heartbeat, instead of sending a
+    /// message for it. The server always sets this.
+    pub defers_commit_notices: bool,
+    /// How this node joins its cluster, and what it does there.
+    pub membership: MembershipSettings,
+    /// Whether a leader sends a consumer to a follower in the consumer's rack (Kafka: `replica.selector.class`).
+    pub follower_fetching: bool,
+    /// Whether the controller evens out replicas and leaders while this broker leads it (`tidelog.balancer.enable`).
+    /// `None` means on, unless the cluster was created below feature level 9. The dynamic config takes precedence.
+    pub balancer: Option<bool>,
+    /// Settings of the consumer protocol (KIP-848) and of share groups.
+    pub group_protocols: GroupProtocolSettings,
+    /// The most bytes that the scrub reads per second. `None` means [`crate::limits::SCRUB_BYTES`] per tick.
+    pub scrub_bytes_per_second: Option<u64>,
+    /// The work in one slice of a tick, of offset lookups or of config descriptions, in units of about half a
+    /// microsecond. Tests lower it, so that a small cluster needs several slices. The other limits on the work of a
+    /// step fall with it.
+    pub slice_units: usize,
+    /// The settings of tiered storage, if the host has an object store.
+    pub store: Option<StoreSettings>,
+    /// The most fetch sessions that the broker caches (Kafka: `max.incremental.fetch.session.cache.slots`). Zero turns
+    /// sessions off. So does `None`, unless the host fills in its own default.
+    pub fetch_session_slots: Option<u32>,
+    /// Whether removed records are erased from the journal and its bulk files within `file.delete.delay.ms`. The host
+    /// must support a [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard) of partial sectors. The server always
+    /// sets this.
+    pub erases_removed_records: bool,
+    /// The default of `file.delete.delay.ms`. Only the simulator changes it.
+    pub file_delete_delay: Duration,
+    /// Whether the broker also runs the assertions that are too costly or too strict for the server.
+    pub internal_checks: bool,
+    /// The placement policy. Only the simulator changes it.
+    #[serde(skip)]
+    pub placer: Placer,
+    /// Further assignors that members may request. Only the simulator adds any.
+    #[serde(skip)]
+    pub added_assignors: AddedAssignors,
+    /// Added to every producer id. Lower ids belong to the clusters that this one replaces, and their producers may
+    /// continue at any sequence. Only `tidelog test-broker` changes it.
+    pub producer_id_base: i64,
 }
 
 /// Settings of the consumer group coordinator. They correspond to Apache Kafka's.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct GroupSettings {
     /// How long an empty consumer group waits for more members after the first joins. `None` means 0 on a single broker
     /// and 500 ms in a cluster (Kafka: `group.initial.rebalance.delay.ms`).
@@ -372,6 +309,37 @@ impl GroupSettings {
 }
 
 impl Settings {
+    /// Returns a startup setting that is a positive number. Release 0.4.0 accepted any value for the settings that are
+    /// read in this way, so an invalid one is ignored.
+    pub(crate) fn startup_number(&self, name: &str) -> Option<i32> {
+        let value = self.startup_settings.get(name)?.value.as_ref()?;
+        value.trim().parse().ok().filter(|number| *number >= 1)
+    }
+
+    /// Returns how long a remote read waits for all its batches, and delays the other partitions of its fetch.
+    pub(crate) fn download_wait(&self, image: Option<&Image>, node: NodeId) -> Duration {
+        let dynamic = image.and_then(|image| image.dynamic_number(Some(node), FETCH_WAIT));
+        let startup = || Some(self.startup_number(FETCH_WAIT)?.unsigned_abs().into());
+        Duration::from_millis(dynamic.or_else(startup).unwrap_or(500))
+    }
+
+    /// Lowers a limit on the work of one step in proportion to [`Settings::slice_units`].
+    pub(crate) fn scaled(&self, limit: usize) -> usize {
+        (limit * self.slice_units.min(SLICE_UNITS) / SLICE_UNITS).max(1)
+    }
+
+    /// The server's default for [`Self::bulk_busy_batch_bytes_min`]: half of the Java producer's default batch size.
+    pub const BULK_BUSY_BATCH_BYTES_MIN: u64 = 8 * 1024;
+
+    /// The server's default for [`Self::fetch_session_slots`], which is Kafka's.
+    pub const FETCH_SESSION_SLOTS: u32 = 1_000;
+
+    /// Sets the minimum election timeout. The maximum is twice as long.
+    pub fn set_election_timeout(&mut self, timeout: Duration) {
+        self.election_ticks_min = self.ticks_in(timeout).clamp(self.heartbeat_ticks + 1, u32::MAX / 2);
+        self.election_ticks_max = 2 * self.election_ticks_min;
+    }
+
     /// Returns the limits of each partition's producer table.
     pub(crate) fn producers(&self) -> Bounds {
         Bounds { producers: self.producers_max as usize, silence_ms: self.producer_expires_after.0 / 1_000 }
@@ -447,6 +415,31 @@ impl Settings {
             topics: Overrides::new(),
             retention_look_every: Duration::from_secs(5 * 60),
             groups: GroupSettings::default(),
+            broker_session_timeout: Duration::from_secs(9),
+            replica_lag_time_max: Duration::from_secs(30),
+            offsets_segment_bytes: 100 * 1024 * 1024,
+            startup_settings: BTreeMap::new(),
+            log_level: None,
+            transactions: TransactionSettings::default(),
+            listeners: Vec::new(),
+            security: SecuritySettings::default(),
+            bulk_batch_bytes_min: None,
+            bulk_busy_batch_bytes_min: None,
+            defers_commit_notices: false,
+            membership: MembershipSettings::default(),
+            follower_fetching: true,
+            balancer: None,
+            group_protocols: GroupProtocolSettings::default(),
+            scrub_bytes_per_second: None,
+            slice_units: SLICE_UNITS,
+            store: None,
+            fetch_session_slots: None,
+            erases_removed_records: false,
+            file_delete_delay: Duration::from_secs(60),
+            internal_checks: false,
+            placer: Placer::default(),
+            added_assignors: AddedAssignors::default(),
+            producer_id_base: 0,
         }
     }
 
@@ -461,14 +454,12 @@ impl Settings {
             journal_file_bytes_first: 32 * 1024,
             journal_rest_bytes: 256 * 1024,
             journal_look_every: Duration::from_millis(500),
-            journal_block_bytes: crate::limits::JOURNAL_BLOCK_BYTES_MAX,
             journal_files_target: 3,
             journal_files_max: 64,
             sector_bytes: 512,
             index_interval_bytes: 1024,
             compaction_bytes: 4 * 1024,
             compaction_keys_max: 1_000,
-            segment_bytes_max: u64::MAX,
             segment_allocate_bytes_first: 1024,
             segment_allocate_bytes: 16 * 1024,
             unwritten_bytes_max: 8 * 1024,
@@ -477,16 +468,11 @@ impl Settings {
             tail_bytes: 64 * 1024,
             fetch_bytes: 256 * 1024,
             window_bytes: 32 * 1024,
-            append_bytes: 1024 * 1024,
             copy_piece_bytes: 4 * 1024,
             checkpoint_bytes: 64 * 1024,
             seal_after: Duration::from_millis(300),
             gossip_every: Duration::from_millis(200),
             request_timeout: Duration::from_secs(2),
-            producers_max: PRODUCERS_MAX,
-            producer_expires_after: Duration::from_millis(PRODUCER_EXPIRES_AFTER_MS),
-            defaults: Defaults::default(),
-            topics: Overrides::new(),
             retention_look_every: Duration::from_secs(2),
             groups: GroupSettings {
                 session_min: Duration::from_secs(1),
@@ -494,6 +480,7 @@ impl Settings {
                 offsets_look_every: Duration::from_secs(2),
                 ..GroupSettings::default()
             },
+            ..Self::node()
         }
     }
 }

@@ -16,9 +16,9 @@ use crate::id::{ClusterId, ConnId, JobId, NodeId, OpId, RequestId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::{ApiKey, Request, RequestBody, Response};
 use crate::membership::PeerTable;
-use crate::peer::{Envelope, MessageKind};
+use crate::object_store::{StoreCommand, StoreResult};
+use crate::peer_protocol::{Envelope, MessageKind};
 use crate::security::Identity;
-use crate::store::{StoreCommand, StoreResult};
 use crate::time::Instant;
 
 /// An external event that the host passes to the broker.
@@ -262,14 +262,14 @@ pub enum Effect {
     /// learns whether it is a member. The host should apply it before that step's [`Effect::Send`].
     Peers(Box<PeerTable>),
     /// Send a request to the object store, then deliver [`Input::StoreDone`] exactly once, unless the process dies.
-    /// Emitted only by a broker that has a [store](crate::broker::Options::store).
+    /// Emitted only by a broker that has a [store](crate::broker::Settings::store).
     Store {
         /// The id to return with the result. It is unrelated to those of disk operations.
         op: OpId,
         /// The request.
         command: StoreCommand,
     },
-    /// Change the level of one logger. Emitted only by a broker whose [options](crate::broker::Options::log_level) list
+    /// Change the level of one logger. Emitted only by a broker whose [settings](crate::broker::Settings::log_level) list
     /// loggers.
     LogLevel {
         /// `root`, or a module of the host with dots in its path. The loggers below it keep their own levels.

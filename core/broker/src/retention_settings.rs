@@ -2,7 +2,7 @@
 //! [cluster's](crate::controller::retention) as soon as there are any.
 
 use crate::collections::CollectTree;
-use crate::config::{Config, GroupSettings, Options, TransactionSettings};
+use crate::config::{Config, GroupSettings, TransactionSettings};
 use crate::controller::configs::retention::{NAMES, OFFSETS_MS, TRANSACTIONAL_IDS_MS, broker_name, limit};
 use crate::controller::configs::{Overrides, definition};
 use crate::controller::image::Image;
@@ -16,44 +16,43 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// Returns the value that this broker was started with for one of the settings that are no topic configs.
-fn own_millis(name: &str, config: &Config, options: &Options) -> Option<i64> {
+fn own_millis(name: &str, config: &Config) -> Option<i64> {
     let (value, default) = match name {
         OFFSETS_MS => (config.settings.groups.offsets_retention, GroupSettings::default().offsets_retention),
-        _ => (options.transactions.id_expiration, TransactionSettings::default().id_expiration),
+        _ => (config.settings.transactions.id_expiration, TransactionSettings::default().id_expiration),
     };
-    (value != default || options.startup_settings.contains_key(broker_name(name))).then(|| millis(value))
+    (value != default || config.settings.startup_settings.contains_key(broker_name(name))).then(|| millis(value))
 }
 
 /// Returns the settings that this broker registers.
-pub(crate) fn own_settings(config: &Config, options: &Options) -> Overrides {
+pub(crate) fn own_settings(config: &Config) -> Overrides {
     let value = |name: &str| match definition(name) {
         Some(_) => config.settings.topics.get(name).cloned(),
-        None => Some(own_millis(name, config, options)?.to_string()),
+        None => Some(own_millis(name, config)?.to_string()),
     };
     NAMES.into_iter().filter_map(|name| Some((name.to_owned(), value(name)?))).collect_map()
 }
 
 /// Returns whether the image has this broker's current settings, or cannot store them.
-pub(crate) fn is_registered(image: &Image, config: &Config, options: &Options) -> bool {
-    image.level() < FeatureLevel::LAST_COPY
-        || image.retention.stated.get(&config.node) == Some(&own_settings(config, options))
+pub(crate) fn is_registered(image: &Image, config: &Config) -> bool {
+    image.level() < FeatureLevel::LAST_COPY || image.retention.stated.get(&config.node) == Some(&own_settings(config))
 }
 
-fn stored_millis(name: &str, image: &Image, config: &Config, options: &Options) -> Option<i64> {
+fn stored_millis(name: &str, image: &Image, config: &Config) -> Option<i64> {
     match image.retention.values() {
         Some(values) => values.get(name).map(|value| limit(value)),
-        None => own_millis(name, config, options),
+        None => own_millis(name, config),
     }
 }
 
 /// Returns the cluster's `offsets.retention.minutes` in milliseconds, if an operator has set it.
-pub(crate) fn offsets_retention_ms(image: &Image, config: &Config, options: &Options) -> Option<i64> {
-    stored_millis(OFFSETS_MS, image, config, options)
+pub(crate) fn offsets_retention_ms(image: &Image, config: &Config) -> Option<i64> {
+    stored_millis(OFFSETS_MS, image, config)
 }
 
 /// Returns the cluster's `transactional.id.expiration.ms`.
-pub(crate) fn id_expiration_ms(image: &Image, config: &Config, options: &Options) -> i64 {
-    let stored = stored_millis(TRANSACTIONAL_IDS_MS, image, config, options);
+pub(crate) fn id_expiration_ms(image: &Image, config: &Config) -> i64 {
+    let stored = stored_millis(TRANSACTIONAL_IDS_MS, image, config);
     stored.unwrap_or(millis(TransactionSettings::default().id_expiration))
 }
 

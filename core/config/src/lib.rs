@@ -13,6 +13,7 @@
 //! # Ok::<(), tidelog_config::properties::MalformedEscape>(())
 //! ```
 
+pub mod address;
 pub mod definition;
 mod error;
 pub mod properties;

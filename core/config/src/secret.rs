@@ -1,5 +1,6 @@
 //! Holds secrets, and recognizes the settings that may have one.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use subtle::ConstantTimeEq;
@@ -23,6 +24,11 @@ impl Secret {
     /// Returns the bytes. The caller must not log them.
     pub fn expose(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Returns the text of a secret that was made from text. The caller must not log it.
+    pub fn expose_text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.0)
     }
 }
 

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
-use super::{FromTask, ProviderValues, Reference, TaskId, TaskSpec, ToTask};
+use super::{FromTask, TaskId, TaskSpec, ToTask};
 use crate::client;
 use crate::shared::{SharedRequest, SharedResponse};
 use crate::time::Instant;
+use tidelog_config::providers::{ProviderValues, Reference};
 
 /// An input to a worker.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use tidelog_pattern::Pattern;
 use tidelog_spi::connector::Descriptor;
 use tidelog_transforms::Transforms;
 
-use super::builtin::{Builtin, ConnectorClass, Registry, Secret};
+use super::builtin::{Builtin, ConnectorClass, Registry};
 use super::cluster_config::{EXACTLY_ONCE, TOPIC_PREFIXES};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
@@ -21,13 +21,14 @@ use super::delivery::Delivery;
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
 use super::overrides::Overrides;
-use super::settings::address::strip_listener_name;
-use super::settings::providers::Providers;
 use super::settings::{Settings, count, millis, misspelling_hint};
 use super::worker_options::WorkerOptions;
 use crate::client;
 use crate::collections::{CollectTree, SharedSort};
 use crate::time::Duration;
+use tidelog_config::Secret;
+use tidelog_config::address::strip_listener_name;
+use tidelog_providers::Providers;
 
 /// The configuration of a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +53,8 @@ pub struct WorkerConfig {
     pub providers: Providers,
     /// The producer and consumer settings for all tasks.
     pub overrides: Overrides,
+    /// The settings that only the worker and its tasks read.
+    pub(super) options: WorkerOptions,
 }
 
 /// The address and credentials of the REST API. The host must serve TLS if `listeners` starts with `https://`.
@@ -76,7 +79,7 @@ impl Listener {
         let address = settings.parse("listeners", |text| Self::address(text, settings));
         let is_default = address.is_none();
         let (host, port) = address.unwrap_or(("127.0.0.1".to_owned(), 8083));
-        Self { host, port, is_default, account: account.map(|account| Secret(account.to_owned())) }
+        Self { host, port, is_default, account: account.map(|account| Secret::new(account.to_owned())) }
     }
 
     /// Parses the value of `listeners`, for [`Reader::parse`].
@@ -165,11 +168,12 @@ impl WorkerConfig {
 
     fn parse(all: &Settings) -> Result<(Self, Vec<String>), ConfigErrors> {
         let settings = &all.reader();
-        let (mut overrides, unapplied) = Overrides::read(settings, "");
-        overrides.worker = WorkerOptions::read(settings);
-        overrides.worker.warnings.extend(unapplied.warnings());
+        let (overrides, unapplied) = Overrides::read(settings, "");
+        let mut options = WorkerOptions::read(settings);
+        options.transaction_timeout = overrides.transaction_timeout(options.transaction_timeout);
+        options.warnings.extend(unapplied.warnings());
         let config = Self {
-            bootstrap: bootstrap(settings, overrides.worker.protocols != Protocols::default()),
+            bootstrap: bootstrap(settings, options.protocols != Protocols::default()),
             key: converter_settings::format(settings, "key", Format::default()),
             value: converter_settings::format(settings, "value", Format::default()),
             offsets_file: settings.get("offset.storage.file.filename").map(str::to_owned),
@@ -178,6 +182,7 @@ impl WorkerConfig {
             restart_pause_max: millis(settings, "tidelog.restart.pause.max.ms", 60_000),
             listener: Listener::read(settings),
             providers: Providers::parse(settings),
+            options,
             overrides,
         };
         let topics = if config.is_distributed() { &TOPIC_PREFIXES[..] } else { &[] };
@@ -193,7 +198,7 @@ impl WorkerConfig {
 
     /// Returns whether the worker is one of a cluster, which `group.id` selects.
     pub fn is_distributed(&self) -> bool {
-        self.overrides.worker.cluster.is_some()
+        self.options.cluster.is_some()
     }
 
     /// Returns the worker setting that an unrecognized `key` is probably a misspelling of.
@@ -314,12 +319,12 @@ impl Errors {
 impl WorkerConfig {
     /// Returns the connector classes that the worker can run.
     pub fn registry(&self) -> &Registry {
-        &self.overrides.worker.registry
+        &self.options.registry
     }
 
     /// Returns the registry for adding classes, before the worker is created.
     pub fn registry_mut(&mut self) -> &mut Registry {
-        &mut self.overrides.worker.registry
+        &mut self.options.registry
     }
 
     /// Like [`ConnectorConfig::read`], with this worker's config providers and connector classes.
@@ -328,7 +333,7 @@ impl WorkerConfig {
     ///
     /// Returns a one-line message, with resolved values redacted, about all missing and invalid settings.
     pub fn read_connector(&self, settings: &Settings) -> Result<(ConnectorConfig, Vec<String>), String> {
-        ConnectorConfig::read_with(settings, &self.providers, &self.overrides)
+        ConnectorConfig::read_with(settings, &self.providers, &self.options)
     }
 }
 
@@ -340,13 +345,13 @@ impl ConnectorConfig {
     ///
     /// Returns a one-line message, with resolved values redacted, about all missing and invalid settings.
     pub fn read(settings: &Settings, providers: &Providers) -> Result<(Self, Vec<String>), String> {
-        Self::read_with(settings, providers, &Overrides::default())
+        Self::read_with(settings, providers, &WorkerOptions::default())
     }
 
     fn read_with(
         settings: &Settings,
         providers: &Providers,
-        worker: &Overrides,
+        worker: &WorkerOptions,
     ) -> Result<(Self, Vec<String>), String> {
         Self::parse(settings, providers, worker).map_err(|rejection| rejection.message())
     }
@@ -355,14 +360,14 @@ impl ConnectorConfig {
     pub(crate) fn parse(
         settings: &Settings,
         providers: &Providers,
-        worker: &Overrides,
+        worker: &WorkerOptions,
     ) -> Result<(Self, Vec<String>), Box<Rejection>> {
         let mut settings = settings.clone();
         let resolved = settings.resolve_all(providers);
-        settings.mark_secrets(&worker.worker.registry);
+        settings.mark_secrets(&worker.registry);
         let reader = settings.reader();
         reader.ok(resolved);
-        let class = read_class(&reader, &worker.worker.registry);
+        let class = read_class(&reader, &worker.registry);
         let builtin = class.and_then(|class| {
             reader.check(&keys::of(class.descriptor()));
             reader.ok(class.read(&settings))
@@ -379,7 +384,7 @@ impl ConnectorConfig {
         settings: &Reader<'_>,
         descriptor: Option<&Descriptor>,
         builtin: Option<&Builtin>,
-        worker: &Overrides,
+        worker: &WorkerOptions,
     ) -> Option<(Self, Vec<String>)> {
         let is_sink = descriptor.is_some_and(Descriptor::is_sink);
         let topics: Vec<String> = settings.list("topics").into_iter().map(str::to_owned).collect();
@@ -401,7 +406,7 @@ impl ConnectorConfig {
             }
         }
         converter_settings::check(settings);
-        if let Some(inherited) = &worker.worker.converters {
+        if let Some(inherited) = &worker.converters {
             converter_settings::with_registry(settings, Some(inherited));
         }
         let tasks_max = settings.optional_number("tasks.max", 1..=1_000).unwrap_or(1);
@@ -437,7 +442,7 @@ impl ConnectorConfig {
     }
 
     /// Returns how a source's offsets are committed on a worker with these settings.
-    pub(super) fn delivery(&self, worker: &Overrides) -> Result<Delivery, String> {
+    pub(super) fn delivery(&self, worker: &WorkerOptions) -> Result<Delivery, String> {
         let settings = self.settings.reader();
         Ok(settings.finish(Self::read_delivery(&settings, Some(&self.builtin), &self.overrides, worker))?)
     }
@@ -446,10 +451,10 @@ impl ConnectorConfig {
         settings: &Reader<'_>,
         builtin: Option<&Builtin>,
         own: &Overrides,
-        worker: &Overrides,
+        worker: &WorkerOptions,
     ) -> Delivery {
-        let timeout = own.clone().or(worker).transaction_timeout();
-        Delivery::read(settings, builtin, worker.worker.cluster.as_deref(), timeout)
+        let timeout = own.transaction_timeout(worker.transaction_timeout);
+        Delivery::read(settings, builtin, worker.cluster.as_deref(), timeout)
     }
 }
 

@@ -13,14 +13,15 @@ use super::api::WorkerEffect;
 use super::builtin::connector::TaskIdentity;
 use super::config::{ConnectorConfig, WorkerConfig};
 use super::convert::{Format, HeaderFormat};
-use super::converter_settings;
 use super::keys::PATTERN;
 use super::pause::Pause;
 use super::worker_options::{CREATION, WorkerOptions};
-use super::{ProviderValues, Providers, Settings, State, TaskId, TaskMetrics, TaskSpec, TaskStatus, ToTask};
+use super::{Settings, State, TaskId, TaskMetrics, TaskSpec, TaskStatus, ToTask, converter_settings};
 use crate::client;
 use crate::mutants::Mutants;
 use crate::time::Instant;
+use tidelog_config::providers::ProviderValues;
+use tidelog_providers::Providers;
 
 /// The state that a user has requested for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -236,7 +237,7 @@ impl Connectors {
     }
 
     pub(super) fn options(&self) -> &WorkerOptions {
-        &self.config.overrides.worker
+        &self.config.options
     }
 
     /// Replaces the values that the host has looked up for config providers.
@@ -454,7 +455,7 @@ impl Connectors {
         let connector = &self.all[&task.connector];
         let mut spec = spec(&self.config, &self.client, member, task, config, self.started);
         spec.builtin = spec.builtin.for_task(TaskIdentity { index: task.nth, count: connector.tasks(), epoch });
-        if let Some(cluster) = &self.config.overrides.worker.cluster {
+        if let Some(cluster) = &self.config.options.cluster {
             let shared = [&cluster.configs, &cluster.offsets, &cluster.statuses].map(|topic| topic.name.as_str());
             let topics = Vec::from_iter(shared.into_iter().chain(crate::delivery::own_offsets_topic(&config.settings)));
             spec.builtin = spec.builtin.connector().avoiding_topics(&topics).unwrap_or(spec.builtin);
@@ -501,7 +502,7 @@ fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> 
             ));
         }
     }
-    if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
+    if !spec.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
         warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));
     }
     warnings.into_iter().map(|warning| settings.redact(warning)).collect()
@@ -520,16 +521,17 @@ fn spec(
     let mut client = client::Config { client_id, seed: client.seed.wrapping_add(nth), ..client.clone() };
     overrides.apply(&mut client, config.builtin.is_sink());
     let connector = config.builtin.connector();
+    client.allow_auto_topic_creation |= !worker.options.creates_topics;
     client.allow_auto_topic_creation &= !connector.creates_topics();
     let (key, value, default_headers) = match connector.writes_bytes() {
         true => (Format::ByteArray, Format::ByteArray, HeaderFormat::ByteArray),
-        false => (worker.key, worker.value, overrides.worker.headers),
+        false => (worker.key, worker.value, worker.options.headers),
     };
     // The settings were validated with the connector configuration.
     let settings = config.settings.reader();
     let format = |part, inherited| converter_settings::format(&settings, part, inherited);
     let headers = converter_settings::header_format(&settings);
-    overrides.converters = converter_settings::with_registry(&settings, overrides.worker.converters.as_ref());
+    overrides.converters = converter_settings::with_registry(&settings, worker.options.converters.as_ref());
     for (converter, own) in overrides.converters.iter_mut().zip([config.key, config.value]) {
         if connector.writes_bytes() && own.is_none() {
             *converter = None;
@@ -549,6 +551,7 @@ fn spec(
         transforms: config.transforms.clone(),
         client,
         overrides,
+        worker: worker.options.clone(),
         flush_every: worker.flush_every,
         grace: worker.grace,
         restart_pause_max: worker.restart_pause_max,

@@ -68,15 +68,11 @@ pub use new_topics::NewTopics;
 pub use offsets::topic::StoredOffsets;
 pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
+pub use rest::BODY_BYTES_MAX;
 pub use rest::checks::{ExternalCheck, Finding};
-pub use rest::{BODY_BYTES_MAX, encoded};
 pub use schema_converters::RegistryEndpoint;
 pub use settings::Settings;
-pub use settings::address::{SecuredAddress, strip_listener_name};
-pub use settings::providers::Providers;
 pub use task::{FromTask, Ownership, State, Task, TaskEffect, TaskInput, TaskMetrics, TaskSpec, TaskStatus, ToTask};
-pub use tidelog_config::properties;
-pub use tidelog_config::providers::{ProviderValues, Reference};
 pub use worker::Worker;
 
 pub use tidelog_client::link;

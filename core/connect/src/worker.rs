@@ -12,10 +12,11 @@ use super::pause::{Pause, PauseCheck};
 use super::rest::{self, Probe, Tasks as _};
 use super::shared::SharedResponse;
 use super::standalone::Standalone;
-use super::{ExternalCheck, FromTask, ProviderValues, Reference, RestRequest, Settings, State, TaskId, TaskStatus};
+use super::{ExternalCheck, FromTask, RestRequest, Settings, State, TaskId, TaskStatus};
 use crate::client;
 use crate::collections::CollectTree;
 use crate::time::{Instant, Now};
+use tidelog_config::providers::{ProviderValues, Reference};
 
 /// A Connect worker, standalone or distributed. The host drives it with [`Worker::step`].
 ///
@@ -57,7 +58,7 @@ impl Worker {
         name: &str,
     ) -> Result<Self, String> {
         let mut all = Connectors::new(config.clone(), client.clone());
-        let (mode, notes) = if let Some(cluster) = &config.overrides.worker.cluster {
+        let (mode, notes) = if let Some(cluster) = &config.options.cluster {
             (Mode::Distributed(Box::new(Herder::new(cluster, name, &all, connectors))), Vec::new())
         } else {
             let (offsets, rewrite, notes) = Offsets::read(offsets_file, client.seed)

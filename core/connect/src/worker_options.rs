@@ -8,6 +8,7 @@ use super::convert::HeaderFormat;
 use super::converter_settings;
 use super::credentials::Protocols;
 use super::schema_converters::Inherited;
+use crate::time::Duration;
 
 pub(super) const TRACKING: &str = "topic.tracking.enable";
 pub(super) const TRACKING_RESET: &str = "topic.tracking.allow.reset";
@@ -26,6 +27,9 @@ const FIXED: [(&str, &str); 6] = [
 /// Settings that are accepted only with the value of `bootstrap.servers`.
 const SERVERS: [&str; 3] = ["admin.bootstrap.servers", "consumer.bootstrap.servers", "producer.bootstrap.servers"];
 
+/// The default of Kafka's producer.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct WorkerOptions {
     /// The header converter of connectors that name none.
@@ -37,6 +41,8 @@ pub(super) struct WorkerOptions {
     pub(super) allows_topic_reset: bool,
     /// Whether sources create their topics (KIP-158). Otherwise that is left to the brokers.
     pub(super) creates_topics: bool,
+    /// The transaction timeout of connectors that do not override it.
+    pub(super) transaction_timeout: Duration,
     /// Warnings about settings that have no effect.
     pub(super) warnings: Vec<String>,
     /// The value of `bootstrap.servers`.
@@ -57,6 +63,7 @@ impl Default for WorkerOptions {
             tracks_topics: true,
             allows_topic_reset: true,
             creates_topics: true,
+            transaction_timeout: TRANSACTION_TIMEOUT,
             warnings,
             servers: String::new(),
             registry,
@@ -84,6 +91,7 @@ impl WorkerOptions {
             tracks_topics: settings.flag_or(TRACKING, true),
             allows_topic_reset: settings.flag_or(TRACKING_RESET, true),
             creates_topics: settings.flag_or(CREATION, true),
+            transaction_timeout: TRANSACTION_TIMEOUT,
             warnings: converter_settings::without_effect(settings, [format("key"), format("value")], &with_registry),
             servers: servers.to_owned(),
             registry: Registry::default(),

@@ -10,7 +10,7 @@
 use std::fmt;
 
 /// A feature level.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct FeatureLevel(pub u32);
 
 /// The feature name that Kafka's tools show for the level.

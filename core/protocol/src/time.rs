@@ -3,7 +3,7 @@
 use std::ops::{Add, Sub};
 
 /// A span of time in microseconds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Duration(pub u64);
 
 impl Duration {

@@ -5,12 +5,12 @@
 //! committed only after the sink has confirmed that all earlier records are durable in the external system.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value as Json;
 
-use crate::data::{Datum, Kind, Schema, Value};
+use crate::data::{Datum, Value};
 
 /// Identifies a partition of the external system, for example `{"filename": "test.txt"}`.
 pub type SourcePartition = BTreeMap<String, Json>;
@@ -38,21 +38,15 @@ pub struct SourceRecord {
     pub headers: Vec<(String, Option<Bytes>)>,
     /// Milliseconds since the Unix epoch, or `None` for the current time.
     pub timestamp: Option<i64>,
-}
-
-/// A source record, and what the runtime does with it.
-#[derive(Clone, PartialEq, Debug)]
-pub struct SourceItem {
-    /// The record. Its value's schema means something only with [`Disposition::Produce`].
-    pub record: SourceRecord,
-    /// What the runtime does with it.
+    /// What the runtime does with the record.
     pub disposition: Disposition,
 }
 
 /// What the runtime does with a source record.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub enum Disposition {
     /// Transforms, converts and produces it.
+    #[default]
     Produce,
     /// Only stores its offset.
     OffsetOnly,
@@ -214,13 +208,6 @@ pub enum FromConnector {
     TransactionBoundary,
     /// The progress of a long operation, for the task's status. An empty text clears it.
     Progress(String),
-    /// Like [`FromConnector::Batch`], with the disposition beside each record instead of in its value's schema.
-    Items {
-        /// The number of the first record.
-        first: u64,
-        /// The records.
-        items: Vec<SourceItem>,
-    },
 }
 
 /// The kind of failure that ended an attempt.
@@ -236,70 +223,31 @@ pub enum Class {
     Bug,
 }
 
-/// The names of the value schemas that mark the records which are not produced, in [`FromConnector::Batch`] and in the
-/// plugin protocol.
-const OFFSET_ONLY_SCHEMA: &str = "tidelog.connect.OffsetOnly";
-const REJECTED_SCHEMA: &str = "tidelog.connect.Rejected";
-
-fn rejection_reason(schema: &Schema) -> &str {
-    schema.doc.as_deref().unwrap_or("the connector has rejected it")
-}
-
-impl Disposition {
-    /// Returns the disposition that the schema of a record's value marks.
-    pub fn marked_by(schema: &Schema) -> Self {
-        match schema.name.as_deref() {
-            Some(OFFSET_ONLY_SCHEMA) => Self::OffsetOnly,
-            Some(REJECTED_SCHEMA) => Self::Rejected(rejection_reason(schema).into()),
-            _ => Self::Produce,
-        }
-    }
-}
-
-impl SourceItem {
-    /// Pairs a record with its disposition.
-    pub fn new(record: SourceRecord, disposition: Disposition) -> Self {
-        Self { record, disposition }
-    }
-}
-
-impl From<SourceRecord> for SourceItem {
-    fn from(record: SourceRecord) -> Self {
-        let disposition = record.value.schema.as_deref().map_or(Disposition::Produce, Disposition::marked_by);
-        Self { record, disposition }
-    }
-}
-
 impl SourceRecord {
     /// Creates a record that is not produced. Its offset is stored once all earlier records are acknowledged.
     pub fn offset_only(source: Arc<SourcePartition>, offset: Arc<SourceOffset>) -> Self {
-        static SCHEMA: LazyLock<Arc<Schema>> = LazyLock::new(|| {
-            Arc::new(Schema { name: Some(OFFSET_ONLY_SCHEMA.to_owned()), ..Schema::new(Kind::String).optional() })
-        });
-        let value = Datum { schema: Some(Arc::clone(&SCHEMA)), value: Value::Null };
-        Self { source, offset: Some(offset), value, ..Self::default() }
+        Self { source, offset: Some(offset), disposition: Disposition::OffsetOnly, ..Self::default() }
     }
 
     /// Returns whether the record comes from [`Self::offset_only`].
     pub fn is_offset_only(&self) -> bool {
-        self.schema_named(OFFSET_ONLY_SCHEMA).is_some()
+        self.disposition == Disposition::OffsetOnly
     }
 
     /// Marks the record as bad, so that `errors.tolerance` applies to it. Its value loses its schema.
     #[must_use]
-    pub fn rejected(mut self, reason: impl Into<String>) -> Self {
-        let (name, doc) = (Some(REJECTED_SCHEMA.to_owned()), Some(reason.into()));
-        self.value.schema = Some(Arc::new(Schema { name, doc, ..Schema::new(Kind::String).optional() }));
+    pub fn rejected(mut self, reason: impl Into<Arc<str>>) -> Self {
+        self.value.schema = None;
+        self.disposition = Disposition::Rejected(reason.into());
         self
     }
 
     /// Returns the reason of [`Self::rejected`].
     pub fn rejection(&self) -> Option<&str> {
-        self.schema_named(REJECTED_SCHEMA).map(rejection_reason)
-    }
-
-    fn schema_named(&self, name: &str) -> Option<&Schema> {
-        self.value.schema.as_deref().filter(|schema| schema.name.as_deref() == Some(name))
+        match &self.disposition {
+            Disposition::Rejected(reason) => Some(reason),
+            Disposition::Produce | Disposition::OffsetOnly => None,
+        }
     }
 
     /// Returns the size that counts against [`ToConnector::Credit`].

@@ -102,7 +102,7 @@ impl Fixture {
     pub(crate) fn new(configure: impl FnOnce(&mut Settings)) -> Self {
         let mut cluster = TestCluster::empty(1);
         cluster.checks_invariants = false;
-        cluster.options.transactions.log_partitions = 1;
+        cluster.settings.transactions.log_partitions = 1;
         cluster.settings.groups.offsets_partitions = 1;
         cluster.start(NodeId(1), Default::default(), 1);
         cluster.settle();

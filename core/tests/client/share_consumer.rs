@@ -16,7 +16,7 @@ const LOCK_MS: u64 = 3_000;
 /// Returns a consumer of whole batches, and a cluster whose topic has one batch of three records.
 fn start() -> (HostedClient, TestCluster) {
     let mut cluster = one_broker(|cluster| {
-        cluster.options.groups.share.record_lock_duration_ms = Bounded::new(LOCK_MS as u32, 1, 60_000);
+        cluster.settings.group_protocols.share.record_lock_duration_ms = Bounded::new(LOCK_MS as u32, 1, 60_000);
     });
     let mut client = HostedClient::new(&mut cluster, 1);
     client.request(&mut cluster, call::create_topic("t", 1, 1, vec![("retention.ms".into(), "-1".into())]));

@@ -146,8 +146,8 @@ fn consumer_calls_return_their_results() {
 #[test]
 fn security_calls_return_their_results() {
     let cluster = &mut one_broker(|cluster| {
-        cluster.options.security.authorizer = true;
-        cluster.options.security.super_users.insert("User:ANONYMOUS".to_owned());
+        cluster.settings.security.authorizer = true;
+        cluster.settings.security.super_users.insert("User:ANONYMOUS".to_owned());
     });
     let mut client = HostedClient::new(cluster, 1);
     let rule = (AclOperation::Read, AclPermission::Allow);

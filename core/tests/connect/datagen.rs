@@ -1,7 +1,9 @@
 //! The source that makes records up.
 
-use tidelog_connect::builtin::{ConnectorIo, File, HttpClient, Next};
-use tidelog_connect::{ConnectorConfig, Providers, Settings};
+use tidelog_connect::builtin::{ConnectorIo, File, Next};
+use tidelog_connect::{ConnectorConfig, Settings};
+use tidelog_providers::Providers;
+use tidelog_rest::HttpClient;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::json;
 

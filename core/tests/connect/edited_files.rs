@@ -1,6 +1,8 @@
 //! Settings files as Java reads them and as editors save them.
 
-use tidelog_connect::{ConnectorConfig, Providers, Settings, WorkerConfig, properties};
+use tidelog_config::properties;
+use tidelog_connect::{ConnectorConfig, Settings, WorkerConfig};
+use tidelog_providers::Providers;
 
 #[test]
 fn properties_match_java_for_all_line_ends() {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::json;
-use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, HttpClient, Next, OpenedFile};
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, Next, OpenedFile};
+use tidelog_rest::HttpClient;
 use tidelog_spi::contract::{
     Class, FromConnector, SinkRecord, SourceOffset, SourcePartition, ToConnector, TopicPartition,
 };

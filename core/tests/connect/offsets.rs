@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_client::{Effect, Input};
-use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, RestResponse, State, TaskId, ToTask, WorkerEffect, WorkerInput,
-};
+use tidelog_config::providers::ProviderValues;
+use tidelog_connect::{FromTask, RestRequest, RestResponse, State, TaskId, ToTask, WorkerEffect, WorkerInput};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{
     ErrorCode, FrameReader, Request, RequestBody, Response, ResponseBody, api_versions_response, decode_request,

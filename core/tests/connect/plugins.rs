@@ -1,7 +1,8 @@
 //! What can be configured is what is heeded: the tables that people are shown, and what becomes of settings by them.
 
 use serde_json::{Value as Json, json};
-use tidelog_connect::{ConnectorConfig, Providers, Settings};
+use tidelog_connect::{ConnectorConfig, Settings};
+use tidelog_providers::Providers;
 
 use crate::support::worker::World;
 

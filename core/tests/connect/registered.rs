@@ -1,9 +1,10 @@
 //! Connector classes that are defined outside the crate, through the public traits.
 
 use serde_json::{Value as Json, json};
+use tidelog_config::providers::ProviderValues;
 use tidelog_connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
 use tidelog_connect::builtin::{Builtin, ConnectorClass, ConnectorIo, Next};
-use tidelog_connect::{ConnectorConfig, Finding, ProviderValues, RestRequest, Settings, WorkerConfig, WorkerEffect};
+use tidelog_connect::{ConnectorConfig, Finding, RestRequest, Settings, WorkerConfig, WorkerEffect};
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector};
 use tidelog_spi::definition::{Importance, Key, Type};

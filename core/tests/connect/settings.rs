@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use tidelog_config::providers::{ProviderValues, Reference};
 use tidelog_connect::builtin::Builtin;
-use tidelog_connect::{
-    ConnectorConfig, Format, ProviderValues, Providers, Reference, Settings, TargetState, WorkerConfig,
-};
+use tidelog_connect::{ConnectorConfig, Format, Settings, TargetState, WorkerConfig};
+use tidelog_providers::Providers;
 use tidelog_spi::json::Style;
 
 fn connector(text: &str) -> Result<(ConnectorConfig, Vec<String>), String> {
@@ -173,7 +173,7 @@ fn providers(more: &str) -> Providers {
     };
     let classes = [class("file", "File"), class("dir", "Directory"), class("env", "EnvVar")].concat();
     let text = format!("config.providers=file, dir,env\n{classes}{more}");
-    let mut providers = Providers::read(&Settings::read(&text).expect("settings")).expect("providers");
+    let mut providers = Settings::read(&text).expect("settings").providers().expect("providers");
     let in_file = |key: &str| Reference::File { path: "/run/es".to_owned(), key: key.to_owned() };
     providers.set_values(ProviderValues::from([
         (in_file("user"), Ok("ann".to_owned())),
@@ -216,7 +216,7 @@ fn who_names_a_value_that_is_nowhere_hears_why() {
     }
     let misspelt =
         "config.providers=f\nconfig.providers.f.class=FileConfigProvider\nconfig.providers.f.param.allowed.path=/run";
-    let why = Providers::read(&Settings::read(misspelt).expect("settings")).expect_err("no limit at all");
+    let why = Settings::read(misspelt).expect("settings").providers().expect_err("no limit at all");
     assert!(why.contains("param.allowed.path is unknown"), "{why}");
     // What was found is in no sentence.
     let text = "name=a\nconnector.class=FileStreamSink\ntopics=t\ntasks.max=${file:/run/es:user}";

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_connect::{
-    FromTask, ProviderValues, Reference, RestRequest, State, TaskId, TaskMetrics, ToTask, WorkerEffect, WorkerInput,
-};
+use tidelog_config::providers::{ProviderValues, Reference};
+use tidelog_connect::{FromTask, RestRequest, State, TaskId, TaskMetrics, ToTask, WorkerEffect, WorkerInput};
 use tidelog_protocol::time::Duration;
 
 use crate::support::worker::World;

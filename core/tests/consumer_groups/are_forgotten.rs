@@ -1,6 +1,6 @@
 //! Groups and positions go when an operator deletes them, when their topic is gone, and when nobody came for them for long; and no others.
 
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;

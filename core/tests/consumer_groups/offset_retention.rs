@@ -44,7 +44,7 @@ fn offsets_of_unlimited_and_compacted_topics_expire_only_by_the_operators_settin
         let mut fixture = GroupFixture::new(1, |cluster| {
             checks_often(cluster);
             let week = StartupSetting::new(Some("10080".to_owned()), 3);
-            cluster.options.startup_settings.extend(is_set.then(|| ("offsets.retention.minutes".to_owned(), week)));
+            cluster.settings.startup_settings.extend(is_set.then(|| ("offsets.retention.minutes".to_owned(), week)));
         });
         configure(&mut fixture, "t", "retention.ms", "-1");
         configure(&mut fixture, "u", "cleanup.policy", "compact");

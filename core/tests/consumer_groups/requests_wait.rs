@@ -1,7 +1,7 @@
 //! Requests wait for a coordinator that begins, for a topic that was just made, and for the disk: in order, and not for ever.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_broker::peer_protocol::{Envelope, MessageKind};
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::*;

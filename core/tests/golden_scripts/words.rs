@@ -6,7 +6,9 @@ use tidelog_broker::disk::{DiskCommand, DiskError};
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_broker::event::{BatchOutcome, Event};
 use tidelog_broker::formation::Message;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RepairMessage, SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer_protocol::{
+    Envelope, GroupMessage, MessageKind, RepairMessage, SnapshotBody, SnapshotMessage,
+};
 use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_protocol::kafka::batch::{Check, views};
 use tidelog_protocol::kafka::messages::{

@@ -2,7 +2,7 @@
 
 use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{ConnId, NodeId};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::Duration;

@@ -320,8 +320,8 @@ fn outage_fails_the_later_rounds_of_a_request_at_once() {
 fn registration_under_another_subject_needs_write_on_the_registrys_topic() {
     for forwards_logins in [false, true] {
         let cluster = one_broker(|cluster| {
-            cluster.options.security.authorizer = true;
-            cluster.options.security.allow_if_no_acl = true;
+            cluster.settings.security.authorizer = true;
+            cluster.settings.security.allow_if_no_acl = true;
         });
         let mut it = Fixture::on(cluster, 1, |settings| settings.forwards_logins = forwards_logins);
         let rule = (AclOperation::Read, AclPermission::Allow);

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::{MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::peer_protocol::{MessageKind, RaftEntry, RaftMessage};
 use tidelog_broker::raft::{Conf, Output, Token};
 use tidelog_protocol::id::{Index, ReplicaId, Term};
 

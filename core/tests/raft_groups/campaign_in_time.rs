@@ -1,7 +1,7 @@
 //! When a Raft replica campaigns and when it holds back, when it is level with its leader, and when its group may fall silent.
 
 use tidelog_broker::journal::HardState;
-use tidelog_broker::peer::{MessageKind, RaftMessage};
+use tidelog_broker::peer_protocol::{MessageKind, RaftMessage};
 use tidelog_broker::raft::{Admission, Conf, Offered, Recovered};
 use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 use tidelog_protocol::limits::LAST_RESORT_ELECTIONS;

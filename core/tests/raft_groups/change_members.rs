@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tidelog_broker::event::Event;
 use tidelog_broker::journal::HardState;
-use tidelog_broker::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::peer_protocol::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_broker::raft::{Change, Conf, Recovered, Refused};
 use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 

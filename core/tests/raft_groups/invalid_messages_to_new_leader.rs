@@ -1,6 +1,6 @@
 //! A replica that has just been elected refuses what cannot be said to a leader, in the very step of its election.
 
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_broker::raft::{Conf, Refused};
 use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_broker::raft::{Conf, Output, Token};
 use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 

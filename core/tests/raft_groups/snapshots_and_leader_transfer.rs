@@ -1,6 +1,6 @@
 //! Which snapshots a replica takes (Raft, section 7), and to whom a leader hands over (Ongaro's dissertation, 3.10).
 
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_broker::raft::{Admission, Conf, Offered, Refused};
 use tidelog_protocol::id::{Index, NodeId, ReplicaId, Term};
 

@@ -52,7 +52,7 @@ fn page_has_the_lower_of_both_limits_and_at_least_one_partition() {
         assert_eq!(page(&mut client, &[], limit, None), "a[0] next a-1");
     }
     let limit = StartupSetting::new(Some("4".to_owned()), 3);
-    client.cluster.options.startup_settings.insert("max.request.partition.size.limit".to_owned(), limit);
+    client.cluster.settings.startup_settings.insert("max.request.partition.size.limit".to_owned(), limit);
     client.restart();
     assert_eq!(page(&mut client, &[], i32::MAX, None), "a[0, 1, 2] t[0] next t-1");
 }

@@ -144,7 +144,7 @@ fn waiting_offset_fetch_keeps_its_named_topics_after_their_acl_is_deleted() {
 
 #[test]
 fn resource_without_acls_is_open_only_if_configured() {
-    let mut cluster = secured(1, |cluster| cluster.options.security.allow_if_no_acl = true);
+    let mut cluster = secured(1, |cluster| cluster.settings.security.allow_if_no_acl = true);
     assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, 0);
     let mut request = allowing(AclOperation::Write, ResourceType::Topic, "h");
     request.creations[0].principal = "User:other".into();
@@ -154,7 +154,7 @@ fn resource_without_acls_is_open_only_if_configured() {
 
 #[test]
 fn denials_and_changes_are_audited() {
-    let mut cluster = secured(1, |cluster| cluster.options.security.audit = true);
+    let mut cluster = secured(1, |cluster| cluster.settings.security.audit = true);
     cluster.watch = Some(|_, _, seen| match seen {
         Seen::Event(Event::Audit(it)) => {
             Some(format!("{} {:?} {} {} {}", it.principal, it.api, it.resource, it.result, it.detail))

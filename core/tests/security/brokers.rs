@@ -26,12 +26,12 @@ fn restarted_broker_serves_no_client_until_it_has_the_current_acls() {
 #[test]
 fn broker_without_the_authorizer_halts_unless_overridden() {
     let mut cluster = secured(1, |_| {});
-    cluster.options.security.authorizer = false;
+    cluster.settings.security.authorizer = false;
     assert!(!accepts_clients_after_restart(&mut cluster));
     assert!(format!("{:?}", cluster.nodes[&ONE].halted).contains("authorizer.class.name"));
-    cluster.options.security.allow_without_authorizer = true;
+    cluster.settings.security.allow_without_authorizer = true;
     assert!(accepts_clients_after_restart(&mut cluster));
-    cluster.options.security.allow_without_authorizer = false;
+    cluster.settings.security.allow_without_authorizer = false;
     assert!(accepts_clients_after_restart(&mut cluster), "no broker enforces ACLs any more");
 }
 
@@ -61,7 +61,7 @@ fn clients_get_the_addresses_of_their_listener() {
     let mut cluster = TestCluster::empty(3);
     for node in [3, 2, 1] {
         if node < 3 {
-            cluster.options.listeners = vec![
+            cluster.settings.listeners = vec![
                 Endpoint::new("INSIDE", format!("host{node}"), 9092),
                 Endpoint::new("OUTSIDE", "public", node as u16),
             ];

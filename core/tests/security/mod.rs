@@ -34,8 +34,8 @@ const TENANT: ConnId = ConnId(2);
 /// Brokers with the authorizer, and a topic named `hidden`.
 fn secured(brokers: u32, configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::empty(brokers);
-    cluster.options.security.authorizer = true;
-    cluster.options.security.super_users.insert(ANONYMOUS.to_owned());
+    cluster.settings.security.authorizer = true;
+    cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     configure(&mut cluster);
     (1..=brokers).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
     connect(&mut cluster);

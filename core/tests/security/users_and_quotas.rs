@@ -58,7 +58,7 @@ fn invalid_credentials_and_quotas_are_rejected() {
 
 #[test]
 fn client_above_its_quota_is_muted_for_the_reported_time() {
-    let mut cluster = secured(1, |cluster| cluster.options.security.authorizer = false);
+    let mut cluster = secured(1, |cluster| cluster.settings.security.authorizer = false);
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         assert_eq!(administer(&mut cluster, default_user_quota(key, 10_000.0)), []);
     }
@@ -74,7 +74,7 @@ fn client_above_its_quota_is_muted_for_the_reported_time() {
 
 /// A cluster in which each user may produce 1,000 bytes per second.
 fn with_produce_quota() -> TestCluster {
-    let mut cluster = secured(1, |cluster| cluster.options.security.authorizer = false);
+    let mut cluster = secured(1, |cluster| cluster.settings.security.authorizer = false);
     assert_eq!(administer(&mut cluster, default_user_quota("producer_byte_rate", 1_000.0)), []);
     cluster.answers.clear();
     cluster

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tidelog_broker::disk::DiskOutput;
 use tidelog_broker::effect::Effects;
 use tidelog_broker::journal::{Done, HardState, Identity, Journal, Mark, Settings};
-use tidelog_broker::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::peer_protocol::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_broker::raft::{Conf, Member, Output, RaftGroup, Recovered, Refused, Setup, Token};
 use tidelog_protocol::id::{ClusterId, DirectoryId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::mutants::Mutants;

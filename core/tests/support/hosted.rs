@@ -36,7 +36,7 @@ pub(crate) fn produce(topic: &str, partition: i32, value: &str) -> Operation {
 /// Starts one broker whose coordinators have one partition each.
 pub(crate) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::empty(1);
-    (cluster.options.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
+    (cluster.settings.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
     configure(&mut cluster);
     cluster.start(NodeId(1), MemoryDisk::default(), 1);
     cluster.settle();

@@ -1,6 +1,6 @@
 //! Adds nodes to a test cluster, and sends the requests that change and describe its members.
 
-use tidelog_broker::broker::Options;
+use tidelog_broker::broker::Settings;
 use tidelog_broker::effect::Input;
 use tidelog_broker::membership::{ControllerRecovery, PeerAddress};
 use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
@@ -37,7 +37,7 @@ pub(crate) fn recover(
     step: ControllerRecovery,
 ) -> TestNode {
     cluster.cut_off.insert(NodeId(id));
-    cluster.start_joiner(id, stopped, |options| options.membership.recovery = Some(step));
+    cluster.start_joiner(id, stopped, |settings| settings.membership.recovery = Some(step));
     cluster.wait_until("the recovery ends", |cluster| cluster.nodes[&NodeId(id)].stopped);
     cluster.cut_off.clear();
     cluster.stop(NodeId(id))
@@ -45,19 +45,19 @@ pub(crate) fn recover(
 
 impl TestCluster {
     /// Starts a node with `--join`, which names the lowest running node. `stopped` has its disk, unless that is empty.
-    pub(crate) fn start_joiner(&mut self, id: u32, stopped: Option<TestNode>, configure: impl FnOnce(&mut Options)) {
+    pub(crate) fn start_joiner(&mut self, id: u32, stopped: Option<TestNode>, configure: impl FnOnce(&mut Settings)) {
         let node = NodeId(id);
         let contact = self.running().first().copied();
-        let shared = self.options.clone();
-        self.options.membership.joins = true;
-        self.options.membership.peer_address = Some(PeerAddress::new(format!("host{id}"), 9192));
-        configure(&mut self.options);
+        let shared = self.settings.clone();
+        self.settings.membership.joins = true;
+        self.settings.membership.peer_address = Some(PeerAddress::new(format!("host{id}"), 9192));
+        configure(&mut self.settings);
         self.lists.insert(node, Vec::new());
         match stopped {
             Some(stopped) => self.start(node, stopped.disk, stopped.boots + 1),
             None => self.start(node, MemoryDisk::default(), 1),
         }
-        self.options = shared;
+        self.settings = shared;
         self.settle();
         self.inputs.extend(contact.map(|contact| (node, Input::Discovered { node: NodeId(contact) })));
         self.settle();

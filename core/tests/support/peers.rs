@@ -1,7 +1,7 @@
 //! Brokers among each other: clusters whose every step is checked, envelopes that a test writes, and what a single step gives.
 
 use tidelog_broker::effect::{Effects, Input};
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::level::FeatureLevel;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult, StoreSettings};
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput, StoreResult, StoreSettings};
 use tidelog_protocol::id::{NodeId, OpId};
 use tidelog_protocol::time::Duration;
 
@@ -42,7 +42,7 @@ impl Default for MemoryStore {
     }
 }
 
-/// Returns settings for `Options::store` with small objects and short times. The marker is read every three seconds.
+/// Returns settings for `Settings::store` with small objects and short times. The marker is read every three seconds.
 pub(crate) fn store_settings() -> StoreSettings {
     StoreSettings {
         block_bytes: 1_024,

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_broker::broker::{Boot, Broker, Config, Options, Settings};
+use tidelog_broker::broker::{Boot, Broker, Config, Settings};
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::event::Event;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{BadEnvelope, Envelope, MessageKind, SnapshotMessage};
+use tidelog_broker::peer_protocol::{BadEnvelope, Envelope, MessageKind, SnapshotMessage};
 use tidelog_protocol::id::{
     ClusterId, ConnId, DirectoryId, FileId, FileKind, Index, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
 };
@@ -93,8 +93,6 @@ pub(crate) struct TestCluster {
     pub(crate) spoils: fn(&mut Envelope),
     /// The settings of brokers that start from now on.
     pub(crate) settings: Settings,
-    /// The options of brokers that start from now on.
-    pub(crate) options: Options,
     pub(crate) racks: BTreeMap<NodeId, &'static str>,
     /// The highest supported feature level of each broker that simulates an older version.
     pub(crate) newest: BTreeMap<NodeId, FeatureLevel>,
@@ -104,7 +102,7 @@ pub(crate) struct TestCluster {
     pub(crate) checks_invariants: bool,
     /// All snapshot messages, including dropped ones, with time, sender and receiver.
     pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
-    /// The object store of the brokers that started with `options.store`.
+    /// The object store of the brokers that started with `settings.store`.
     pub(crate) store: MemoryStore,
     node_count: u32,
     steps: u64,
@@ -153,7 +151,6 @@ impl TestCluster {
             spoils: |_| {},
             // Most tests write records with timestamps in 1970.
             settings: Settings { topics: [("retention.ms".into(), "-1".into())].into(), ..Settings::simulation() },
-            options: Options::default(),
             racks: BTreeMap::new(),
             newest: BTreeMap::new(),
             strict: false,
@@ -190,7 +187,7 @@ impl TestCluster {
             rack: self.racks.get(&node).map(|rack| (*rack).to_owned()),
             log_dir: String::new(),
             auto_create: self.node_count == 1,
-            settings: self.settings.clone(),
+            settings: Settings { internal_checks: true, ..self.settings.clone() },
             newest_level: self.newest_of(node),
             mutants: Mutants::default(),
         }
@@ -198,9 +195,7 @@ impl TestCluster {
 
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
         let boot = Boot { counter: boots, seed: self.first_seed + u64::from(node.0) * 1_000 + boots };
-        let mut options = self.options.clone();
-        options.internal_checks = true;
-        let broker = Broker::with_options(self.config(node), options, boot);
+        let broker = Broker::new(self.config(node), boot);
         let test_node = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
         self.nodes.insert(node, test_node);
         self.inputs.push_back((node, Input::Wake));

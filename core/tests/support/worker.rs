@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_client::Config;
+use tidelog_config::providers::ProviderValues;
 use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, RestResponse, Settings, TaskId, ToTask, Worker, WorkerConfig, WorkerEffect,
-    WorkerInput,
+    FromTask, RestRequest, RestResponse, Settings, TaskId, ToTask, Worker, WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_protocol::time::{Instant, Now, Timestamp};
 

@@ -20,7 +20,7 @@ use super::output::{self, Rows};
 
 /// Arguments of `tidelog acl`.
 #[derive(Clone, Debug, Args)]
-pub struct AclArgs {
+pub(crate) struct AclArgs {
     #[command(subcommand)]
     command: AclCommand,
 }

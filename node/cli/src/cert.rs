@@ -32,24 +32,24 @@ const PUBLIC: u32 = 0o644;
 
 /// Arguments of `tidelog cert`.
 #[derive(Clone, Debug, Args)]
-pub struct CertArgs {
+pub(crate) struct CertArgs {
     /// Create NAME.crt, NAME.key and NAME.pem (both in one file) with the subject CN=NAME, for servers and clients
     #[arg(value_name = "NAME", required = true, value_parser = parse_name)]
-    pub names: Vec<String>,
+    pub(crate) names: Vec<String>,
     /// Write to this directory, and sign with its ca.crt and ca.key, which are created if they are missing
     #[arg(long, value_name = "DIR")]
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Make the certificates valid for this host name or IP address; can be repeated [default: the hosts of the
     /// certificate that is renewed, else localhost, 127.0.0.1 and ::1]
     #[arg(long = "host", value_name = "HOST", value_parser = parse_host)]
-    pub hosts: Vec<String>,
+    pub(crate) hosts: Vec<String>,
     /// Make the certificates valid for this many days
     #[arg(long, value_name = "DAYS", default_value_t = 365)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
-    pub days: u32,
+    pub(crate) days: u32,
     /// Replace the existing files of each NAME, to renew a certificate with the same subject
     #[arg(long)]
-    pub force: bool,
+    pub(crate) force: bool,
 }
 
 fn parse_name(name: &str) -> Result<String, String> {

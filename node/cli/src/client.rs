@@ -40,29 +40,29 @@ pub(crate) const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_gr
 
 /// Connection and output flags of every command that connects to a cluster.
 #[derive(Clone, Debug, Args)]
-pub struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// Whether the user has named the brokers.
     #[command(flatten)]
-    pub server_source: ServerSource,
+    pub(crate) server_source: ServerSource,
     /// Connect to these brokers to discover the cluster; the port is 9092 unless given [default: bootstrap.servers of
     /// the client properties, or 127.0.0.1:9092]
     #[arg(short, long, visible_alias = "brokers", alias = "bootstrap-servers", value_name = "HOST[:PORT],...")]
     #[arg(value_delimiter = ',', value_parser = bootstrap_address)]
     #[arg(default_value = DEFAULT_SERVER, hide_default_value = true)]
     #[arg(default_value_if("command_config", ArgPredicate::IsPresent, None))]
-    pub bootstrap_server: Vec<Advertise>,
+    pub(crate) bootstrap_server: Vec<Advertise>,
     /// Read TLS and SASL settings, and the default for --bootstrap-server, from this file of client properties
     #[arg(short = 'F', long, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
-    pub command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
     /// The profile, and single client properties.
     #[command(flatten)]
-    pub profile: ProfileArgs,
+    pub(crate) profile: ProfileArgs,
     /// Print one JSON object per line
     #[arg(short = 'J', long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Stop retrying an operation after this many seconds, or a duration such as 5m
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = values::seconds(1..=86_400))]
-    pub timeout: u32,
+    pub(crate) timeout: u32,
 }
 
 impl ClientArgs {

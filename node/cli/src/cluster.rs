@@ -32,15 +32,15 @@ use tidelog_service::cluster_status::{
 
 /// Arguments of `tidelog cluster`.
 #[derive(Clone, Debug, Args)]
-pub struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     /// The subcommand.
     #[command(subcommand)]
-    pub command: ClusterCommand,
+    pub(crate) command: ClusterCommand,
 }
 
 /// Subcommands of `tidelog cluster`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ClusterCommand {
+pub(crate) enum ClusterCommand {
     /// Show the state of each broker, the partition counts, the controller quorum and the feature level
     #[command(alias = "info")]
     Status {

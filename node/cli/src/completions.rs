@@ -11,7 +11,7 @@ use clap_mangen::Man;
 
 /// Arguments of `completions`.
 #[derive(Clone, Debug, Args)]
-pub struct CompletionsArgs {
+pub(crate) struct CompletionsArgs {
     /// Print the completion script for this shell: bash, zsh, fish, elvish or powershell
     #[arg(value_name = "SHELL", required_unless_present = "install", hide_possible_values = true)]
     shell: Option<Shell>,

@@ -15,19 +15,19 @@ use tidelog_worker::connect::Plan;
 
 /// Arguments of `tidelog connect`.
 #[derive(Clone, Debug, Args)]
-pub struct ConnectArgs {
+pub(crate) struct ConnectArgs {
     /// Accept this name in the Host header of requests to a Connect REST API that listens on loopback without a
     /// password; can be repeated [default: only IP addresses and names without dots]
     #[arg(long = "http-host", value_name = "NAME", global = true)]
-    pub http_hosts: Vec<String>,
+    pub(crate) http_hosts: Vec<String>,
     /// The subcommand.
     #[command(subcommand)]
-    pub command: ConnectCommand,
+    pub(crate) command: ConnectCommand,
 }
 
 /// Subcommands of `tidelog connect`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ConnectCommand {
+pub(crate) enum ConnectCommand {
     /// Run a standalone worker until Ctrl-C, like Kafka's connect-standalone
     Standalone {
         /// Worker configuration (bootstrap servers, converters, offsets file), like Kafka's

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use tidelog_registry_client::{LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 use tidelog_registry_server::Reader;
 use tidelog_schemas::client::Response;
 use tidelog_service::http::Guard;
 use tidelog_service::info;
-use tidelog_service::registry_client::{LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 
 use super::connector::rest;
 use super::error::CommandError;
@@ -22,7 +22,7 @@ pub(super) const DEFAULT_PORT: u16 = 9080;
 
 /// The arguments of `tidelog node` that configure the web console.
 #[derive(Clone, Debug, Default, Args)]
-pub struct ConsoleArgs {
+pub(crate) struct ConsoleArgs {
     /// Serve the web console on the admin port, serve it without its forms, or do not serve it
     #[arg(long = "console", value_name = "MODE", value_enum, default_value_t)]
     mode: Mode,

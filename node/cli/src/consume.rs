@@ -12,14 +12,12 @@ mod table;
 
 use std::io::{self, IsTerminal as _};
 
+use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{ArgAction, Args};
 use tidelog_client::call::{self, Call, Polled};
 use tidelog_client::{AcknowledgeType, Config, GroupProtocol, IsolationLevel, OffsetSpec};
-use tidelog_protocol::id::Offset;
 use tidelog_protocol::time::{Duration, Timestamp};
 
-use super::added_flags::Added;
 use super::client::ClientArgs;
 use super::error::CommandError;
 use super::format::Format;
@@ -42,86 +40,86 @@ const END_OF_1970: i64 = 365 * 86_400_000;
 
 /// Arguments of `tidelog consume`.
 #[derive(Clone, Debug, Args)]
-pub struct ConsumeArgs {
+pub(crate) struct ConsumeArgs {
     /// Topic to read [default: those of --topic]
     #[arg(default_value = "", hide_default_value = true, required_unless_present = "topic_flags")]
-    pub topic: String,
+    pub(crate) topic: String,
     /// The other topics.
     #[command(flatten)]
-    pub more_topics: MoreTopics,
+    pub(crate) more_topics: MoreTopics,
     /// Start at the earliest offset instead of the latest; with --group, only where the group has no committed offset
     #[arg(long, conflicts_with_all = ["offset", "from_timestamp"])]
-    pub from_beginning: bool,
-    /// The values of `--offset`.
-    #[command(flatten)]
-    pub bounds: Bounds,
+    pub(crate) from_beginning: bool,
+    /// The values of `--offset` together, which [`Self::merge_offsets`] sets.
+    #[arg(skip)]
+    bounds: Bounds,
     /// Start each partition at this offset, at `beginning` or `end`, -N offsets before its end, or at s@TIME;
     /// START:STOP and e@TIME also stop before that offset or time; can be repeated
-    #[arg(short, long, value_name = "OFFSET", value_parser = bounds::start_offset, conflicts_with = "from_timestamp")]
-    #[arg(action = ArgAction::Append, allow_negative_numbers = true)]
-    pub offset: Option<i64>,
+    #[arg(short, long, value_name = "OFFSET", value_parser = Bounds::parse, conflicts_with = "from_timestamp")]
+    #[arg(allow_negative_numbers = true)]
+    offset: Vec<Bounds>,
     /// Start at the first record at or after this time: a date such as 2026-03-01T12:00:00 (UTC unless an offset
     /// follows), a duration before now such as 2h, or milliseconds since the Unix epoch
     #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = values::time)]
-    pub from_timestamp: Option<i64>,
+    pub(crate) from_timestamp: Option<i64>,
     /// Stop each partition before its first record at or after this time, and exit; the default start is then the
     /// beginning
     #[arg(long, value_name = "TIME", value_parser = values::time, conflicts_with = "table")]
     #[arg(conflicts_with_all = GROUP_FLAGS)]
-    pub until: Option<i64>,
+    pub(crate) until: Option<i64>,
     /// Print the newest N records of all partitions together, oldest first, and exit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "until", "table", "max_messages"])]
     #[arg(conflicts_with_all = GROUP_FLAGS)]
-    pub last: Option<u32>,
+    pub(crate) last: Option<u32>,
     /// Read the whole topic, then print only the latest value of each key; the topic need not be compacted
     #[arg(long, conflicts_with_all = ["from_beginning", "offset", "from_timestamp", "group", "max_messages", "exit_at_end"])]
-    pub table: bool,
+    pub(crate) table: bool,
     /// Limit the memory that --table uses
     #[arg(long, value_name = "BYTES", default_value_t = limits::CLIENT_TABLE_BYTES_MAX, requires = "table")]
     #[arg(value_parser = values::size::<u64>(0..=u64::MAX))]
-    pub table_bytes_max: u64,
+    pub(crate) table_bytes_max: u64,
     /// Join this consumer group, resume from its committed offsets, and commit the records that were printed
     #[arg(short, long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(short_alias = 'G', conflicts_with_all = ["from_timestamp", "partition"])]
-    pub group: Option<String>,
+    pub(crate) group: Option<String>,
     /// Select the protocol of --group; consumer is that of KIP-848
     #[arg(long, value_name = "PROTOCOL", default_value = "classic", value_parser = group_protocol_parser())]
     #[arg(requires = "group", conflicts_with_all = ["from_timestamp", "partition", "table"])]
-    pub group_protocol: GroupProtocol,
+    pub(crate) group_protocol: GroupProtocol,
     /// Commit no offsets in --group
     #[arg(long, requires = "group", conflicts_with_all = ["share_group", "table", "last", "until"])]
     #[arg(conflicts_with_all = ["from_timestamp", "partition", "partitions"])]
-    pub no_commit: bool,
+    pub(crate) no_commit: bool,
     /// Read the topic as a queue in this share group, and acknowledge the records that were printed; the group's configs
     /// select where it starts and its isolation level
     #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["offset", "from_timestamp", "table", "group", "group_protocol"])]
     #[arg(conflicts_with_all = ["partition", "isolation_level"])]
-    pub share_group: Option<String>,
+    pub(crate) share_group: Option<String>,
     /// Select how --share-group acknowledges a record; a released one is delivered again, up to the delivery limit
     #[arg(long, value_name = "TYPE", default_value = "accept", value_parser = acknowledge_type_parser())]
     #[arg(requires = "share_group", conflicts_with_all = ["offset", "from_timestamp", "table"])]
     #[arg(conflicts_with_all = ["group", "partition", "isolation_level"])]
-    pub acknowledge: AcknowledgeType,
+    pub(crate) acknowledge: AcknowledgeType,
     /// Read only this partition
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
-    pub partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     /// Read only these partitions of each topic
     #[arg(short, long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     #[arg(conflicts_with_all = GROUP_FLAGS)]
-    pub partitions: Vec<i32>,
+    pub(crate) partitions: Vec<i32>,
     /// Exit after this many records
     #[arg(short = 'n', long, visible_short_alias = 'c', alias = "num", value_name = "N")]
-    pub max_messages: Option<usize>,
+    pub(crate) max_messages: Option<usize>,
     /// Exit on reaching the end offsets that the partitions had when the command started; without a group, the default
     /// start is then the beginning; with --share-group, exit once no record is available
     #[arg(short, long)]
-    pub exit_at_end: bool,
+    pub(crate) exit_at_end: bool,
     /// Select which records of transactions to print; read_committed omits aborted ones, and ends each partition before
     /// its first open transaction
     #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level_parser())]
-    pub isolation_level: IsolationLevel,
+    pub(crate) isolation_level: IsolationLevel,
     /// Format each record with %t topic, %p partition, %o offset, %k key, %s or %v value, %K and %S their lengths (-1
     /// for null), %T timestamp, %h headers, and the escapes %% \n \t \\; with --table the default is %k\t%s\n
     #[arg(
@@ -132,25 +130,20 @@ pub struct ConsumeArgs {
         default_value_if("table", "true", "%k\\t%s\\n")
     )]
     #[arg(value_parser = Format::parse, conflicts_with = "json")]
-    pub format: Format,
+    pub(crate) format: Format,
     /// Print each record's key and this separator before its value
     #[arg(short = 'K', long, value_name = "SEPARATOR", value_parser = values::separator)]
     #[arg(conflicts_with_all = ["format", "json"])]
-    pub key_separator: Option<String>,
+    pub(crate) key_separator: Option<String>,
     /// Print NULL for a null key or value, so that a tombstone differs from an empty value
     #[arg(short = 'Z', long)]
-    pub show_nulls: bool,
+    pub(crate) show_nulls: bool,
     /// The flags that decode records.
     #[command(flatten)]
-    pub decode: DecodeArgs,
+    pub(crate) decode: DecodeArgs,
     /// Connection and output flags.
     #[command(flatten)]
-    pub client: ClientArgs,
-}
-
-/// The added flags of `tidelog consume`.
-#[derive(Default, Args)]
-pub(super) struct AddedFlags {
+    pub(crate) client: ClientArgs,
     #[command(flatten)]
     regex: Regex,
     /// Omit the records of aborted and open transactions, as --isolation-level read_committed does
@@ -188,10 +181,9 @@ impl ConsumeArgs {
     }
 
     fn start(&self) -> Start {
-        match (self.offset, self.bounds.start, self.from_timestamp) {
-            (Some(offset @ 0..), ..) => Start::At(OffsetSpec::Offset(Offset(offset))),
-            (_, Some(start), _) => start,
-            (.., Some(at)) => Start::At(OffsetSpec::Timestamp(Timestamp(at))),
+        match (self.bounds.start, self.from_timestamp) {
+            (Some(start), _) => start,
+            (_, Some(at)) => Start::At(OffsetSpec::Timestamp(Timestamp(at))),
             _ if self.from_beginning || self.bounds.stop.is_some() => Start::At(OffsetSpec::Earliest),
             // This read would find nothing from the end. A group would commit that end, which a script may rely on.
             _ if self.exit_at_end && self.group.is_none() => Start::At(OffsetSpec::Earliest),
@@ -270,6 +262,20 @@ impl ConsumeArgs {
         Ok(())
     }
 
+    /// A later `--offset` replaces the start or the stop of an earlier one.
+    pub(crate) fn merge_offsets(&mut self) -> Result<(), CommandError> {
+        for next in &self.offset {
+            self.bounds.start = next.start.or(self.bounds.start);
+            self.bounds.stop = next.stop.or(self.bounds.stop);
+        }
+        if self.group.is_some() && !self.bounds.suits_group() {
+            let why = "with --group, --offset can only be beginning or end: to move the group's offsets, run `tidelog \
+                       group reset-offsets`";
+            return Err(CommandError::Usage(why.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Applies the flags and the properties of `-X` that stand for other flags.
     fn resolve(&mut self) -> Result<(), String> {
         if let Some(name) = self.client.profile.take("group.id").filter(|name| !name.is_empty()) {
@@ -320,11 +326,12 @@ impl ConsumeArgs {
     }
 }
 
-pub(super) fn run(mut args: ConsumeArgs, added: Added<'_>) -> Result<(), CommandError> {
-    let AddedFlags { regex: Regex { regex }, read_committed } = added.flags()?;
+pub(super) fn run(mut args: ConsumeArgs) -> Result<(), CommandError> {
+    let regex = args.regex.regex;
+    args.merge_offsets()?;
     args.resolve()?;
     args.check_selection(regex)?;
-    if read_committed {
+    if args.read_committed {
         args.isolation_level = IsolationLevel::ReadCommitted;
     }
     if let Some(group) = &args.share_group

@@ -6,7 +6,7 @@ use tidelog_client::Consumed;
 
 /// A parsed format string.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Format {
+pub(crate) struct Format {
     pieces: Vec<Piece>,
     /// What a null key or value prints.
     null: &'static [u8],
@@ -32,7 +32,7 @@ impl Format {
     /// # Errors
     ///
     /// Fails on an unknown or incomplete `%` placeholder or `\` escape.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut plain = String::new();
         let mut chars = text.chars();

@@ -13,7 +13,8 @@ use tidelog_client::{GroupOperation, GroupType, Operation, call};
 
 pub(super) use self::progress::committed_offsets;
 pub(super) use self::reset::{ResetArgs, ResetPlan, plan_reset};
-pub(super) use self::seek::{SeekArgs, read_offsets, seek};
+pub(super) use self::seek::read_offsets;
+use self::seek::{SeekArgs, seek};
 pub(super) use self::show::list_all;
 use super::client::{ClientArgs, operation_error, print_result, request};
 use super::error::{CommandError, Failures};
@@ -23,15 +24,15 @@ use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog group`.
 #[derive(Clone, Debug, Args)]
-pub struct GroupArgs {
+pub(crate) struct GroupArgs {
     /// The subcommand.
     #[command(subcommand)]
-    pub command: GroupCommand,
+    pub(crate) command: GroupCommand,
 }
 
 /// Subcommands of `tidelog group`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// List the groups and their states
     #[command(visible_alias = "ls")]
     List {
@@ -121,6 +122,7 @@ pub enum GroupCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    Seek(SeekArgs),
 }
 
 pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
@@ -139,6 +141,7 @@ pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
             client.run_on_brokers(client.config(), async |mut driver| show::lag(&mut driver, names, client.json).await)
         }
         GroupCommand::ResetOffsets(args) => reset::run(args),
+        GroupCommand::Seek(args) => seek(&args),
         GroupCommand::Delete { name, more, client } => client.run_on_brokers(client.config(), async |mut driver| {
             let mut failures = Failures::default();
             for name in more.after(&name) {

@@ -1,10 +1,7 @@
 //! The `tidelog` command line. Each command has a submodule with its arguments and its implementation. The doc comments
 //! of the clap types are the `--help` text and the source of `docs/reference/cli.md`.
-//!
-//! This crate is a part of the `tidelog` crate, which re-exports it as `tidelog::cli`.
 
 mod acl;
-mod added_flags;
 mod apply;
 mod backup;
 mod cert;
@@ -53,45 +50,38 @@ mod values;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use added_flags::Added;
 use clap::error::ErrorKind;
-use clap::{ArgMatches, FromArgMatches as _, Parser, Subcommand};
-pub use console::ConsoleArgs;
+use clap::{CommandFactory as _, Parser, Subcommand};
 use error::CommandError;
 use tidelog_service::build_info;
 
-pub use acl::AclArgs;
-pub use apply::ApplyArgs;
-pub use backup::BackupArgs;
-pub use cert::CertArgs;
-pub use client::ClientArgs;
-pub use cluster::{ClusterArgs, ClusterCommand};
-pub use completions::CompletionsArgs;
-pub use connect::{ConnectArgs, ConnectCommand};
-pub use connector::{ConnectorArgs, ConnectorCommand};
-pub use consume::ConsumeArgs;
-pub use demo::DemoArgs;
-pub use format::Format;
-pub use grammar::command;
-pub use group::{GroupArgs, GroupCommand};
-pub use kafka_scripts::KafkaScriptArgs;
-pub use log::LogFormat;
+use acl::AclArgs;
+use apply::ApplyArgs;
+use backup::BackupArgs;
+use cert::CertArgs;
+use cluster::ClusterArgs;
+use completions::CompletionsArgs;
+use connect::ConnectArgs;
+use connector::ConnectorArgs;
+use consume::ConsumeArgs;
+use demo::DemoArgs;
+use group::GroupArgs;
+use kafka_scripts::KafkaScriptArgs;
+use log::LogFormat;
 pub use node::NodeArgs;
-pub use partition::PartitionArgs;
-pub use plugin::{PluginArgs, PluginCommand};
-pub use produce::{Acks, ProduceArgs};
-pub use profile::ProfileCommandArgs;
-pub use quota::QuotaArgs;
-pub use replay::ReplayArgs;
-pub use rest_proxy::{ProxyArgs, RestProxyArgs};
-pub use schema::SchemaArgs;
-pub use schema::server::RegistryArgs;
-pub use sql::SqlArgs;
-pub use sql::server::SqlServerArgs;
-pub use test_broker::TestBrokerArgs;
-pub use topic::{TopicArgs, TopicCommand, TopicFilters};
-pub use txn::{TxnArgs, TxnCommand};
-pub use user::UserArgs;
+use partition::PartitionArgs;
+use plugin::PluginArgs;
+use produce::ProduceArgs;
+use profile::ProfileCommandArgs;
+use quota::QuotaArgs;
+use replay::ReplayArgs;
+use rest_proxy::RestProxyArgs;
+use schema::SchemaArgs;
+use sql::SqlArgs;
+use test_broker::TestBrokerArgs;
+use topic::TopicArgs;
+use txn::TxnArgs;
+use user::UserArgs;
 
 /// The exit status for invalid arguments.
 const EXIT_USAGE: u8 = 2;
@@ -99,24 +89,24 @@ const EXIT_USAGE: u8 = 2;
 /// A partitioned, durable log that speaks the Kafka wire protocol.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "tidelog", version = build_info::version(), propagate_version = true)]
-pub struct Cli {
+pub(crate) struct Cli {
     /// Set the level of the log on stderr: error, warn, info, debug or trace, optionally per module
     /// (warn,tidelog::net=debug)
     #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = log::parse_filter)]
-    pub log: String,
+    pub(crate) log: String,
     /// Write the log on stderr as `text`, or as `json` with one object per line
     #[arg(long, global = true, value_name = "FORMAT", env = "TIDELOG_LOG_FORMAT", value_enum, default_value_t)]
     #[arg(hide_possible_values = true)]
-    pub log_format: LogFormat,
+    pub(crate) log_format: LogFormat,
     /// The command to run.
     #[command(subcommand)]
-    pub command: Command,
+    pub(crate) command: Command,
 }
 
 /// The top-level commands.
 #[derive(Clone, Debug, Subcommand)]
-#[allow(clippy::large_enum_variant, reason = "released variants cannot be boxed")]
-pub enum Command {
+#[allow(clippy::large_enum_variant, reason = "a process has one value")]
+pub(crate) enum Command {
     /// Run a broker
     Node(NodeArgs),
     /// Create, list, describe, alter and delete topics
@@ -180,12 +170,19 @@ pub enum Command {
     /// Back up a running cluster, and verify, restore and delete backups
     #[command(alias = "backups")]
     Backup(BackupArgs),
+    /// Print the version
+    Version,
+}
+
+/// Returns the definition of all commands and flags.
+pub fn command() -> clap::Command {
+    Cli::command()
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
 pub fn main() -> ExitCode {
-    match grammar::parse(std::env::args_os().collect()).and_then(|matches| run_matches(&matches)) {
-        Ok(status) => status,
+    match grammar::parse(std::env::args_os().collect()) {
+        Ok(cli) => run(cli),
         Err(text) => {
             let printed = text.print().and_then(|()| io::stdout().flush());
             if printed.is_ok() && text.kind() == ErrorKind::DisplayVersion {
@@ -202,22 +199,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run_matches(matches: &ArgMatches) -> Result<ExitCode, clap::Error> {
-    let Some((run, arguments)) = grammar::added_command(matches) else {
-        let cli = Cli::from_arg_matches(matches).map_err(|error| error.format(&mut command()))?;
-        return Ok(run_with(cli, Added::of(matches)));
-    };
-    let filter = matches.get_one::<String>("log").map_or("info", String::as_str);
-    log::start(filter, matches.get_one("log_format").copied().unwrap_or_default());
-    Ok(run(arguments).map_or_else(CommandError::exit_code, |()| ExitCode::SUCCESS))
-}
-
-/// Runs a parsed command and returns the exit status.
-pub fn run(cli: Cli) -> ExitCode {
-    run_with(cli, Added::default())
-}
-
-fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
+fn run(cli: Cli) -> ExitCode {
     let filter = match &cli.command {
         Command::Demo(args) => temporary::log_filter(&cli.log, args.verbose),
         Command::TestBroker(args) => temporary::log_filter(&cli.log, args.verbose),
@@ -229,7 +211,7 @@ fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
         Command::KafkaScript(args) => kafka_scripts::run(&args),
         Command::Backup(args) => backup::run(&args),
         Command::Cert(args) => cert::run(&args),
-        Command::Topic(args) => topic::run(args, added),
+        Command::Topic(args) => topic::run(args),
         Command::Partition(args) => partition::run(args),
         Command::Group(args) => group::run(args),
         Command::Profile(args) => profile::run(args),
@@ -242,8 +224,8 @@ fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
         Command::Apply(args) => apply::run(&args),
         Command::Plugin(args) => plugin::run(args),
         Command::Cluster(args) => cluster::run(args),
-        Command::Produce(args) => produce::run(args, added),
-        Command::Consume(args) => consume::run(args, added),
+        Command::Produce(args) => produce::run(args),
+        Command::Consume(args) => consume::run(args),
         Command::Schema(args) => schema::run(args),
         Command::RestProxy(args) => rest_proxy::run(&args),
         Command::Sql(args) => sql::run(args),
@@ -251,6 +233,7 @@ fn run_with(cli: Cli, added: Added<'_>) -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::TestBroker(args) => return test_broker::run(&args).unwrap_or_else(CommandError::exit_code),
         Command::Completions(args) => print_completions(&args),
+        Command::Version => unreachable!("the parser treats it as --version"),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

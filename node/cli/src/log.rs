@@ -25,7 +25,7 @@ use tidelog_service::log_levels::LogLevels;
 
 /// The format of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Write lines for people to read
     #[default]
     Text,

@@ -8,7 +8,7 @@ use clap::Args;
 
 /// The flag that replaces the topic of a command that takes one.
 #[derive(Clone, Debug, Default, Args)]
-pub struct TopicFlag {
+pub(crate) struct TopicFlag {
     /// Name the topic with a flag instead
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic_flag: Option<String>,
@@ -27,7 +27,7 @@ impl TopicFlag {
 
 /// The further topics of a command that takes several.
 #[derive(Clone, Debug, Default, Args)]
-pub struct MoreTopics {
+pub(crate) struct MoreTopics {
     /// Further topics
     #[arg(value_name = "TOPIC")]
     more_topics: Vec<String>,
@@ -52,7 +52,7 @@ impl MoreTopics {
 
 /// The further groups of a command that takes several.
 #[derive(Clone, Debug, Default, Args)]
-pub struct MoreGroups {
+pub(crate) struct MoreGroups {
     /// Further groups
     #[arg(value_name = "GROUP")]
     more_groups: Vec<String>,

@@ -27,7 +27,7 @@ use tidelog_server::error::StartError;
 use tidelog_server::kafka_settings::{self, JoinAddresses, KafkaSettings, ParsedSettings};
 use tidelog_server::listeners::NetworkOptions;
 use tidelog_server::options::Options;
-use tidelog_server::server::{self, NetworkStartError, Server};
+use tidelog_server::server::{self, Parts, Server};
 use tidelog_service::advertise::Advertise;
 use tidelog_worker::connect::Plan;
 
@@ -54,98 +54,81 @@ const BROKER_VARIABLES: [&str; 7] = [
 pub struct NodeArgs {
     /// Set this broker's ID (Kafka: node.id) [default: 1]
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(0..=i64::from(i32::MAX)))]
-    pub node_id: Option<u32>,
+    pub(crate) node_id: Option<u32>,
     /// Listen for clients on this address; port 0 picks a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
-    pub listen: Option<String>,
+    pub(crate) listen: Option<String>,
     /// Advertise this address to clients; required when listening on `0.0.0.0` or `[::]` [default: the listen address]
     #[arg(long, value_name = "HOST:PORT", value_parser = Advertise::parse)]
-    pub advertise: Option<Advertise>,
+    pub(crate) advertise: Option<Advertise>,
     /// Store data in this directory, which is formatted if it is missing or empty [default: ./tidelog-data]
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// Create a missing topic when a producer requests it (Kafka: auto.create.topics.enable) [default: true]
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
-    pub auto_create: Option<bool>,
+    pub(crate) auto_create: Option<bool>,
     /// Serve the web console, /livez, /readyz and /metrics over HTTP on this address [default: 127.0.0.1:9080 if it is
     /// free; disabled with --cluster, --join or --console off]
     #[arg(long, value_name = "HOST:PORT")]
-    pub admin_listen: Option<String>,
+    pub(crate) admin_listen: Option<String>,
     /// List the nodes that found the cluster, by ID and inter-broker address; a node that is not listed joins it
     /// (Kafka: controller.quorum.voters) [default: a single-node cluster]
     #[arg(long, value_name = "1@HOST:PORT,2@HOST:PORT,...", value_parser = Cluster::parse)]
-    pub cluster: Option<Cluster>,
+    pub(crate) cluster: Option<Cluster>,
     /// Join the running cluster that has a member at one of these inter-broker addresses, and never found one
     /// [default: none]
     #[arg(long, value_name = "HOST:PORT,...", value_parser = JoinAddresses::parse)]
-    pub join: Option<JoinAddresses>,
+    pub(crate) join: Option<JoinAddresses>,
     /// Listen for other brokers on this address, which lets a single node grow [default: this broker's address in
     /// --cluster; when joining, the listen address with a port that is 100 higher]
     #[arg(long, value_name = "HOST:PORT")]
-    pub peer_listen: Option<String>,
+    pub(crate) peer_listen: Option<String>,
     /// Advertise this address to other brokers [default: this broker's address in --cluster, or else --peer-listen]
     #[arg(long, value_name = "HOST:PORT", value_parser = Advertise::parse)]
-    pub peer_advertise: Option<Advertise>,
+    pub(crate) peer_advertise: Option<Advertise>,
     /// Set the rack of this broker; the replicas of a new partition are spread over racks (Kafka: broker.rack) [default: none]
     #[arg(long, value_name = "RACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub rack: Option<String>,
+    pub(crate) rack: Option<String>,
     /// Read broker settings from a Kafka `server.properties` file; flags override them [default: none]
     #[arg(long, value_name = "FILE")]
-    pub config_file: Option<PathBuf>,
+    pub(crate) config_file: Option<PathBuf>,
     /// Read broker settings from KAFKA_* environment variables, as the apache/kafka image does; they override the file
     /// [default: off]
     #[arg(long)]
-    pub config_env: bool,
+    pub(crate) config_env: bool,
     /// Set one broker setting by its Kafka name, overriding the file; can be repeated [default: none]
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = values::config)]
-    pub configs: Vec<(String, String)>,
+    pub(crate) configs: Vec<(String, String)>,
     /// Run a Connect worker in this process; pass the worker configuration, then any connector configurations, as for
     /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
-    pub connect: Vec<PathBuf>,
+    pub(crate) connect: Vec<PathBuf>,
     /// Accept this name in the Host header of requests to a console, schema registry, REST proxy, SQL server or Connect
     /// REST API that listens on loopback without a password; can be repeated [default: only IP addresses and names
     /// without dots]
     #[arg(long = "http-host", value_name = "NAME")]
-    pub http_hosts: Vec<String>,
+    pub(crate) http_hosts: Vec<String>,
     /// The flags of the web console.
     #[command(flatten)]
-    pub console: ConsoleArgs,
+    pub(crate) console: ConsoleArgs,
     /// The flags of the schema registry.
     #[command(flatten)]
-    pub registry: RegistryArgs,
+    pub(crate) registry: RegistryArgs,
     /// The flags of the REST proxy.
     #[command(flatten)]
-    pub proxy: ProxyArgs,
+    pub(crate) proxy: ProxyArgs,
     /// The flags of the SQL server.
     #[command(flatten)]
-    pub sql: SqlServerArgs,
+    pub(crate) sql: SqlServerArgs,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
-    pub record: Option<PathBuf>,
+    pub(crate) record: Option<PathBuf>,
     /// Allow the recording to contain SCRAM verifiers, from which passwords can be guessed [default: off]
     #[arg(long, requires = "record")]
-    pub record_verifiers: bool,
+    pub(crate) record_verifiers: bool,
     /// When the broker is ready, also print the phrases of Kafka's log that test tools wait for [default: off]
     #[arg(long, hide = true)]
-    pub kafka_ready_line: bool,
-}
-
-impl TryFrom<NodeArgs> for Options {
-    type Error = String;
-
-    /// Flags override `--config`, which overrides `--config-env` and then `--config-file`. Like
-    /// [`KafkaSettings::options`], this rejects security settings.
-    fn try_from(args: NodeArgs) -> Result<Self, String> {
-        args.warn_of_ignored_environment();
-        let mut settings = args.settings()?;
-        settings.check_security_keys()?;
-        let ParsedSettings { options, unused } = settings.options()?;
-        let options = args.apply_flags(options);
-        settings.check_forms_one_cluster(&options)?;
-        kafka_settings::log_unused_of(&settings, &unused);
-        Ok(options)
-    }
+    pub(crate) kafka_ready_line: bool,
 }
 
 impl NodeArgs {
@@ -182,12 +165,12 @@ impl NodeArgs {
         Ok(settings)
     }
 
-    /// Returns the broker's options. Their startup settings reflect the flags too.
-    fn broker_options(&self, mut settings: KafkaSettings) -> Result<broker::Options, ConfigErrors> {
+    /// Returns the broker's settings. Their text reflects the flags too.
+    fn broker_settings(&self, mut settings: KafkaSettings) -> Result<broker::Settings, ConfigErrors> {
         if let Some(auto_create) = self.auto_create {
             settings.set("auto.create.topics.enable", &auto_create.to_string());
         }
-        let mut broker = settings.parse_broker_options()?;
+        let mut broker = settings.broker_settings()?;
         // The broker reports these from the values in effect, so it is enough to remove the overridden ones.
         let overridden = [
             ("listeners", self.listen.is_some() || self.peer_listen.is_some()),
@@ -208,12 +191,13 @@ impl NodeArgs {
         Ok((all.into_iter().flatten().collect(), worker_port))
     }
 
-    pub(super) fn into_options(self) -> Result<(Options, broker::Options, NetworkOptions), String> {
+    /// Flags override `--config`, which overrides `--config-env` and then `--config-file`.
+    pub fn into_options(self) -> Result<(Options, broker::Settings, NetworkOptions), String> {
         let (mut settings, record_verifiers) = (self.settings()?, self.record_verifiers);
         let mut errors = ConfigErrors::default();
         errors.ok(settings.check_security_keys());
         let ParsedSettings { options, mut unused } = settings.node_options(&mut errors);
-        let broker = errors.ok(self.broker_options(settings.clone()));
+        let broker = errors.ok(self.broker_settings(settings.clone()));
         let mut options = self.apply_flags(options);
         if !settings.has_join_addresses() {
             errors.ok(settings.check_forms_one_cluster(&options));
@@ -228,7 +212,7 @@ impl NodeArgs {
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.
-        kafka_settings::log_unused_of(&settings, &unused);
+        kafka_settings::log_unused(&settings, &unused);
         Ok((options, broker, network))
     }
 
@@ -328,10 +312,11 @@ fn kafka_ready_line(node: NodeId) -> String {
 /// Starts a separate controller, which has no client port, and so no console.
 fn start_controller(
     options: &Options,
-    broker: broker::Options,
+    broker: broker::Settings,
     network: NetworkOptions,
 ) -> Result<Started, CommandError> {
-    let server = server::start_with_network(options, broker, network).map_err(|error| error.to_string())?;
+    let server = server::start_with(options, Parts { settings: broker, network, ..Parts::default() })
+        .map_err(|error| error.to_string())?;
     let summary = format!(
         "tidelog {} runs as a controller on {}, data in {}",
         env!("CARGO_PKG_VERSION"),
@@ -356,26 +341,27 @@ fn print_banner(banner: &str) {
 /// Starts the broker. With `wants_admin_port`, a single-node cluster gets the default admin port if that is free.
 fn start_broker(
     options: &Options,
-    broker: broker::Options,
+    broker: broker::Settings,
     network: NetworkOptions,
     wants_admin_port: bool,
-) -> Result<Server, NetworkStartError> {
+) -> Result<Server, StartError> {
+    let parts = || Parts { settings: broker.clone(), network: network.clone(), ..Parts::default() };
     let is_client_port = options.listen.ends_with(&format!(":{DEFAULT_PORT}"));
     let is_single = options.cluster.is_none() && !network.peers.joins(options);
     if wants_admin_port && is_single && options.admin_listen.is_none() && !is_client_port {
         let with_default = Options { admin_listen: Some(format!("127.0.0.1:{DEFAULT_PORT}")), ..options.clone() };
-        match server::start_with_network(&with_default, broker.clone(), network.clone()) {
-            Err(NetworkStartError::Start(
-                StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. },
-            )) if flag == "--admin-listen" => {
-                let server = server::start_with_network(options, broker, network)?;
+        match server::start_with(&with_default, parts()) {
+            Err(StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. })
+                if flag == "--admin-listen" =>
+            {
+                let server = server::start_with(options, parts())?;
                 info!("running without the console, because {address} is not free: choose another with --admin-listen");
                 return Ok(server);
             }
             result => return result,
         }
     }
-    server::start_with_network(options, broker, network)
+    server::start_with(options, parts())
 }
 
 /// Waits until the node is ready, logging the reason if that takes long. Returns false if the node stops first.

@@ -19,7 +19,6 @@ use tidelog_protocol::kafka::batch::{Compression, Compressor};
 use tidelog_protocol::time::{Duration, Timestamp};
 use tidelog_service::warn;
 
-use super::added_flags::Added;
 use super::client::{ClientArgs, ProfileArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
 use super::names::TopicFlag;
@@ -33,71 +32,74 @@ use transaction::{Transaction, as_uncommitted};
 
 /// Arguments of `tidelog produce`.
 #[derive(Clone, Debug, Args)]
-pub struct ProduceArgs {
+pub(crate) struct ProduceArgs {
     /// Topic to write to [default: that of --topic]
     #[arg(default_value = "", hide_default_value = true)]
-    #[arg(required_unless_present = "topic_flag", conflicts_with = "topic_flag")]
-    pub topic: String,
+    // After `--topic`, this argument is the first file.
+    #[arg(required_unless_present = "topic_flag")]
+    pub(crate) topic: String,
     /// The topic as a flag.
     #[command(flatten)]
-    pub named: TopicFlag,
+    pub(crate) named: TopicFlag,
     /// Give this key to each record whose line has none
     #[arg(short, long, value_name = "KEY", conflicts_with = "from_json")]
-    pub key: Option<String>,
+    pub(crate) key: Option<String>,
     /// Write an empty value as null, which is a tombstone and deletes its key from a compacted topic
     #[arg(short = 'Z', long, conflicts_with = "from_json")]
-    pub tombstone: bool,
+    pub(crate) tombstone: bool,
     /// Split each line into key and value at the first occurrence of this string, which may have the escapes \t \r \0
     /// \xNN \\; a line without it has no key
     #[arg(short = 'K', long, value_name = "SEPARATOR", value_parser = values::separator)]
-    pub key_separator: Option<String>,
+    pub(crate) key_separator: Option<String>,
     /// Read the output of `tidelog consume --json` or an export of the console, and restore each record's key, value,
     /// headers, timestamp and partition
     #[arg(long, conflicts_with = "key_separator")]
-    pub from_json: bool,
+    pub(crate) from_json: bool,
     /// With --from-json, choose each record's partition by its key instead
     #[arg(long, requires = "from_json")]
-    pub ignore_partitions: bool,
+    pub(crate) ignore_partitions: bool,
     /// With --from-json, give each record the current time instead
     #[arg(long, requires = "from_json")]
-    pub ignore_timestamps: bool,
+    pub(crate) ignore_timestamps: bool,
     /// Add this header to every record; a KEY without `=` has a null value; can be repeated [default: none]
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
-    pub headers: Vec<String>,
+    pub(crate) headers: Vec<String>,
     /// Compress batches with this codec
     #[arg(long, short = 'z', alias = "compression-codec", value_name = "CODEC", default_value = "none", value_parser = codec_parser())]
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// Compress at this level, for gzip, lz4 and zstd [default: the codec's default in Kafka]
     #[arg(long, value_name = "LEVEL", allow_negative_numbers = true)]
-    pub compression_level: Option<i32>,
+    pub(crate) compression_level: Option<i32>,
     /// Write to this partition [default: chosen by the key's hash, or arbitrary for records without a key]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
-    pub partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     /// Set the acknowledgement that each record requires
     #[arg(long, value_name = "ACKS", default_value = "all", allow_negative_numbers = true)]
-    pub acks: Acks,
+    pub(crate) acks: Acks,
     /// Write all of stdin in one transaction with this id, and abort it on an error, SIGINT, SIGTERM or SIGHUP;
     /// fences any other producer with the same id
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub transactional_id: Option<String>,
+    pub(crate) transactional_id: Option<String>,
     /// Have the broker abort the transaction if it is still open this many seconds after its first record
     #[arg(long, value_name = "SECONDS", default_value_t = 60, requires = "transactional_id")]
     #[arg(value_parser = values::seconds(1..=i32::MAX.unsigned_abs() / 1_000))]
-    pub transaction_timeout: u32,
+    pub(crate) transaction_timeout: u32,
     /// Print TOPIC/PARTITION@OFFSET for each record
     #[arg(long, short)]
-    pub verbose: bool,
+    pub(crate) verbose: bool,
     /// The flags that encode records.
     #[command(flatten)]
-    pub encode: EncodeArgs,
+    pub(crate) encode: EncodeArgs,
     /// Connection and output flags.
     #[command(flatten)]
-    pub client: ClientArgs,
+    pub(crate) client: ClientArgs,
+    #[command(flatten)]
+    pub(crate) files: FileFlags,
 }
 
 /// The producer's `acks` setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Acks {
+pub(crate) enum Acks {
     /// Do not wait for an acknowledgement
     #[value(name = "0")]
     None,
@@ -167,8 +169,8 @@ fn apply_batching(properties: &mut ProfileArgs, config: &mut Config) -> Result<(
     Ok(())
 }
 
-pub(super) fn run(mut args: ProduceArgs, added: Added<'_>) -> Result<(), CommandError> {
-    let source = added.flags::<FileFlags>()?.open(&mut args)?;
+pub(super) fn run(mut args: ProduceArgs) -> Result<(), CommandError> {
+    let source = args.files.clone().open(&mut args)?;
     apply_properties(&mut args)?;
     for header in args.headers.iter().filter(|header| header.contains(':') && !header.contains('=')) {
         // The rest may be a token, so it is not logged.

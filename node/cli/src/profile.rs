@@ -25,7 +25,7 @@ const BROKERS: &str = "bootstrap.servers";
 
 /// Arguments of `tidelog profile`.
 #[derive(Clone, Debug, Args)]
-pub struct ProfileCommandArgs {
+pub(crate) struct ProfileCommandArgs {
     #[command(subcommand)]
     command: ProfileCommand,
     /// Print one JSON object per line

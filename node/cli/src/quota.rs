@@ -21,7 +21,7 @@ const RATE_MAX: u64 = 1 << 53;
 
 /// Arguments of `tidelog quota`.
 #[derive(Clone, Debug, Args)]
-pub struct QuotaArgs {
+pub(crate) struct QuotaArgs {
     #[command(subcommand)]
     command: QuotaCommand,
 }

@@ -11,9 +11,9 @@ use tidelog_server::record::{Header, ReplayError, replay_entries};
 
 /// Arguments of `tidelog replay`.
 #[derive(Clone, Debug, Args)]
-pub struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     /// Recording written by `tidelog node --record`
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
 }
 
 /// Replays the recording and prints the number of steps, or the first step that differs.

@@ -21,7 +21,7 @@ const SERVICE: &str = "the REST proxy";
 
 /// The arguments of `tidelog node` that configure the REST proxy.
 #[derive(Clone, Debug, Default, Args)]
-pub struct ProxyArgs {
+pub(crate) struct ProxyArgs {
     /// Run a REST proxy in this process, on this address or else on 127.0.0.1:8082 [default: off]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1)]
     rest_proxy: Option<Option<String>>,
@@ -32,7 +32,7 @@ pub struct ProxyArgs {
 
 /// Arguments of `tidelog rest-proxy`.
 #[derive(Clone, Debug, Args)]
-pub struct RestProxyArgs {
+pub(crate) struct RestProxyArgs {
     /// Connect to these brokers [default: bootstrap.servers in --command-config, or else 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = bootstrap_address)]
     bootstrap_server: Vec<Advertise>,

@@ -6,11 +6,11 @@
 use std::pin::Pin;
 
 use tidelog_console::Target;
+use tidelog_registry_client::LocalRegistry;
 use tidelog_registry_server::Reader;
 use tidelog_server::server::Server;
 use tidelog_service::client::ClientProperties;
 use tidelog_service::metrics::Exporter;
-use tidelog_service::registry_client::LocalRegistry;
 use tidelog_worker::connect::RestApi;
 
 use crate::error::CommandError;

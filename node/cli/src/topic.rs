@@ -18,7 +18,6 @@ use tidelog_client::{Failure, Operation};
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 
-use super::added_flags::Added;
 use super::client::lookup::find_topic;
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::consume::{self, ConsumeArgs};
@@ -29,26 +28,26 @@ use super::produce::{self, ProduceArgs};
 use super::risks::warn_of_two_replicas;
 use super::topic_pattern::Regex;
 use super::values;
-pub(super) use add_partitions::{AddPartitionsArgs, add_partitions};
+use add_partitions::{AddPartitionsArgs, add_partitions};
 use delete_records::Before;
-pub(super) use delete_records::{TrimArgs, trim_prefix};
-pub use describe::TopicFilters;
+use delete_records::{TrimArgs, trim_prefix};
+pub(crate) use describe::TopicFilters;
 pub(super) use describe::is_tiered;
 pub(super) use guard::Force;
-pub(super) use restore::{RestoreArgs, restore};
+use restore::{RestoreArgs, restore};
 use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog topic`.
 #[derive(Clone, Debug, Args)]
-pub struct TopicArgs {
+pub(crate) struct TopicArgs {
     /// The subcommand.
     #[command(subcommand)]
-    pub command: TopicCommand,
+    pub(crate) command: TopicCommand,
 }
 
 /// Subcommands of `tidelog topic`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum TopicCommand {
+pub(crate) enum TopicCommand {
     /// Create topics
     Create {
         /// Name of the topic [default: those of --topic]
@@ -83,6 +82,11 @@ pub enum TopicCommand {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
+        /// List only these topics [default: all topics]
+        #[arg(value_name = "TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        names: Vec<String>,
+        #[command(flatten)]
+        regex: Regex,
     },
     /// Show the partitions, leaders, replicas, tiers and non-default configs of topics
     Describe {
@@ -104,6 +108,8 @@ pub enum TopicCommand {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
+        #[command(flatten)]
+        regex: Regex,
     },
     /// Change a topic's configs, or add partitions
     #[command(alias = "alter-config")]
@@ -132,6 +138,8 @@ pub enum TopicCommand {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
+        #[command(flatten)]
+        force: Force,
     },
     /// Delete the oldest records of a topic
     DeleteRecords {
@@ -152,6 +160,8 @@ pub enum TopicCommand {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
+        #[command(flatten)]
+        force: Force,
     },
     /// Delete topics and all their records
     #[command(visible_alias = "rm")]
@@ -169,33 +179,21 @@ pub enum TopicCommand {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
+        #[command(flatten)]
+        regex: Regex,
+        #[command(flatten)]
+        force: Force,
     },
     /// Write each line of stdin to a topic, as `tidelog produce` does
     Produce(Box<ProduceArgs>),
     /// Print the records of topics, as `tidelog consume` does
     Consume(Box<ConsumeArgs>),
+    AddPartitions(AddPartitionsArgs),
+    TrimPrefix(TrimArgs),
+    Restore(RestoreArgs),
 }
 
-/// The added arguments of `tidelog topic list`.
-#[derive(Default, Args)]
-pub(super) struct ListFlags {
-    /// List only these topics [default: all topics]
-    #[arg(value_name = "TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    names: Vec<String>,
-    #[command(flatten)]
-    regex: Regex,
-}
-
-/// The added flags of `tidelog topic delete`.
-#[derive(Default, Args)]
-pub(super) struct DeleteFlags {
-    #[command(flatten)]
-    regex: Regex,
-    #[command(flatten)]
-    force: Force,
-}
-
-pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError> {
+pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
     match args.command {
         TopicCommand::Create { name, more, partitions, replication_factor, configs, if_not_exists, client } => {
             let partitions = partitions.unwrap_or(-1);
@@ -211,12 +209,12 @@ pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError>
                 Ok(())
             })
         }
-        TopicCommand::List { client } => {
-            client.run(client.config(), async |mut driver| list(&mut driver, added.flags()?, client.json).await)
+        TopicCommand::List { client, names, regex } => {
+            client.run(client.config(), async |mut driver| list(&mut driver, names, regex, client.json).await)
         }
-        TopicCommand::Describe { name, more, sizes, all, filters, client } => {
+        TopicCommand::Describe { name, more, sizes, all, filters, client, regex } => {
             client.run(client.config(), async |mut driver| {
-                let names = added.flags::<Regex>()?.select(&mut driver, more.after(&name)).await?;
+                let names = regex.select(&mut driver, more.after(&name)).await?;
                 let mut failures = Failures::default();
                 for name in &names {
                     let name = Some(name.as_str()).filter(|name| !name.is_empty());
@@ -228,7 +226,7 @@ pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError>
                 failures.finish()
             })
         }
-        TopicCommand::Alter { name, named, configs, defaults, partitions, if_exists, client } => {
+        TopicCommand::Alter { name, named, configs, defaults, partitions, if_exists, client, force } => {
             let name = named.or_argument(&name);
             if configs.is_empty() && defaults.is_empty() && partitions.is_none() {
                 let hint = "pass --config KEY=VALUE, --delete-config KEY or --partitions N";
@@ -236,7 +234,6 @@ pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError>
             }
             let set = configs.into_iter().map(|(key, value)| (key, Some(value)));
             let configs: Vec<_> = set.chain(defaults.into_iter().map(|key| (key, None))).collect();
-            let force: Force = added.flags()?;
             client.run(client.config(), async |mut driver| {
                 if partitions.is_some() {
                     force.check(&mut driver, "add partitions to", &name).await?;
@@ -246,25 +243,29 @@ pub(super) fn run(args: TopicArgs, added: Added<'_>) -> Result<(), CommandError>
                 print_change(client.json, &name, "changed", changed)
             })
         }
-        TopicCommand::DeleteRecords { name, named, before, partition, client } => {
+        TopicCommand::DeleteRecords { name, named, before, partition, client, force } => {
             client.run_on_brokers(client.config(), async |mut driver| {
                 let name = named.or_argument(&name);
-                delete_records::run(&mut driver, &name, (partition.as_slice(), before), added.flags()?, client.json)
-                    .await
+                delete_records::run(&mut driver, &name, (partition.as_slice(), before), force, client.json).await
             })
         }
-        TopicCommand::Delete { name, more, if_exists, client } => client.run(client.config(), async |mut driver| {
-            delete(&mut driver, more.after(&name), added.flags()?, if_exists, client.json).await
-        }),
-        TopicCommand::Produce(args) => produce::run(*args, added),
-        TopicCommand::Consume(args) => consume::run(*args, added),
+        TopicCommand::Delete { name, more, if_exists, client, regex, force } => client
+            .run(client.config(), async |mut driver| {
+                delete(&mut driver, more.after(&name), regex, force, if_exists, client.json).await
+            }),
+        TopicCommand::Produce(args) => produce::run(*args),
+        TopicCommand::Consume(args) => consume::run(*args),
+        TopicCommand::AddPartitions(args) => add_partitions(&args),
+        TopicCommand::TrimPrefix(args) => trim_prefix(&args),
+        TopicCommand::Restore(args) => restore(&args),
     }
 }
 
 async fn delete(
     driver: &mut Driver,
     names: Vec<String>,
-    DeleteFlags { regex, force }: DeleteFlags,
+    regex: Regex,
+    force: Force,
     if_exists: bool,
     json: bool,
 ) -> Result<(), CommandError> {
@@ -360,7 +361,7 @@ async fn alter(
     change(driver, Operation::AlterTopic { name: name.to_owned(), configs }, &action, if_exists).await
 }
 
-async fn list(driver: &mut Driver, ListFlags { names, regex }: ListFlags, json: bool) -> Result<(), CommandError> {
+async fn list(driver: &mut Driver, names: Vec<String>, regex: Regex, json: bool) -> Result<(), CommandError> {
     let mut topics = request(driver, "list the topics", call::describe(None)).await?.topics;
     let mut failures = Failures::default();
     if !names.is_empty() {

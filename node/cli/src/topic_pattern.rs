@@ -10,7 +10,7 @@ use crate::client::lookup::select_topics;
 use crate::error::CommandError;
 
 /// The flag that selects topics by patterns.
-#[derive(Clone, Copy, Default, Args)]
+#[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Regex {
     /// Take each TOPIC as a regular expression that must match a whole name; none matches an internal topic
     #[arg(short, long)]

@@ -32,15 +32,15 @@ const STATES: [&str; 6] = [EMPTY, ONGOING, "PrepareCommit", "PrepareAbort", "Com
 
 /// Arguments of `tidelog txn`.
 #[derive(Clone, Debug, Args)]
-pub struct TxnArgs {
+pub(crate) struct TxnArgs {
     /// The subcommand.
     #[command(subcommand)]
-    pub command: TxnCommand,
+    pub(crate) command: TxnCommand,
 }
 
 /// Subcommands of `tidelog txn`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum TxnCommand {
+pub(crate) enum TxnCommand {
     /// List the transactional ids, their states, and the age of each open transaction
     #[command(visible_alias = "ls")]
     List {

@@ -21,7 +21,7 @@ pub(super) const ITERATIONS_MIN: u32 = 4_096;
 
 /// Arguments of `tidelog user`.
 #[derive(Clone, Debug, Args)]
-pub struct UserArgs {
+pub(crate) struct UserArgs {
     #[command(subcommand)]
     command: UserCommand,
 }

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value as Json;
 use tidelog_client::Consumed;
 use tidelog_protocol::time::Timestamp;
+use tidelog_registry_client::{RegistryHttp, header};
 use tidelog_schemas::client::{Client, Expiry, Miss, Part, Query, Registered, Response};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, SchemaType};
 use tidelog_service::caller::Action;
 use tidelog_service::http::StatusCode;
-use tidelog_service::registry_client::{RegistryHttp, header};
 
 use super::problem::Problem;
 use super::worker::Requester;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::Value as Json;
-use tidelog_connect::builtin::{Request, Secret};
+use tidelog_config::Secret;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::Request;
 
 use super::problem::Problem;
 use crate::connect::{RestApi, change_of};
@@ -65,7 +66,7 @@ impl Worker {
         let mut change = None;
         if self.is_local {
             let header = access.forwarding_header(caller);
-            request.headers.extend(header.map(|(name, value)| (name.to_owned(), Secret(value))));
+            request.headers.extend(header.map(|(name, value)| (name.to_owned(), Secret::new(value))));
         } else if let Some(action) = change_of(method, path, &request.body) {
             change = Some(access.begin_change(caller.clone(), action));
         }
@@ -74,7 +75,7 @@ impl Worker {
             let response = http.call(&request, is_local)?;
             let Some(authorization) = authorization.filter(|_| response.code == 401) else { return Ok(response) };
             request.headers.retain(|(name, _)| name != "Authorization");
-            request.headers.push(("Authorization".to_owned(), Secret(authorization)));
+            request.headers.push(("Authorization".to_owned(), Secret::new(authorization)));
             http.call(&request, is_local)
         });
         let failed = |why: String| match method == "GET" || path.ends_with("/config/validate") {

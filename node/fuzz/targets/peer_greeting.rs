@@ -1,9 +1,8 @@
 //! Both sides of the greeting between brokers. Each side accepts exactly the expected bytes.
 #![no_main]
 
-// The greeting is private to the node. This crate stands in for the broker and Connect, which take long to build.
+// The greeting is private to the node. This crate stands in for the broker, which takes long to build.
 extern crate self as tidelog_broker;
-extern crate self as tidelog_connect;
 
 #[path = "../../service/src/advertise.rs"]
 mod advertise;
@@ -11,15 +10,14 @@ mod advertise;
 #[path = "../../server/src/peer/hello.rs"]
 mod hello;
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use hello::{Caller, MAGIC, PeerIdentity, Rejection, VERSION};
-use tidelog_protocol::id::{self, DirectoryId, NodeId};
+use tidelog_protocol::id::{DirectoryId, NodeId};
 use tokio::io::{join, sink};
 
-mod transport {
+mod peer_links {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Lane {
         Control,
@@ -28,7 +26,7 @@ mod transport {
 
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct Introduction {
-        pub cluster: crate::id::ClusterId,
+        pub cluster: tidelog_protocol::id::ClusterId,
         pub address: crate::advertise::Advertise,
         pub is_listed: bool,
     }
@@ -61,15 +59,11 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     assert_eq!(newer.ok().filter(|caller| caller.introduction.is_none()), accepted.ok());
 
     let identity = PeerIdentity { node: OWN, directory: DirectoryId::ZERO };
-    let own = Caller { identity, introduction: None, lane: transport::Lane::Control };
+    let own = Caller { identity, introduction: None, lane: peer_links::Lane::Control };
     let connected = run(hello::connect(&mut join(data, sink()), &own, PEER));
     let result_code = data.strip_prefix(&header[..]).and_then(|rest| rest.get(size_of_val(&CHALLENGE)));
     assert_eq!(connected.is_ok(), result_code == Some(&0));
 });
-
-fn strip_listener_name(address: &str) -> Result<&str, Infallible> {
-    Ok(address)
-}
 
 fn run<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {

@@ -8,8 +8,8 @@ use tidelog_config::Reader;
 use tidelog_protocol::kafka::batch::{Compression, Compressor};
 use tidelog_protocol::time::Duration;
 use tidelog_proxy::Settings;
+use tidelog_registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::client::ClientProperties;
-use tidelog_service::registry_client::{self, RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
 use tidelog_service::tls;
 
@@ -79,7 +79,7 @@ impl RegistryConfig {
 fn registry_key(key: &str) -> Option<&str> {
     let key = CLIENT_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix)).unwrap_or(key);
     let is_login = |name: &str| REGISTRY_LOGIN_KEYS.contains(&name) || LOGIN_OPTIONS.contains(&name);
-    match key.strip_prefix(registry_client::PREFIX) {
+    match key.strip_prefix(tidelog_registry_client::PREFIX) {
         Some(name) => (tls::is_setting(name) || is_login(name)).then_some(name),
         None => is_login(key).then_some(key),
     }

@@ -18,8 +18,8 @@ use std::io;
 use std::sync::Arc;
 
 use tidelog_proxy::{Proxy, Status};
+use tidelog_registry_client::LocalRegistry;
 use tidelog_service::host::random;
-use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::{CallerTarget, Endpoint, Running};
 
 pub use config::{Config, DEFAULT_ADDRESS};

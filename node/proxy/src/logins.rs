@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use tidelog_client::Config;
 use tidelog_protocol::security::ANONYMOUS;
+use tidelog_registry_client::{Header, header};
 use tidelog_service::caller::{Access, Caller, LoginError, Sessions};
 use tidelog_service::client::Security;
-use tidelog_service::registry_client::{Header, header};
 use tidelog_service::rest::CallerTarget;
 
 use crate::registry::Forwarding;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tidelog_proxy::Input;
+use tidelog_registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 use tidelog_schemas::client::Request;
-use tidelog_service::registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::config::RegistryConfig;

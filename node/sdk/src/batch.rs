@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use crate::error::{Error, Result};
-use crate::protocol::{FRAME_BYTES_MAX, FromPlugin, Object, RawDatum, RawValue, SourceRow};
-use crate::record::{OFFSET_ONLY_SCHEMA, Record, SchemaRef};
+use crate::protocol::{FRAME_BYTES_MAX, FromPlugin, OFFSET_ONLY_SCHEMA, Object, RawDatum, RawValue, SourceRow};
+use crate::record::{Record, SchemaRef};
 use crate::value::{Value, write_json};
 
 /// The size at which a poll should return.

@@ -7,11 +7,8 @@ use serde_json::{Value as Json, json};
 
 use crate::error::{Error, Result};
 use crate::link;
+use crate::protocol::REJECTED_SCHEMA;
 use crate::value::Value;
-
-/// The names of the value schemas that the protocol reserves.
-pub(crate) const OFFSET_ONLY_SCHEMA: &str = "tidelog.connect.OffsetOnly";
-pub(crate) const REJECTED_SCHEMA: &str = "tidelog.connect.Rejected";
 
 /// A schema as `&Json` or `&Arc<Json>`. The second is faster, because it is recognized by its address.
 #[derive(Clone, Copy, Debug)]

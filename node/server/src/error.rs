@@ -13,21 +13,11 @@ use tidelog_protocol::id::NodeId;
 /// The reason a node could not start.
 #[derive(Debug)]
 pub enum StartError {
+    /// A security setting cannot be honoured. The message names the setting and the next step.
+    Security(String),
     /// The listen address is a wildcard, and `--advertise` is not set.
     NeedsAdvertise {
         /// The listen address.
-        listen: String,
-    },
-    /// This broker is not in the voter list. No longer returned, because such a broker joins the cluster.
-    NotListed {
-        /// This broker's ID.
-        node: NodeId,
-        /// The voter list.
-        cluster: String,
-    },
-    /// `--peer-listen` is set without `--cluster`. No longer returned, because such a broker lets others join.
-    NeedsCluster {
-        /// The value of `--peer-listen`.
         listen: String,
     },
     /// The recording file could not be created.
@@ -153,6 +143,9 @@ impl StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_cause(f)?;
+        if matches!(self, Self::Security(_)) {
+            return Ok(());
+        }
         f.write_str(": ")?;
         self.write_hint(f)
     }
@@ -161,11 +154,10 @@ impl fmt::Display for StartError {
 impl StartError {
     fn write_cause(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Security(message) => f.write_str(message),
             Self::NeedsAdvertise { listen } => {
                 write!(f, "cannot advertise the wildcard address {listen} to clients")
             }
-            Self::NotListed { node, cluster } => write!(f, "broker {node} is not in --cluster {cluster}"),
-            Self::NeedsCluster { listen } => write!(f, "--peer-listen {listen} requires --cluster"),
             Self::NoRecording { file, error } => {
                 write!(f, "could not create the recording {} ({error})", file.display())
             }
@@ -208,6 +200,7 @@ impl StartError {
 
     fn write_hint(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Security(_) => "",
             Self::PortInUse { flag, address } => {
                 return write!(f, "stop it, or choose another port with {flag} {}:PORT", Host(*address));
             }
@@ -227,10 +220,6 @@ impl StartError {
             }
             Self::NeedsAdvertise { .. } => {
                 "add --advertise HOST:PORT or advertised.listeners, with an address that clients can reach"
-            }
-            Self::NotListed { .. } => "add it to the list on every broker, or set --node-id to an ID in the list",
-            Self::NeedsCluster { .. } => {
-                "list the voters with --cluster 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT, or remove --peer-listen"
             }
             Self::NoRecording { .. } => "set --record to a new file in a writable directory",
             Self::Unresolved { .. } => "expected HOST:PORT, for example 127.0.0.1:9092",

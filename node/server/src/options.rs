@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use tidelog_broker::broker::{self, Boot, Config, Defaults, GroupSettings, Settings};
+use tidelog_broker::broker::{Boot, Config, Defaults, GroupSettings, Settings};
 use tidelog_broker::controller::configs::Overrides;
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::level::FeatureLevel;
@@ -90,7 +90,7 @@ impl Options {
 
 impl Options {
     /// Builds the broker's configuration.
-    pub(crate) fn config(&self, directory: DirectoryId, advertised: &Advertise) -> Config {
+    pub(crate) fn config(&self, directory: DirectoryId, advertised: &Advertise, settings: Settings) -> Config {
         Config {
             node: self.node,
             directory,
@@ -105,7 +105,7 @@ impl Options {
                 topics: self.topics.clone(),
                 retention_look_every: self.retention_look_every,
                 groups: self.groups.clone(),
-                ..Settings::node()
+                ..settings
             },
             newest_level: FeatureLevel::NEWEST,
             mutants: Mutants::default(),
@@ -113,14 +113,9 @@ impl Options {
     }
 
     /// Starts the recording, if one was requested. If its disk is full, the node starts without it.
-    pub(crate) fn recorder(
-        &self,
-        config: &Config,
-        options: &broker::Options,
-        boot: &Boot,
-    ) -> Result<Option<Recorder>, StartError> {
+    pub(crate) fn recorder(&self, config: &Config, boot: &Boot) -> Result<Option<Recorder>, StartError> {
         let Some(file) = self.record.as_deref() else { return Ok(None) };
-        match Recorder::create(file, config, options, boot) {
+        match Recorder::create(file, config, boot) {
             Ok(recorder) => Ok(Some(recorder)),
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
                 warn!(file = %file.display(), "recording is disabled, because its disk is full");

@@ -119,14 +119,7 @@ impl PeerSettings {
     }
 }
 
-impl Options {
-    /// Returns the inter-broker listen address, or `None` if the node has neither a voter list nor `peer_listen`.
-    ///
-    /// Fails if the other brokers could not be given an address for this one.
-    pub fn listen_for_peers(&self) -> Result<Option<String>, StartError> {
-        Ok(PeerSettings::default().port(self)?.map(|port| port.listen))
-    }
-}
+impl Options {}
 
 impl PeerPort {
     /// Waits for the name that the voter list has for this node, if the port is to be bound to it. The name of a new

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tidelog_broker::broker::{self, Broker, Config, Status};
+use tidelog_broker::broker::{Boot, Broker, Config, Settings, Status};
 use tidelog_broker::halt::Halt;
 use tidelog_service::caller::Access;
 use tidelog_service::durability::is_data_discarded;
@@ -88,54 +88,29 @@ struct Running {
 /// Returns a [`StartError`] that describes the problem and how to fix it. The data directory is not touched until the
 /// ports are bound.
 pub fn start(options: &Options) -> Result<Server, StartError> {
-    start_with_broker_options(options, broker::Options::default())
+    start_with(options, Parts::default())
 }
 
-/// Like [`start`], with other than the default options for the broker.
-///
-/// # Errors
-///
-/// The same as [`start`].
-pub fn start_with_broker_options(options: &Options, broker: broker::Options) -> Result<Server, StartError> {
-    start_machine(options, broker, NetworkOptions::default(), ClientAccess::default(), Box::new(new_broker))
+/// What a node has beyond its [`Options`].
+pub struct Parts<'a> {
+    /// The broker's settings. Those that [`Options`] has are replaced.
+    pub settings: Settings,
+    /// The listeners, and their security.
+    pub network: NetworkOptions,
+    /// Creates the state machine, which is normally a [`Broker`].
+    pub machine: NewMachine<'a>,
 }
 
-/// The reason why [`start_with_network`] failed.
-#[derive(Debug, thiserror::Error)]
-#[doc(hidden)]
-pub enum NetworkStartError {
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// A security setting cannot be honoured.
-    #[error("{0}")]
-    Security(String),
-}
+pub type NewMachine<'a> = Box<dyn FnOnce(Config, Boot) -> Box<dyn Machine> + 'a>;
 
-/// Like [`start_with_broker_options`], with several listeners, TLS and SASL.
-#[doc(hidden)]
-pub fn start_with_network(
-    options: &Options,
-    broker: broker::Options,
-    network: NetworkOptions,
-) -> Result<Server, NetworkStartError> {
-    start_with_machine(options, broker, network, Box::new(new_broker))
-}
-
-/// Creates the state machine of a node.
-#[doc(hidden)]
-pub type NewMachine<'a> = Box<dyn FnOnce(Config, broker::Options, &DataDir) -> Box<dyn Machine> + 'a>;
-
-/// Like [`start_with_network`], but runs the state machine that `machine` returns.
-#[doc(hidden)]
-pub fn start_with_machine(
-    options: &Options,
-    broker: broker::Options,
-    network: NetworkOptions,
-    machine: NewMachine<'_>,
-) -> Result<Server, NetworkStartError> {
-    let access =
-        ClientAccess::start(options, &network, broker.security.authorizer).map_err(NetworkStartError::Security)?;
-    Ok(start_machine(options, broker, network, access, machine)?)
+impl Default for Parts<'_> {
+    fn default() -> Self {
+        Self {
+            settings: Settings::node(),
+            network: NetworkOptions::default(),
+            machine: Box::new(|config, boot| Box::new(Broker::new(config, boot))),
+        }
+    }
 }
 
 /// Applies the default of `journal.bulk.min.batch.bytes`. Turns bulk files off if their space could not be freed.
@@ -161,29 +136,6 @@ fn segment_bytes_max(directory: &DataDir) -> u64 {
 /// Whether the description of a disk failure includes the system's error for a full disk or an exceeded quota.
 fn names_full_disk(failure: &str) -> bool {
     [rustix::io::Errno::NOSPC, rustix::io::Errno::DQUOT].iter().any(|error| failure.contains(&error.to_string()))
-}
-
-fn new_broker(config: Config, options: broker::Options, directory: &DataDir) -> Box<dyn Machine> {
-    Box::new(Broker::with_options(config, options, directory.boot()))
-}
-
-/// Like [`start`], but runs the state machine that `machine` returns instead of a [`Broker`].
-///
-/// # Errors
-///
-/// The same as [`start`].
-pub fn start_with<M: Machine>(
-    options: &Options,
-    machine: impl FnOnce(Config, &DataDir) -> M,
-) -> Result<Server, StartError> {
-    let (broker, network, access) = Default::default();
-    start_machine(
-        options,
-        broker,
-        network,
-        access,
-        Box::new(|config, _, directory| Box::new(machine(config, directory))),
-    )
 }
 
 /// The bound ports of a node.
@@ -225,18 +177,15 @@ impl Ports {
     }
 }
 
-fn start_machine(
-    options: &Options,
-    mut broker: broker::Options,
-    network: NetworkOptions,
-    access: ClientAccess,
-    machine: NewMachine<'_>,
-) -> Result<Server, StartError> {
-    let has_store = broker.store.is_some();
+/// Like [`start`], with other than the default parts.
+pub fn start_with(options: &Options, parts: Parts<'_>) -> Result<Server, StartError> {
+    let Parts { mut settings, network, machine } = parts;
+    let access = ClientAccess::start(options, &network, settings.security.authorizer).map_err(StartError::Security)?;
+    let has_store = settings.store.is_some();
     let fd_budget = claim_files(network.rest_shares, has_store)?;
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
-    broker.listeners = endpoints(&listeners);
-    network.peers.configure(options, &contacts, &mut broker.membership);
+    settings.listeners = endpoints(&listeners);
+    network.peers.configure(options, &contacts, &mut settings.membership);
     let admin_address = admin.as_ref().map(local_address);
     let peer_address = peer_socket.as_ref().map(local_address);
     let waiter = disk_full::waiter(admin.as_ref(), network.admin_tls.as_ref(), fd_budget.health);
@@ -252,11 +201,9 @@ fn start_machine(
     let counters =
         Counters { disk: disk.counts().clone(), syncs, clients: access.counters.clone(), tls, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
-    let mut config = options.config(directory.directory(), &listeners[0].advertised);
-    apply_node_defaults(&mut broker, &mut config.settings, &directory);
-    describe_node(options, &mut broker, &listeners, peer_address);
-    let recorder = options.recorder(&config, &broker, &directory.boot())?;
-    let machine = machine(config, broker, &directory);
+    let config = broker_config(options, settings, &directory, &listeners, peer_address);
+    let recorder = options.recorder(&config, &directory.boot())?;
+    let machine = machine(config, directory.boot());
     let (peers, mut links) = peer::queues(options.node, directory.directory(), contacts, machine.emits_peers());
     links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
@@ -315,17 +262,22 @@ fn claim_files(rest_shares: usize, has_store: bool) -> Result<FdBudget, StartErr
     Ok(budget)
 }
 
-fn apply_node_defaults(broker: &mut broker::Options, settings: &mut broker::Settings, directory: &DataDir) {
+/// Completes the settings with the defaults of a server, and with what only the running node knows.
+fn broker_config(
+    options: &Options,
+    mut settings: Settings,
+    directory: &DataDir,
+    listeners: &[BoundListener],
+    peer_address: Option<SocketAddr>,
+) -> Config {
     settings.segment_bytes_max = settings.segment_bytes_max.min(segment_bytes_max(directory));
-    if let Some(timeout) = broker.election_timeout.take() {
-        settings.election_ticks_min = settings.ticks_in(timeout).clamp(settings.heartbeat_ticks + 1, u32::MAX / 2);
-        settings.election_ticks_max = 2 * settings.election_ticks_min;
-    }
-    broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, directory);
-    broker.bulk_busy_batch_bytes_min.get_or_insert(broker::Options::BULK_BUSY_BATCH_BYTES_MIN);
-    broker.defers_commit_notices = true;
-    broker.erases_removed_records = true;
-    broker.fetch_session_slots.get_or_insert(broker::Options::FETCH_SESSION_SLOTS);
+    settings.bulk_batch_bytes_min = bulk_batch_bytes_min(settings.bulk_batch_bytes_min, directory);
+    settings.bulk_busy_batch_bytes_min.get_or_insert(Settings::BULK_BUSY_BATCH_BYTES_MIN);
+    settings.defers_commit_notices = true;
+    settings.erases_removed_records = true;
+    settings.fetch_session_slots.get_or_insert(Settings::FETCH_SESSION_SLOTS);
+    describe_node(options, &mut settings, listeners, peer_address);
+    options.config(directory.directory(), &listeners[0].advertised, settings)
 }
 
 fn start_store(
@@ -354,7 +306,6 @@ impl Server {
     }
 
     /// The client listeners. The first is the default listener.
-    #[doc(hidden)]
     pub fn listeners(&self) -> &[BoundListener] {
         &self.listeners
     }
@@ -365,7 +316,6 @@ impl Server {
     }
 
     /// The TLS configuration of the admin port, if it serves HTTPS.
-    #[doc(hidden)]
     pub fn admin_tls(&self) -> Option<&ServerTls> {
         self.admin_tls.as_ref()
     }
@@ -386,31 +336,26 @@ impl Server {
     }
 
     /// Adds the metrics of the Connect worker and the schema registry in this process to those of the admin port.
-    #[doc(hidden)]
     pub fn add_worker_metrics(&self, worker: Box<dyn Exporter>) {
         self.worker.get_or_init(|| worker);
     }
 
     /// Returns a handle through which services in this process read the broker's state.
-    #[doc(hidden)]
     pub fn local_broker(&self) -> LocalBroker {
         LocalBroker { inbox: self.inbox.clone(), port: self.tasks().port() }
     }
 
     /// Returns the handle with which services in this process act for their callers.
-    #[doc(hidden)]
     pub fn access(&self) -> Access {
         self.access.clone()
     }
 
     /// The number of file descriptors that the web console may use.
-    #[doc(hidden)]
     pub fn console_fd_budget(&self) -> usize {
         self.fd_budget.console
     }
 
     /// Serves the web console on the admin port until the node stops.
-    #[doc(hidden)]
     pub fn set_console(&self, console: Handler) {
         self.tasks().console.get_or_init(|| console);
     }
@@ -441,7 +386,6 @@ impl Server {
     }
 
     /// Whether the broker has stopped, so that [`Self::wait`] does not wait for it.
-    #[doc(hidden)]
     pub fn has_ended(&self) -> bool {
         self.running().driver.is_finished()
     }
@@ -613,7 +557,6 @@ fn bounds(fd_budget: &FdBudget) -> Bounds {
 }
 
 /// Whether this process ignores SIGHUP. Returns false if that cannot be determined.
-#[doc(hidden)]
 pub fn is_hangup_ignored() -> bool {
     crate::platform::platform().is_hangup_ignored()
 }

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::time::{Duration, Instant};
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::store::names::{COUNTER_FOLDER, Kind, Object, ObjectHash};
-use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_broker::object_store::names::{COUNTER_FOLDER, Kind, Object, ObjectHash};
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use tidelog_protocol::id::OpId;
 use tidelog_service::warn;
 use tidelog_store::Store;

@@ -1,6 +1,6 @@
 //! Parses and prints `HOST:PORT` addresses.
 
-use tidelog_connect::strip_listener_name;
+use tidelog_config::address::strip_listener_name;
 
 /// A host and port that clients connect to.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{env, fs, io};
 
-use tidelog_connect::{ProviderValues, Providers, Reference, Settings};
-use tidelog_spi::definition::nearest;
+use tidelog_config::definition::nearest;
+use tidelog_config::providers::{ProviderValues, Reference};
+use tidelog_config::{ConfigError, ConfigErrors, Reader};
+use tidelog_providers::Providers;
 
 use crate::text_file::{self, FileError};
 
@@ -17,19 +19,26 @@ const BUILT_IN: [(&str, &str); 3] =
 pub fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
     let declared = properties.get(PROVIDERS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
     let names: Vec<&str> = declared.chain(BUILT_IN.map(|(name, _)| name)).collect();
-    let mut settings = Settings::default();
-    BUILT_IN.iter().for_each(|(name, class)| settings.set(&format!("{PROVIDERS}.{name}.class"), class));
-    // As in Kafka, other text in `${...}` is literal. It may be part of a password.
+    let enabled = names.join(",");
+    let classes = BUILT_IN.map(|(name, class)| (format!("{PROVIDERS}.{name}.class"), class));
+    let mut settings: BTreeMap<&str, &str> = classes.iter().map(|(key, class)| (key.as_str(), *class)).collect();
+    settings.extend(properties.iter().map(|(key, value)| (key.as_str(), value.trim())));
+    settings.insert(PROVIDERS, &enabled);
+    let reader = Reader::new(settings);
+    let mut providers = reader.finish(Providers::parse(&reader))?;
+
     let has_reference = |value: &str| names.iter().any(|name| value.contains(&format!("${{{name}:")));
-    for (key, value) in properties.iter().filter(|(key, value)| key.starts_with(PROVIDERS) || has_reference(value)) {
-        settings.set(key, value);
+    let mut referring = properties.clone();
+    referring.retain(|key, value| !key.starts_with(PROVIDERS) && has_reference(value));
+    providers.set_values(look_up(providers.references(referring.values().map(String::as_str))));
+    let mut errors = ConfigErrors::default();
+    for (key, written) in referring {
+        match providers.resolve(&written) {
+            Ok(resolved) => _ = properties.insert(key, resolved.unwrap_or(written).trim().to_owned()),
+            Err(why) => errors.push(ConfigError::new(&key, format!("{key}: {why}"))),
+        }
     }
-    settings.set(PROVIDERS, &names.join(","));
-    let mut providers = Providers::read(&settings)?;
-    providers.set_values(look_up(settings.references(&providers)));
-    settings.resolve(&providers)?;
-    let resolved = settings.all().filter(|(key, _)| !key.starts_with(PROVIDERS));
-    properties.extend(resolved.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    errors.or_value(())?;
     Ok(())
 }
 

@@ -121,7 +121,5 @@ pub const CLIENT_METADATA_AGE: tidelog_protocol::time::Duration = tidelog_protoc
 pub const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
 /// The same for a group whose coordinator assigns the partitions. A partition takes two heartbeat intervals to move.
 pub const CLIENT_ASSIGNMENT_MAX: Duration = Duration::from_secs(15);
-/// How long `tidelog group list` waits for each broker.
-pub const CLIENT_BROKER_MAX: Duration = Duration::from_secs(5);
 /// The default memory limit of `tidelog consume --table`.
 pub const CLIENT_TABLE_BYTES_MAX: u64 = 1024 * 1024 * 1024;

@@ -5,9 +5,10 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use tidelog_connect::builtin::{HttpClient, Request, Response, Secret};
+use tidelog_config::Secret;
 use tidelog_http::{Body, Client, Proxies, Tls, http, retry_after};
 use tidelog_protocol::time::Duration;
+use tidelog_rest::{HttpClient, Request, Response};
 use tidelog_spi::json::base64;
 
 use crate::tls::{CERT_FILE_VAR, ClientTls, TlsSettings};
@@ -99,8 +100,8 @@ impl UreqClient {
         read: impl FnOnce(http::Response<Body>) -> Result<T, tidelog_http::Error>,
     ) -> Result<T, String> {
         let mut head = http::Request::builder().method(request.method).uri(&request.url);
-        for (name, Secret(value)) in &request.headers {
-            head = head.header(name, value);
+        for (name, value) in &request.headers {
+            head = head.header(name, value.expose());
         }
         let invalid = |error| format!("cannot send a request to this URL: {error}");
         let is_direct = IS_LOOPBACK_DIRECT.load(Ordering::Relaxed) && request.url.starts_with("http://127.0.0.1:");
@@ -116,13 +117,13 @@ impl HttpClient for UreqClient {
 
 /// Returns the URL of a JSON API without its credentials, and the headers for requests to it.
 pub fn json_endpoint(url: &str) -> (String, Vec<(String, Secret)>) {
-    let mut headers = vec![("Content-Type".to_owned(), Secret("application/json".to_owned()))];
+    let mut headers = vec![("Content-Type".to_owned(), Secret::new("application/json".to_owned()))];
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     // Move the credentials from the URL into a header, so that error messages do not reveal them.
     let host = match rest.rsplit_once('@') {
         Some((credentials, host)) => {
             let credentials = format!("Basic {}", base64(credentials.as_bytes()));
-            headers.push(("Authorization".to_owned(), Secret(credentials)));
+            headers.push(("Authorization".to_owned(), Secret::new(credentials)));
             host
         }
         None => rest,

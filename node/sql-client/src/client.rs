@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read};
 use std::sync::Arc;
 
 use serde_json::Value as Json;
-use tidelog_connect::builtin::{self, Secret};
+use tidelog_config::Secret;
 use tidelog_protocol::time::Duration;
 use tidelog_service::tls::ClientTls;
 use tidelog_service::web::{UreqClient, json_endpoint};
@@ -67,7 +67,7 @@ impl Client {
 
     /// Adds a header to each request.
     pub fn with_header(mut self, name: &str, value: String) -> Self {
-        self.headers.push((name.to_owned(), Secret(value)));
+        self.headers.push((name.to_owned(), Secret::new(value)));
         self
     }
 
@@ -83,9 +83,9 @@ impl Client {
             false => (&self.statements, "ksql", "application/json"),
         };
         let mut headers = self.headers.clone();
-        headers.push(("Accept".to_owned(), Secret(accept.to_owned())));
+        headers.push(("Accept".to_owned(), Secret::new(accept.to_owned())));
         let url = format!("{}/{path}", self.url);
-        let post = builtin::Request { method: "POST", url, headers, body: request.body.to_string().into() };
+        let post = tidelog_rest::Request { method: "POST", url, headers, body: request.body.to_string().into() };
         let response = http.open(&post, self.bypasses_proxy).map_err(|why| unreachable(&why))?;
         if response.code == 200 {
             return Ok(response.body);

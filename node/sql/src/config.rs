@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use tidelog_config::Reader;
 use tidelog_protocol::time::Duration;
+use tidelog_registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::client::ClientProperties;
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
 use tidelog_service::tls;
 use tidelog_sql::{ProcessingLog, Session};

@@ -3,8 +3,10 @@
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use tidelog_connect::builtin::{NameTaken, Registry, Request, Secret};
+use tidelog_config::Secret;
+use tidelog_connect::builtin::{NameTaken, Registry};
 use tidelog_protocol::time::Duration;
+use tidelog_rest::Request;
 use tidelog_service::client::ClientProperties;
 use tidelog_service::host::random;
 use tidelog_service::web::{UreqClient, json_endpoint};

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidelog_client::Config;
 use tidelog_protocol::security::ANONYMOUS;
+use tidelog_registry_client::{Header, header};
 use tidelog_service::caller::{Access, Caller, LoginError, Sessions};
 use tidelog_service::client::Security;
-use tidelog_service::registry_client::{Header, header};
 use tidelog_service::rest::CallerTarget;
 use tidelog_sql_service::SERVER_LOGIN;
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use tidelog_connect::builtin::{Request, Secret};
+use tidelog_config::Secret;
 use tidelog_protocol::time::Duration;
+use tidelog_registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, basic_authorization};
+use tidelog_rest::Request;
 use tidelog_schemas::client::Response;
 use tidelog_service::client::Security;
 use tidelog_service::net::reachable;
-use tidelog_service::registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, basic_authorization};
 use tidelog_service::web::{UreqClient, json_endpoint};
 use tidelog_sql_connect::flink::Endpoint;
 use tidelog_sql_service::{HttpRequest, HttpTarget};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_connect::builtin::Builtin;
+use tidelog_registry_client::RegistryHttp;
 use tidelog_service::client::{Connections, sleep};
 use tidelog_service::clock::Clock;
 use tidelog_service::host::random;
-use tidelog_service::registry_client::RegistryHttp;
 use tidelog_spi::contract::{Class, FromConnector};
 use tidelog_sql::catalog::Catalog;
 use tidelog_sql::engine::Settings;

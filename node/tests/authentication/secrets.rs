@@ -60,7 +60,7 @@ fn recording_with_verifiers_replays_and_no_file_holds_a_secret() {
     let log = node.stop().into_bytes();
 
     let [recording, audit] = ["recording", "audit.log"].map(|name| fs::read(scratch.join(name)).unwrap());
-    assert!(!tidelog::record::replay(&recording[..]).unwrap().cut);
+    assert!(!tidelog_server::record::replay(&recording[..]).unwrap().cut);
     for (name, bytes) in [("log", log), ("recording", recording), ("audit log", audit)] {
         for secret in [PASSWORD.as_bytes(), salted.expose()] {
             assert!(!bytes.windows(secret.len()).any(|window| window == secret), "the {name} holds a secret");

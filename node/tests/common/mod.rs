@@ -13,15 +13,15 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use tidelog::driver::Machine;
 use tidelog::options::Options;
-use tidelog::server::{Server, start_with};
+use tidelog::server::{Parts, Server, start_with};
 use tidelog_broker::broker::Status;
 use tidelog_broker::effect::{Effects, Input};
 use tidelog_protocol::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_response, encode_request, messages,
 };
 use tidelog_protocol::time::Now;
+use tidelog_server::driver::Machine;
 use tidelog_testkit::{Command, Process, connect};
 
 /// The binary under test.
@@ -75,15 +75,20 @@ impl<F: FnMut(Input, &mut Effects) + Send + 'static> Machine for Script<F> {
         self.status.clone()
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         true
     }
+}
+
+/// Starts a node that runs `machine` instead of a broker.
+pub(crate) fn start_machine(options: &Options, machine: impl Machine) -> Result<Server, tidelog::error::StartError> {
+    start_with(options, Parts { machine: Box::new(|_, _| Box::new(machine)), ..Parts::default() })
 }
 
 /// Starts a node that runs `step` instead of a broker. Waits until the client port is open or the node has stopped.
 pub(crate) fn scripted(options: &Options, step: impl FnMut(Input, &mut Effects) + Send + 'static) -> Server {
     let status = Status::default();
-    let server = start_with(options, |_, _| Script { step, status }).expect("start the node");
+    let server = start_machine(options, Script { step, status }).expect("start the node");
     server.wait_open();
     server
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, NodeHandle};
 use tidelog::cluster::Cluster;
-use tidelog::driver::Ended;
 use tidelog::options::Options;
-use tidelog::simulated::{self, MemoryDir, TcpStream};
 use tidelog_broker::broker::{self, Broker, Settings};
 use tidelog_broker::halt::Halt;
 use tidelog_broker::membership::PeerAddress;
 use tidelog_protocol::id::NodeId;
+use tidelog_server::driver::Ended;
+use tidelog_server::simulated::{self, MemoryDir, TcpStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -200,10 +200,9 @@ async fn life(options: Options, dir: MemoryDir, witness: Witness, settings: Sett
     });
     let broker = |mut config: broker::Config, boot| {
         config.settings = settings;
-        let mut options = broker::Options::default();
-        options.membership.joins = node == JOINER;
-        options.membership.peer_address = Some(PeerAddress::new(ip(node).to_string(), PEER_PORT));
-        witness.watch(node, Broker::with_options(config, options, boot))
+        config.settings.membership.joins = node == JOINER;
+        config.settings.membership.peer_address = Some(PeerAddress::new(ip(node).to_string(), PEER_PORT));
+        witness.watch(node, Broker::new(config, boot))
     };
     let ended = simulated::run(&options, &dir, asker, broker).await;
     let mut seen = witness.seen();

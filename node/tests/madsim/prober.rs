@@ -5,10 +5,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tidelog::simulated::TcpStream;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::{ApiKey, FrameReader, decode_response};
 use tidelog_protocol::rng::Rng;
+use tidelog_server::simulated::TcpStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 

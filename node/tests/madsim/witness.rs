@@ -9,13 +9,13 @@ use std::fmt::{self, Write};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tidelog::driver::{Ended, Machine};
 use tidelog_broker::broker::{Broker, Status};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_properties::{Responses, Whitebox};
 use tidelog_protocol::id::{ConnId, NodeId, RequestId};
 use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::time::Now;
+use tidelog_server::driver::{Ended, Machine};
 
 /// See the module. Copies are the same witness.
 #[derive(Clone, Default)]
@@ -191,7 +191,7 @@ impl Machine for Watched {
         self.broker.status()
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         self.broker.accepts_clients()
     }
 

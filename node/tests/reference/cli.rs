@@ -24,6 +24,6 @@ fn cli_page_is_current() {
         ]
         .map(|row| row.map(str::to_owned)),
     );
-    commands::render(&mut page, tidelog::cli::command());
+    commands::render(&mut page, tidelog_cli::command());
     page.check("cli.md");
 }

@@ -169,33 +169,12 @@ impl TlsSettings {
         Self { trust: Some(Source::File(origin.to_owned(), file)), ..Self::default() }
     }
 
-    /// Returns the settings of clients that may accept a server with these settings. They trust its trust store, the
-    /// system's roots, and its own chain.
-    pub fn local_clients(&self, checks_name: bool) -> [Self; 3] {
-        let verification = if checks_name { self.verification } else { Verification::Chain };
-        let chain = self.chain.as_ref().or(self.key.as_ref());
-        let stores =
-            [(self.trust.as_ref(), &self.truststore_password), (None, &None), (chain, &self.keystore_password)];
-        stores.map(|(trust, password)| Self {
-            trust: trust.cloned(),
-            truststore_password: password.clone(),
-            verification,
-            ..Self::default()
-        })
-    }
-
     /// Uses the private key in the file `key`, and the chain in that file or in `chain`. Errors call each file by the
     /// name that comes with it.
     #[must_use]
     pub fn with_key(self, key: (&str, &str), chain: Option<(&str, &str)>, password: Option<&str>) -> Self {
         let file = |(origin, path): (&str, &str)| Source::File(origin.to_owned(), path.into());
         Self { key: Some(file(key)), chain: chain.map(file), key_password: password.map(Secret::new), ..self }
-    }
-
-    /// Sets the password of the trust store.
-    #[must_use]
-    pub fn with_truststore_password(self, password: Option<&str>) -> Self {
-        Self { truststore_password: password.map(Secret::new), ..self }
     }
 
     /// The files that the settings name.

@@ -4,9 +4,8 @@
 //! simpler: they have no faults and no oracles, and every message and disk operation takes a millisecond.
 
 use bytes::Bytes;
-use tidelog_broker::broker::Options;
 use tidelog_broker::effect::{Effect, Input};
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{ConnId, RequestId};
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::kafka::messages::{
@@ -106,7 +105,6 @@ impl IdleCluster {
             host.config.settings = node_settings();
             // The disks are in memory, and each has thousands of segments.
             host.config.settings.segment_allocate_bytes_first = 4_096;
-            host.options = Options::default();
             host.boot(0);
             cluster.hosts.push(host);
             cluster.queue.push(u64::from(index) * LATENCY, (index as usize, Due::Input(Input::Wake)));

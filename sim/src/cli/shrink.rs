@@ -164,16 +164,8 @@ impl Shrunk {
     fn test(&self) -> String {
         let name: String =
             self.saved_failure.what.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
-        format!(
-            "#[test]\nfn {}() {{\n    let run = r#\"{}\"#;\n    \
-             let (scenario, plan) = tidelog_sim::failure::parse(run).expect(\"a whole run\");\n    \
-             let mut world = tidelog_sim::World::new(scenario, plan, tidelog_sim::Options::default());\n    \
-             world.run();\n    \
-             let outcome = world.outcome();\n    \
-             assert!(outcome.findings.is_empty(), \"{{:?}}\", outcome.findings);\n}}\n",
-            name.to_lowercase(),
-            failure::write(&self.case.scenario, &self.case.plan)
-        )
+        let run = failure::write(&self.case.scenario, &self.case.plan);
+        include_str!("shrunk_test.in").replace("failure_name", &name.to_lowercase()).replace("SAVED_RUN", &run)
     }
 }
 

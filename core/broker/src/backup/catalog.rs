@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Error;
 use super::format::{BackupId, CHUNKS, File, HEAD_BYTES, MANIFESTS, Manifest, Numbered, RUNS, Summary};
 use super::host::{Failure, Host, Io, Op, Reads};
-use crate::store::StoreCommand;
+use crate::object_store::StoreCommand;
 
 /// The content of a store.
 #[derive(Clone, Default, Debug)]

@@ -15,9 +15,9 @@ use crate::id::{ClusterId, Index, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::log::{self, LocalFile, Log, PortableLog, RemoteSegment};
 use crate::mutants::Mutants;
+use crate::object_store::names;
 use crate::partition::producers::{Bounds, Producers};
 use crate::partition::state_machine::{Machine, ReplicatedState};
-use crate::store::names;
 
 /// A complete backup.
 #[derive(Debug)]

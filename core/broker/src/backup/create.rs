@@ -14,9 +14,9 @@ use super::packer::Packer;
 use crate::backup_protocol::{PinnedRange, READ_BYTES_MAX, Step};
 use crate::id::{ClusterId, FileId, Index, Offset, RaftGroupId};
 use crate::log::RemoteSegment;
-use crate::remote::summary::Summary as SegmentSummary;
-use crate::store::StoreCommand;
-use crate::store::names::Object;
+use crate::object_store::StoreCommand;
+use crate::object_store::names::Object;
+use crate::remote_segments::summary::Summary as SegmentSummary;
 use crate::time::{Duration, Instant};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(300);

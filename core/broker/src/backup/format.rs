@@ -25,7 +25,7 @@ use crate::backup_protocol::Pin;
 use crate::id::{ClusterId, FileKind, Offset, RaftGroupId};
 use crate::kafka::batch::crc::combine;
 use crate::log::LocalFile;
-use crate::store::StoreCommand;
+use crate::object_store::StoreCommand;
 use crate::time::Timestamp;
 
 pub(super) const MANIFESTS: &str = "backups/manifests/";

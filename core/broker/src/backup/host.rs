@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Error;
 use crate::id::{FileId, NodeId};
-use crate::store::StoreCommand;
+use crate::object_store::StoreCommand;
 use crate::time::{Duration, Instant, Now};
 
 /// The most reads, and the most writes, that a command has in flight. Each is at most a chunk.

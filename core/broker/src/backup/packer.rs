@@ -10,7 +10,7 @@ use super::format::{BackupId, CHUNKS, Extent, File, Kind, Manifest, Numbered, RU
 use super::host::{Io, Op};
 use crate::id::ClusterId;
 use crate::kafka::batch::crc::combine;
-use crate::store::StoreCommand;
+use crate::object_store::StoreCommand;
 use crate::time::{Duration, Instant};
 
 /// A run saves its progress this often, or after a tenth of its time so far if that is longer.

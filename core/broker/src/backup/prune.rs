@@ -10,7 +10,7 @@ use super::catalog::{self, Catalog, Chunks};
 use super::contents::Backup;
 use super::format::{BackupId, CHUNKS, Numbered, RUNS};
 use super::host::{Host, Io, Op};
-use crate::store::StoreCommand;
+use crate::object_store::StoreCommand;
 use crate::time::Duration;
 
 /// The result of [`prune`].

@@ -15,8 +15,8 @@ use crate::id::{FileKind, Offset, ProducerId, RaftGroupId};
 use crate::kafka::batch::{Check, Damage, Header, StoredView, views};
 use crate::log::{AbortedTxn, IndexFile, PortableLog};
 use crate::partition::producers::Producers;
-use crate::remote::restore::{Cause, Committed, Loss};
-use crate::remote::summary::Summary;
+use crate::remote_segments::restore::{Cause, Committed, Loss};
+use crate::remote_segments::summary::Summary;
 
 /// Receives the batches and the losses of a partition, in the order of their offsets.
 type Emit<'a> = &'a mut dyn FnMut(Result<Committed, Loss>) -> ControlFlow<()>;

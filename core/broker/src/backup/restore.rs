@@ -20,12 +20,12 @@ use crate::formation::BootstrapRecord;
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, NodeId, RaftGroupId, Term};
 use crate::journal::Mark;
 use crate::log::RemoteSegment;
+use crate::object_store::{StoreCommand, names};
 use crate::partition::state_machine::ReplicatedState;
 use crate::raft::Conf;
-use crate::remote::summary::Summary;
+use crate::remote_segments::summary::Summary;
 use crate::replica::CheckpointBody;
 use crate::rng::mix;
-use crate::store::{StoreCommand, names};
 
 /// How far each term advances, so that the leader epochs exceed those that clients have seen since the backup.
 const TERMS_SKIPPED: u64 = 10_000;

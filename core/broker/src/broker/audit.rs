@@ -327,15 +327,11 @@ impl<'a> Inspection<'a> {
         self.broker.replicas.reclaimer.files().collect()
     }
 
-    /// Returns whether the broker has yet to look for unused space in some released bulk file.
-    pub fn is_reclaiming(self) -> bool {
-        self.broker.replicas.reclaimer.is_busy()
-    }
-
     /// Returns whether the broker has yet to erase removed records from its journal or its bulk files.
     pub fn is_erasing(self) -> bool {
-        let Broker { options, storage, replicas, .. } = self.broker;
-        options.erases_removed_records && storage.journal.as_ref().is_some_and(|it| erasure::is_pending(replicas, it))
+        let Broker { config, storage, replicas, .. } = self.broker;
+        config.settings.erases_removed_records
+            && storage.journal.as_ref().is_some_and(|it| erasure::is_pending(replicas, it))
     }
 
     /// Returns the size of the Raft entries and unwritten batches that the replicas hold in memory.

@@ -16,7 +16,7 @@ use crate::journal::Journal;
 use crate::level::FeatureLevel;
 use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutants;
-use crate::peer::{Envelope, SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{Envelope, SnapshotBody, SnapshotMessage};
 use crate::replica::{BeforeRequest, BeforeTick, FollowersInWindow};
 use crate::retention_settings;
 use crate::time::{Instant, Now};
@@ -370,7 +370,7 @@ impl Broker {
     /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
         let is_registering = self.unregistered_profile().is_some() || self.unregistered_listeners().is_some();
-        let has_settings = |image| retention_settings::is_registered(image, &self.config, &self.options);
+        let has_settings = |image| retention_settings::is_registered(image, &self.config);
         if self.registered()
             && self.replicas.image().is_some_and(has_settings)
             && !is_registering

@@ -1,7 +1,7 @@
 //! This broker's traffic with the controller: registration, commands, and their results.
 
 use super::{Broker, journal_damage};
-use crate::cluster::commands::Purpose;
+use crate::cluster_view::commands::Purpose;
 use crate::controller::command::{Command, Origin, RegisterBroker};
 use crate::controller::image::{Applied, Rejection};
 use crate::coverage;
@@ -71,14 +71,14 @@ impl Broker {
         self.register_profile();
         // An offline recovery may have lost the role that a separate controller's own image still shows.
         let controller = self.replicas.get(RaftGroupId::CONTROLLER).zip(self.route(RaftGroupId::CONTROLLER));
-        let may_have_lost_role = !self.options.membership.role.is_broker()
+        let may_have_lost_role = !self.config.settings.membership.role.is_broker()
             && controller
                 .is_some_and(|(own, leader)| own.raft.predates_recovery(own.machine.applied_term, leader.term));
         if self.awaits_controller_role() || may_have_lost_role {
             return;
         }
         // An upgrade makes a registered broker register again, with its settings.
-        let lacks_settings = |image| !retention_settings::is_registered(image, &self.config, &self.options);
+        let lacks_settings = |image| !retention_settings::is_registered(image, &self.config);
         if self.registered() && !self.replicas.image().is_some_and(lacks_settings) {
             return self.register_listeners();
         }
@@ -99,7 +99,7 @@ impl Broker {
             rack: self.config.rack.clone(),
             directory: self.config.directory,
             boot: self.boot.counter,
-            retention: has_defaults.then(|| retention_settings::own_settings(&self.config, &self.options)),
+            retention: has_defaults.then(|| retention_settings::own_settings(&self.config)),
         };
         self.send_command(Command::RegisterBroker(command).encode());
         self.register_listeners();

@@ -2,7 +2,7 @@
 //! are down, and moving leadership away from a full disk or an impaired object store.
 
 use super::Broker;
-use crate::cluster::handover;
+use crate::cluster_view::handover;
 use crate::collections::SharedSort;
 use crate::controller::command::Command;
 use crate::coverage;
@@ -11,8 +11,8 @@ use crate::event::Event;
 use crate::id::{NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
-use crate::peer::members::MembersStatus;
-use crate::peer::{BrokerStatus, Envelope};
+use crate::peer_protocol::members::MembersStatus;
+use crate::peer_protocol::{BrokerStatus, Envelope};
 
 impl Broker {
     /// Returns whether this broker has no disk space for more records.
@@ -28,8 +28,7 @@ impl Broker {
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.shared_sort();
         let has_tiering = self.cluster.level() >= FeatureLevel::TIERED_STORAGE;
-        let mut store =
-            if has_tiering { self.tiering.status(&self.options, self.now.mono) } else { Default::default() };
+        let mut store = if has_tiering { self.tiering.status(&self.config, self.now.mono) } else { Default::default() };
         // Older envelopes lack this field.
         store.is_harmless &= self.cluster.level() >= FeatureLevel::STORE_COUNTER;
         BrokerStatus {
@@ -80,8 +79,7 @@ impl Broker {
         self.connections.shrink_windows();
         self.cluster.preferred.update(now, &self.replicas);
         let links = (&self.cluster.peers, &self.cluster.reachability);
-        let settings = (&self.config, &self.options);
-        for fence in self.cluster.fencing.due(now, links, &self.replicas, settings) {
+        for fence in self.cluster.fencing.due(now, links, &self.replicas, &self.config) {
             self.send_command(Command::FenceBroker(fence).encode());
         }
         self.manage_members();

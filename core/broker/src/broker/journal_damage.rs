@@ -3,7 +3,7 @@
 
 use super::Broker;
 use super::storage::Owner;
-use crate::cluster::commands::Purpose;
+use crate::cluster_view::commands::Purpose;
 use crate::collections::CollectTree;
 use crate::controller::command::{Command, Lost, RenewReplicas};
 use crate::controller::image::{Applied, Image, Rejection};
@@ -22,7 +22,7 @@ use crate::time::Instant;
 /// Returns whether the broker has lost its place in the controller, and the other voters are too few to readmit it.
 fn cannot_rejoin(broker: &Broker, recovered: &Recovered) -> bool {
     let group = RaftGroupId::CONTROLLER;
-    let is_recoverable = broker.options.membership.recovery.is_some() && recovered.remains.contains_key(&group);
+    let is_recoverable = broker.config.settings.membership.recovery.is_some() && recovered.remains.contains_key(&group);
     Suspended::of(recovered).contains(group) && broker.cluster.is_needed_for_majority() && !is_recoverable
 }
 
@@ -69,7 +69,7 @@ pub(super) fn recovered(broker: &mut Broker, recovered: &mut Recovered, out: &mu
         broker.config.node
     )));
     // Only an offline recovery reads what is left of the controller's log.
-    if suspended.contains(RaftGroupId::CONTROLLER) && broker.options.membership.recovery.is_none() {
+    if suspended.contains(RaftGroupId::CONTROLLER) && broker.config.settings.membership.recovery.is_none() {
         recovered.remains.remove(&RaftGroupId::CONTROLLER);
         broker.cluster.formation().renew(broker.boot.counter);
     }

@@ -4,8 +4,8 @@
 use tidelog_protocol::security::{AclOperation, CLUSTER_RESOURCE, ResourceType};
 
 use super::{Broker, Phase};
-use crate::cluster::calls::founds_alone;
-use crate::cluster::members::{Leader, add_proposed_addresses, peer_table};
+use crate::cluster_view::calls::founds_alone;
+use crate::cluster_view::members::{Leader, add_proposed_addresses, peer_table};
 use crate::controller::command::Command;
 use crate::controller::members::{BrokenLinks, MembersCommand, MembersRequest};
 use crate::effect::{Effect, Effects};
@@ -16,7 +16,7 @@ use crate::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term};
 use crate::kafka::{ApiKey, ErrorCode};
 use crate::level::FeatureLevel;
 use crate::membership::{MembershipChange, Profile, removal_message};
-use crate::peer::members::Sender;
+use crate::peer_protocol::members::Sender;
 use crate::requests::view::View;
 use crate::security::AuditRecord;
 use crate::time::Duration;
@@ -26,7 +26,7 @@ const FOUNDER_WARNING_EVERY: Duration = Duration::from_secs(10 * 60);
 impl Broker {
     /// Returns whether this broker emits [`Effect::Peers`]. The first precedes or accompanies its first envelope.
     pub fn emits_peers(&self) -> bool {
-        self.options.membership.peer_address.is_some()
+        self.config.settings.membership.peer_address.is_some()
     }
 
     pub(super) fn send_members_command(&mut self, request: MembersRequest) {
@@ -73,7 +73,7 @@ impl Broker {
     pub(super) fn unregistered_profile(&self) -> Option<Profile> {
         let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::SCALING)?;
         image.controllers().get(&self.config.node).filter(|member| member.directory == self.config.directory)?;
-        let own = self.options.membership.profile();
+        let own = self.config.settings.membership.profile();
         (*image.profile(self.config.node).unwrap_or(&Profile::default()) != own).then_some(own)
     }
 
@@ -92,11 +92,11 @@ impl Broker {
             return;
         }
         let node = self.config.node;
-        let received = self.cluster.peers.addresses(self.options.broker_session_timeout);
+        let received = self.cluster.peers.addresses(self.config.settings.broker_session_timeout);
         let first_hand = received.filter(|(sender, (subject, _))| sender == subject);
         let mut addresses: Vec<_> = first_hand.map(|(_, address)| address.clone()).collect();
         let mut receivers = self.cluster.others(node, self.replicas.image());
-        if let Some(own) = &self.options.membership.peer_address
+        if let Some(own) = &self.config.settings.membership.peer_address
             && (!self.registered() || self.unregistered_profile().is_some())
         {
             addresses.push((node, own.clone()));
@@ -110,7 +110,7 @@ impl Broker {
             addresses,
             problem: self.view().problem(node).unwrap_or_default(),
             is_outdated: outdated.cause.is_some(),
-            founds_alone: founds_alone(&self.config, &self.options),
+            founds_alone: founds_alone(&self.config),
         };
         let terms_min: Vec<_> = outdated.contradicted.iter().map(|group| (*group, Term(u64::MAX))).collect();
         for to in receivers {
@@ -126,7 +126,7 @@ impl Broker {
     /// Whether this node is only a controller, and the image does not show that yet. It must not register until then,
     /// because replicas could be placed on it.
     pub(super) fn awaits_controller_role(&self) -> bool {
-        !self.options.membership.role.is_broker()
+        !self.config.settings.membership.role.is_broker()
             && self.replicas.image().is_none_or(|image| image.role(self.config.node).is_broker())
     }
 
@@ -142,7 +142,7 @@ impl Broker {
             raft: &controller.raft,
             peers: &self.cluster.peers,
             broken_links: BrokenLinks::new(self.cluster.reachability.broken_for(self.config.settings.silence_max())),
-            options: &self.options,
+            settings: &self.config.settings,
             founders: self.cluster.bootstrap().members.len(),
         };
         for request in leader.due() {
@@ -153,7 +153,7 @@ impl Broker {
     /// Brings this broker and its host in line with the members in the image. May halt.
     pub(super) fn follow_members(&mut self, out: &mut Effects) {
         let membership = self.cluster.membership();
-        if membership == Membership::Starting || self.options.membership.recovery.is_some() {
+        if membership == Membership::Starting || self.config.settings.membership.recovery.is_some() {
             return;
         }
         if let Some(reason) = self.reason_to_leave(out) {
@@ -167,7 +167,7 @@ impl Broker {
         if self.emits_peers() {
             let cluster = if membership == Membership::Member { self.cluster.id() } else { ClusterId::ZERO };
             let mut table = peer_table(node, cluster, self.cluster.level(), image);
-            for (_, (other, address)) in self.cluster.peers.addresses(self.options.broker_session_timeout) {
+            for (_, (other, address)) in self.cluster.peers.addresses(self.config.settings.broker_session_timeout) {
                 if let Some(entry) = table.members.as_mut().and_then(|members| members.get_mut(other)) {
                     entry.address = Some(address.clone());
                 }
@@ -200,7 +200,7 @@ impl Broker {
         }
         let image = image?;
         let had_address = image.profile(node).is_some_and(|profile| profile.address.is_some());
-        if had_address && self.options.membership.peer_address.is_none() && image.controllers().len() > 1 {
+        if had_address && self.config.settings.membership.peer_address.is_none() && image.controllers().len() > 1 {
             let reason = format!("the cluster has other nodes, which cannot reach node {node}: start it with --join");
             return Some(Halt::Foreign(reason));
         }
@@ -236,7 +236,7 @@ impl Broker {
     fn warn_if_sole_founder(&mut self, out: &mut Effects) {
         let has_peers = self.replicas.image().is_some_and(|image| image.controllers().len() > 1);
         let is_due = matches!(self.phase, Phase::Running) && self.now.mono >= self.cluster.members.next_founder_warning;
-        if has_peers && is_due && founds_alone(&self.config, &self.options) {
+        if has_peers && is_due && founds_alone(&self.config) {
             self.cluster.members.next_founder_warning = self.now.mono + FOUNDER_WARNING_EVERY;
             out.event(Event::Note(format!(
                 "node {} would found a second cluster if it lost its data directory while no other node can reach it: \
@@ -288,7 +288,7 @@ impl Broker {
         };
         // No client requests these changes, so every broker records them.
         if let Some(api) = api
-            && self.options.security.audit
+            && self.config.settings.security.audit
         {
             out.event(Event::Audit(Box::new(AuditRecord {
                 principal: "Controller".to_owned(),

@@ -1,9 +1,9 @@
 //! Connects the parts that move replicas: the controller's commands, the local replicas, the gossip and the balancer.
 
 use super::Broker;
-use crate::cluster::commands::Purpose;
-use crate::cluster::handover::majority_has_space;
-use crate::cluster::moves::Health;
+use crate::cluster_view::commands::Purpose;
+use crate::cluster_view::handover::majority_has_space;
+use crate::cluster_view::moves::Health;
 use crate::collections::CollectTree;
 use crate::controller::balance::{Disk, Policy};
 use crate::controller::command::Command;
@@ -13,7 +13,7 @@ use crate::effect::Effects;
 use crate::event::{Event, PlacementEvent};
 use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
-use crate::peer::moves::{MoveState, MovesStatus};
+use crate::peer_protocol::moves::{MoveState, MovesStatus};
 use crate::raft::MoveStep;
 use crate::replica::suspended_report;
 use crate::requests::view::View;
@@ -65,7 +65,7 @@ impl Broker {
         }
         let peers = std::mem::take(&mut self.cluster.peers);
         let own_store = (self.config.node, self.tiering.health());
-        let session_timeout = self.options.broker_session_timeout;
+        let session_timeout = self.config.settings.broker_session_timeout;
         let damage_ttl = self.config.settings.damage_report_ttl();
         let health = Health { own_store, peers: &peers, session_timeout, damage_ttl };
         self.with_replicas(out, |replicas, cx| replicas.moves_tick(&health, cx));
@@ -114,11 +114,15 @@ impl Broker {
         let without_store = self.brokers_without_store();
         let moves = &mut self.cluster.moves;
         moves.reports.expire(now, self.config.settings.silence_max());
-        let settings = (&self.config, &self.options);
-        let changes =
-            moves.balancer.round(now, &self.replicas, &moves.reports, (&self.cluster.peers, without_store), settings);
+        let changes = moves.balancer.round(
+            now,
+            &self.replicas,
+            &moves.reports,
+            (&self.cluster.peers, without_store),
+            &self.config,
+        );
         let own_store = (self.config.node, self.tiering.health());
-        let session_timeout = self.options.broker_session_timeout;
+        let session_timeout = self.config.settings.broker_session_timeout;
         let damage_ttl = self.config.settings.damage_report_ttl();
         let health = Health { own_store, peers: &self.cluster.peers, session_timeout, damage_ttl };
         let mut common = self.requests.moves_status();
@@ -126,7 +130,7 @@ impl Broker {
         common.copies = self.replicas.copy_reports();
         moves.balancer.report(&mut common);
         if let Some(image) = self.replicas.image().filter(|image| image.broker_count() > 1 && image.is_broker(node)) {
-            let policy = Policy::of(image, self.options.balancer);
+            let policy = Policy::of(image, self.config.settings.balancer);
             let excess = disk(self.disk_space, is_disk_full).bytes_past(policy.disk_percent_max);
             common.is_past_disk_limit = policy.heal_delay.is_some() && excess > 0;
         }

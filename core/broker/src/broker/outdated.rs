@@ -5,7 +5,7 @@
 
 use super::Broker;
 use super::storage::Owner;
-use crate::cluster::outdated::{Cause, clone_problem};
+use crate::cluster_view::outdated::{Cause, clone_problem};
 use crate::controller::members::MembersRequest;
 use crate::disk::DiskCommand;
 use crate::effect::Effects;
@@ -13,8 +13,8 @@ use crate::event::Event;
 use crate::id::{FileId, NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::membership::Start;
-use crate::peer::Envelope;
-use crate::peer::members::MembersStatus;
+use crate::peer_protocol::Envelope;
+use crate::peer_protocol::members::MembersStatus;
 use crate::raft::Conflict;
 use crate::replica::Replica;
 use crate::rng::mix;
@@ -36,7 +36,7 @@ impl Broker {
             *status = MembersStatus { sender: status.sender.take(), ..response };
         }
         if let Some(sender) = sender
-            && self.cluster.peers.reported(from, sender.clone(), self.options.broker_session_timeout)
+            && self.cluster.peers.reported(from, sender.clone(), self.config.settings.broker_session_timeout)
         {
             out.event(Event::Note(clone_problem(from)));
         }
@@ -125,7 +125,7 @@ impl Broker {
         let raft = &controller.raft;
         // Without a controller, a broker cannot learn of a recovery from its own image.
         if raft.leader().is_some() {
-            self.cluster.outdated.expire_terms(self.now.mono, self.options.broker_session_timeout);
+            self.cluster.outdated.expire_terms(self.now.mono, self.config.settings.broker_session_timeout);
         }
         // A directory that was admitted later belongs to the cluster that has called, whatever its image shows so far.
         if let Some(caller) = self.cluster.calls.second_cluster(image, self.registered())
@@ -145,7 +145,12 @@ impl Broker {
         }
         if image.level() >= FeatureLevel::LINKS {
             let marked = stored.filter(|start| start.nonce == self.nonce()).map(|start| start.entry.1);
-            self.cluster.outdated.marks.update(self.now.mono, marked, raft.last(), self.options.broker_session_timeout);
+            self.cluster.outdated.marks.update(
+                self.now.mono,
+                marked,
+                raft.last(),
+                self.config.settings.broker_session_timeout,
+            );
         }
         if let Some(start) = self.unreported_start().filter(|start| raft.persisted() >= start.entry.1) {
             self.send_members_command(MembersRequest::Start { node, boot: self.boot.counter, start });

@@ -103,7 +103,7 @@ impl Broker {
             voters.iter().filter(|voter| image.listed_replicas(partition).any(|(_, id)| id == **voter)).count();
         // The local configuration may be older than the replacements. It is trusted only if there is no leader although
         // every broker of the partition is up, and they have had time to announce one.
-        let (peers, timeout) = (&self.cluster.peers, self.options.broker_session_timeout);
+        let (peers, timeout) = (&self.cluster.peers, self.config.settings.broker_session_timeout);
         remaining * 2 <= voters.len()
             && self.route(group).is_none()
             && peers.has_listened_for(timeout)

@@ -208,7 +208,7 @@ impl Broker {
         } else if mutants.planted(Mutant::BeginsByAge) {
             topic.producers_older_than_topic()
         } else {
-            ProducerId(self.options.producer_id_base + topic.inherited_producers_below().0)
+            ProducerId(self.config.settings.producer_id_base + topic.inherited_producers_below().0)
         };
         let members = info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect();
         let (config, kind) = (topic.config(defaults), topic.kind);

@@ -5,8 +5,8 @@
 
 use super::storage::Owner;
 use super::{Broker, Phase, journal_damage};
-use crate::cluster::calls::Calls;
-use crate::cluster::outdated::Cause;
+use crate::cluster_view::calls::Calls;
+use crate::cluster_view::outdated::Cause;
 use crate::collections::CollectTree;
 use crate::controller::command::TopicKind;
 use crate::controller::command::{Command, RenewController};
@@ -20,7 +20,7 @@ use crate::halt::Halt;
 use crate::id::{FileId, FileKind, Index, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
 use crate::level::FeatureLevel;
-use crate::peer::Envelope;
+use crate::peer_protocol::Envelope;
 use crate::replica::kept_files::KeptFiles;
 use crate::replica::{Assignment, ProgressFile, Replica};
 
@@ -56,8 +56,8 @@ impl Broker {
             }
         }
         let others = !self.storage.journals.is_empty() || !self.replicas.listed.is_empty();
-        self.cluster.calls = Calls::new(&self.config, &self.options, self.now.mono, !others, is_second_cluster);
-        self.cluster.begin(&self.config, &self.options, &self.boot, formation, others);
+        self.cluster.calls = Calls::new(&self.config, self.now.mono, !others, is_second_cluster);
+        self.cluster.begin(&self.config, &self.boot, formation, others);
     }
 
     /// Advances cluster formation: handles join requests, sends formation messages, and acts on formation's reports.
@@ -105,7 +105,7 @@ impl Broker {
                 Report::Stop(reason) => return self.halt(reason, out),
             }
         }
-        if self.options.membership.recovery.is_some() {
+        if self.config.settings.membership.recovery.is_some() {
             self.continue_controller_recovery(out);
         } else if matches!(self.phase, Phase::Recovering) {
             self.follow_members(out);
@@ -146,8 +146,8 @@ impl Broker {
                 if self.cluster.formation().durable_level() >= FeatureLevel::LAST_COPY {
                     self.storage.journal().write_outlines();
                 }
-                let bytes_min = self.options.bulk_batch_bytes_min.filter(|min| *min > 0);
-                let busy_bytes_min = self.options.bulk_busy_batch_bytes_min.filter(|min| *min > 0);
+                let bytes_min = self.config.settings.bulk_batch_bytes_min.filter(|min| *min > 0);
+                let busy_bytes_min = self.config.settings.bulk_busy_batch_bytes_min.filter(|min| *min > 0);
                 self.storage.journal().set_large_entry_bytes(bytes_min, busy_bytes_min);
             }
             (Role::Observer, _) => {}
@@ -260,7 +260,7 @@ impl Broker {
         };
         self.start_replica(assignment, out);
         let is_unrecoverable = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(Replica::is_unrecoverable);
-        if is_unrecoverable && self.options.membership.recovery.is_none() {
+        if is_unrecoverable && self.config.settings.membership.recovery.is_none() {
             return self.halt(Halt::Corrupt("entries of the controller's log are damaged".to_owned()), out);
         }
         for (assignment, _) in self.unstarted_replicas(usize::MAX) {
@@ -290,7 +290,7 @@ impl Broker {
     }
 
     fn start_running(&mut self, out: &mut Effects) {
-        if let Some(step) = self.options.membership.recovery {
+        if let Some(step) = self.config.settings.membership.recovery {
             return self.begin_controller_recovery(step, out);
         }
         self.phase = Phase::Running;

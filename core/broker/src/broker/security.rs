@@ -22,7 +22,7 @@ impl Broker {
     pub(super) fn awaits_security_state(&self) -> bool {
         // The image on disk may hold users and ACLs that were deleted long ago (KAFKA-13649). One that includes this
         // incarnation's registration has every change that was made before the start.
-        let settings = &self.options.security;
+        let settings = &self.config.settings.security;
         let mut brokers = self.replicas.image().into_iter().flat_map(|image| image.security().brokers.values());
         let is_secured = settings.authorizer || settings.sasl || brokers.any(|broker| broker.authorizer);
         if self.config.mutants.planted(Mutant::StaleAclsServed)
@@ -34,9 +34,9 @@ impl Broker {
     }
 
     fn lacks_authorizer(&self) -> bool {
-        let settings = &self.options.security;
+        let settings = &self.config.settings.security;
         !settings.authorizer
-            && self.options.membership.role.is_broker()
+            && self.config.settings.membership.role.is_broker()
             && !settings.allow_without_authorizer
             && self.replicas.image().is_some_and(|image| image.security().requires_authorizer)
     }
@@ -44,11 +44,13 @@ impl Broker {
     /// Returns this broker's listeners if the image can store them and has different ones.
     pub(super) fn unregistered_listeners(&self) -> Option<BrokerListeners> {
         let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::SECURITY)?;
-        if !self.options.membership.role.is_broker() {
+        if !self.config.settings.membership.role.is_broker() {
             return None;
         }
-        let own =
-            BrokerListeners { endpoints: self.options.listeners.clone(), authorizer: self.options.security.authorizer };
+        let own = BrokerListeners {
+            endpoints: self.config.settings.listeners.clone(),
+            authorizer: self.config.settings.security.authorizer,
+        };
         (*image.security().brokers.get(&self.config.node).unwrap_or(&BrokerListeners::default()) != own).then_some(own)
     }
 
@@ -59,7 +61,7 @@ impl Broker {
             directory: self.config.directory,
             boot: self.boot.counter,
             listeners,
-            allow_without_authorizer: self.options.security.allow_without_authorizer,
+            allow_without_authorizer: self.config.settings.security.allow_without_authorizer,
         });
         self.send_command(command.encode());
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::view::BrokerView;
 use super::{Broker, JobOwner, Phase};
-use crate::cluster::commands::Purpose;
+use crate::cluster_view::commands::Purpose;
 use crate::controller::configs::TimestampType;
 use crate::coordinator::sequence::TxnSequence;
 use crate::coverage;
@@ -16,7 +16,7 @@ use crate::kafka::batch::crc::append_batch;
 use crate::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader};
 use crate::log::Fetch;
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::peer::TxnMessage;
+use crate::peer_protocol::CoordinatorMessage;
 use crate::replica::backup;
 use crate::requests::connections::Reply;
 use crate::requests::{Action, Caller, Cx, Outcome, Requests, Waiter};
@@ -95,7 +95,6 @@ impl Broker {
         let view = BrokerView {
             config: &self.config,
             tiering: &self.tiering,
-            options: &self.options,
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
@@ -106,7 +105,6 @@ impl Broker {
             now: self.now,
             time: self.clock.time(),
             config: &self.config,
-            options: &self.options,
             view: &view,
             connections: &mut self.connections,
             ids: &mut self.numbers,
@@ -233,7 +231,7 @@ impl Broker {
     }
 
     /// Queues a message for another broker, or returns it for delivery to this one.
-    fn send_txn_message(&mut self, to: NodeId, message: TxnMessage) -> Option<(Waiter, Outcome)> {
+    fn send_txn_message(&mut self, to: NodeId, message: CoordinatorMessage) -> Option<(Waiter, Outcome)> {
         if to == self.config.node {
             return Some((Waiter::NOTHING, Outcome::Received { from: to, message }));
         }

@@ -4,8 +4,8 @@
 use super::shutdown::Shutdown;
 use super::storage::Owner;
 use super::{Broker, JobOwner, Phase, journal_damage};
-use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::cluster_time::ClusterTime;
+use crate::cluster_view::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
 use crate::controller::{restore, retention};
 use crate::disk::{DiskCommand, DiskError, DiskResult};
@@ -20,7 +20,7 @@ use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log::{self, BACKUP_READS, UPLOAD_READS};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
-use crate::peer::{Envelope, SnapshotBody};
+use crate::peer_protocol::{Envelope, SnapshotBody};
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
 use crate::requests::view::View;
 use crate::requests::{self, Requests, Waiter};
@@ -37,7 +37,6 @@ impl Broker {
         let mut cx = replica::Cx {
             now: self.now,
             config: &self.config,
-            options: &self.options,
             seed: self.boot.seed,
             journal: self.storage.journal.as_mut().expect("a running broker has a journal"),
             files: &mut self.storage.files,
@@ -66,7 +65,7 @@ impl Broker {
         let now = self.now.mono;
         if now >= self.next_tick {
             self.next_tick = now + self.config.settings.tick;
-            self.clock.update(&self.replicas, &self.cluster.peers, &self.config, &self.options);
+            self.clock.update(&self.replicas, &self.cluster.peers, &self.config);
             let campaigning = self.with_replicas(out, Replicas::tick);
             self.note_campaigns(campaigning);
             if now >= self.next_heartbeat && self.cluster.level() > FeatureLevel::FIRST {
@@ -201,7 +200,7 @@ impl Broker {
                 self.with_requests(out, Requests::metadata_changed);
                 self.follow_security_state(out);
             }
-            let has_woken = self.options.store.is_some() && self.settle_tiering(out);
+            let has_woken = self.config.settings.store.is_some() && self.settle_tiering(out);
             let has_work = has_woken || self.replicas.is_dirty() || self.cluster.commands.has_unsent;
             if matches!(self.phase, Phase::Halted) || !has_work {
                 return;
@@ -594,7 +593,7 @@ impl Broker {
                 }
             }
         });
-        for mut message in envelope.transactions {
+        for mut message in envelope.coordinator_messages {
             let (sender, to) = message.route.take().unwrap_or((from, self.config.node));
             if to == self.config.node {
                 self.resume(Waiter::NOTHING, requests::Outcome::Received { from: sender, message }, out);

@@ -1,21 +1,21 @@
 //! Connects [tiered storage](crate::tiering) to the broker, and sends each read to the tier that has its offset.
 
 use super::{Broker, JobOwner};
-use crate::cluster::commands::Purpose;
+use crate::cluster_view::commands::Purpose;
 use crate::controller::command::{Command, CounterCommand, TieringCommand};
 use crate::controller::configs::dynamic::{COPY_RATE, FETCH_RATE};
 use crate::effect::{Effect, Effects};
 use crate::id::RaftGroupId;
 use crate::log::{Fetch, Fetched, Lookup, Read};
 use crate::mutants::Mutant;
+use crate::object_store::StoreSettings;
 use crate::requests::{Miss, Outcome, Search, Waiter};
-use crate::store::StoreSettings;
 use crate::tiering::{Cx, Tier, Tiering};
 
 impl Broker {
     /// Returns the settings of the store, with the rates of the dynamic configs.
     pub(super) fn store_settings(&self) -> StoreSettings {
-        let Some(mut store) = self.options.store else { return StoreSettings::default() };
+        let Some(mut store) = self.config.settings.store else { return StoreSettings::default() };
         let rate = |name| self.replicas.image()?.dynamic_number(Some(self.config.node), name);
         store.copy_bytes_per_second = rate(COPY_RATE).or(store.copy_bytes_per_second);
         store.fetch_bytes_per_second = rate(FETCH_RATE).or(store.fetch_bytes_per_second);
@@ -35,7 +35,6 @@ impl Broker {
             seed: self.boot.seed,
             has_caught_up: self.caught_up,
             config: &self.config,
-            options: &self.options,
             replicas: &mut self.replicas,
             peers: &self.cluster.peers,
             jobs: Vec::new(),

@@ -8,9 +8,9 @@ use super::Inspection;
 use crate::controller::moves::RECOVERY_INDEXES_SKIPPED;
 use crate::id::{Index, Offset, RaftGroupId, TopicId};
 use crate::log::Extent;
+use crate::object_store::StoreHealth;
+use crate::object_store::names::{Count, Object};
 use crate::partition::entry::EntryHead;
-use crate::store::StoreHealth;
-use crate::store::names::{Count, Object};
 
 /// The offsets that divide a replica's log between the disk and the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -86,16 +86,6 @@ pub(crate) fn alter_steps_within(
     steps(image, broker, requested.collect(), request.validate_only, next_origin)
 }
 
-/// Returns one step per resource of an IncrementalAlterConfigs request (KIP-339). `next_origin` must return a unique
-/// origin on each call.
-pub fn incremental_steps(
-    image: &Image,
-    request: &IncrementalAlterConfigsRequest,
-    next_origin: impl FnMut() -> Origin,
-) -> Vec<Step> {
-    incremental_steps_within(image, LocalSettings::unknown(&GroupProtocolSettings::default()), request, next_origin)
-}
-
 /// Like [`incremental_steps`], on a broker with these settings.
 pub(crate) fn incremental_steps_within(
     image: &Image,

@@ -143,7 +143,7 @@ pub struct Assigned {
 }
 
 /// The values used for counts of -1 in a [`CreateTopic`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Defaults {
     /// The number of partitions (Kafka: `num.partitions`).
     pub partitions: i32,

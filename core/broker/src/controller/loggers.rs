@@ -44,7 +44,7 @@ pub(crate) type LevelChanges = BTreeMap<String, Option<String>>;
 /// The loggers of one broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Loggers<'a> {
-    /// The value of [`Options::log_level`](crate::broker::Options::log_level).
+    /// The value of [`Settings::log_level`](crate::broker::Settings::log_level).
     pub(crate) startup: Option<&'a str>,
     pub(crate) changes: &'a LevelChanges,
 }

@@ -19,7 +19,7 @@ use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::membership::Application;
 use crate::time::Instant;
 
-/// Why a founder does not create a cluster, as [`Calls`](crate::cluster::calls::Calls) decides.
+/// Why a founder does not create a cluster, as [`Calls`](crate::cluster_view::calls::Calls) decides.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Hold {
     /// A member of an existing cluster may yet call.

@@ -14,7 +14,7 @@ use std::ops::Range;
 use super::Extent;
 use crate::id::{Index, Offset};
 use crate::mutants::{Mutant, Mutants};
-use crate::store::names::{Folder, Kind, Object, ObjectHash};
+use crate::object_store::names::{Folder, Kind, Object, ObjectHash};
 use crate::time::Timestamp;
 
 /// A segment in the object store. Without `bytes`, it stands for records that an operator has given up.

@@ -17,7 +17,7 @@ pub const MEMBERS_MAX: usize = 60;
 pub const WANTED_VOTERS_MAX: u16 = 15;
 
 /// The role of a node in the cluster (Kafka: `process.roles`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum NodeRole {
     /// It holds partitions, and may vote in the controller's Raft group.
     #[default]
@@ -52,7 +52,7 @@ impl fmt::Display for NodeRole {
 }
 
 /// The address at which the other members reach a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct PeerAddress {
     /// A host name or IP address.
     pub host: String,
@@ -75,7 +75,7 @@ impl fmt::Display for PeerAddress {
 }
 
 /// The settings of a node's membership. The default is a founder with both roles.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct MembershipSettings {
     /// Whether the node joins an existing cluster and never founds one. The configured voters are then only the first
     /// nodes that it contacts, and need not be those that formed the cluster.
@@ -89,6 +89,7 @@ pub struct MembershipSettings {
     /// How long a fenced voter must be silent before the controller leader replaces it.
     pub voter_timeout: Duration,
     /// If set, the broker only performs this step on its data directory, and then halts.
+    #[serde(skip)]
     pub recovery: Option<ControllerRecovery>,
 }
 

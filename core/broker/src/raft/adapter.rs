@@ -8,7 +8,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use super::change::Change;
 use super::conf::Conf;
 use crate::id::{Index, ReplicaId, Term};
-use crate::peer::{MessageKind, Offer, RaftEntry, RaftMessage};
+use crate::peer_protocol::{MessageKind, Offer, RaftEntry, RaftMessage};
 
 /// The reason why a Raft message or snapshot offer was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,12 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::effect::Effects;
-use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal;
 use crate::mutants::Mutants;
-use crate::peer::GroupMessage;
+use crate::peer_protocol::GroupMessage;
 
 use super::conf::Conf;
 
@@ -62,19 +60,6 @@ impl Recovered {
     /// The highest index in the recovered log that is known to be committed.
     pub fn commit(&self) -> Index {
         self.hard.commit.max(self.applied).min(self.last())
-    }
-
-    /// Emits an event with the recovered state. Call this before the state is used.
-    pub fn emit_recovered(&self, setup: &Setup, events: &mut Effects) {
-        events.event(Event::Recovered {
-            group: setup.group,
-            replica: setup.replica,
-            term: self.hard.term,
-            vote: self.hard.vote,
-            commit: self.commit(),
-            applied: self.applied,
-            last: self.last(),
-        });
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn execute(replicas: &mut Replicas, waiter: Waiter, action: PinAction
         }
         PinAction::Pin { run, groups } => {
             let groups = groups.unwrap_or_else(|| led(replicas).map(|(group, _)| group).collect());
-            return Some(pin_slice(replicas, run, groups, Budget::new(cx.options.slice_units)));
+            return Some(pin_slice(replicas, run, groups, Budget::new(cx.config.settings.slice_units)));
         }
         PinAction::ListCommitted => {
             let is_planted = cx.config.mutants.planted(Mutant::BackupUnconfirmed);

@@ -14,7 +14,7 @@ use crate::level::FeatureLevel;
 use crate::log::{Extent, check_remote};
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::state_machine::{Machine, Outcome, ReplicatedState};
-use crate::peer::SnapshotMessage;
+use crate::peer_protocol::SnapshotMessage;
 use crate::raft::Committed;
 use crate::time::{Instant, Timestamp};
 

@@ -26,7 +26,7 @@ use crate::log::{Compacted, CompactionNotStarted};
 use crate::mutants::Mutant;
 use crate::partition::compaction::{Goal, due};
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::peer::{SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{SnapshotBody, SnapshotMessage};
 use crate::requests::Waiter;
 use crate::rng::mix;
 use crate::time::{Duration, Instant, Timestamp};

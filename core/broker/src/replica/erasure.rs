@@ -64,7 +64,7 @@ fn configured_delay(image: &Image, cx: &Cx<'_>) -> Duration {
     let settings = &cx.config.settings;
     let parse = |millis: &str| Some(Duration(millis.trim().parse::<u64>().ok()?.saturating_mul(1_000)));
     let mut defaults = image.topic_defaults(cx.config.node, &settings.topics).values(TOPIC_CONFIG, BROKER_CONFIG);
-    let default = defaults.next().and_then(|(millis, _)| parse(millis)).unwrap_or(cx.options.file_delete_delay);
+    let default = defaults.next().and_then(|(millis, _)| parse(millis)).unwrap_or(cx.config.settings.file_delete_delay);
     let of_topics = image.topics().values().filter_map(|topic| parse(topic.configs.get(TOPIC_CONFIG)?));
     // Kafka's users set 0 to free space sooner, which must not make the replicas checkpoint all the time.
     of_topics.fold(default, Duration::min).max(settings.journal_look_every)
@@ -86,7 +86,7 @@ pub(crate) fn is_pending(replicas: &Replicas, journal: &Journal) -> bool {
 
 /// Runs on each tick.
 pub(crate) fn tick(replicas: &mut Replicas, cx: &mut Cx<'_>) {
-    if !cx.options.erases_removed_records {
+    if !cx.config.settings.erases_removed_records {
         return;
     }
     if replicas.eraser.is_running && !cx.journal.is_erasing() {
@@ -98,7 +98,7 @@ pub(crate) fn tick(replicas: &mut Replicas, cx: &mut Cx<'_>) {
     {
         replicas.eraser.configured = Some((controller.machine.applied, configured_delay(image, cx)));
     }
-    if !replicas.eraser.begins_round(cx.now.mono, cx.options.file_delete_delay) {
+    if !replicas.eraser.begins_round(cx.now.mono, cx.config.settings.file_delete_delay) {
         return;
     }
     replicas.reclaimer.unerased.next_round();

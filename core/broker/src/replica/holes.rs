@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Entry;
 use crate::limits::{COPY_RETRY_TICKS, LAST_RESORT_ELECTIONS};
-use crate::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use crate::peer_protocol::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
 
 /// The most ranges of holes in one round of requests.
 const RANGES_MAX: usize = 16;

@@ -47,7 +47,7 @@ use repair::Repair;
 use transfer::Transfer;
 use verification::Verification;
 
-use crate::config::{Config, Options};
+use crate::config::Config;
 use crate::controller::configs::TopicConfig;
 use crate::controller::move_queries::Owner;
 use crate::controller::moves::Recovery;
@@ -83,7 +83,6 @@ const UNFLUSHED_TICKS_MAX: u32 = 9;
 pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a Config,
-    pub(crate) options: &'a Options,
     /// This incarnation's random seed.
     pub(crate) seed: u64,
     pub(crate) journal: &'a mut Journal,

@@ -9,7 +9,7 @@ use crate::id::{FileId, FileKind, Index, NodeId, RaftGroupId};
 use crate::kafka::batch::{HEADER_BYTES, Header};
 use crate::limits::COPY_PIECE_BYTES_MAX;
 use crate::log::{Obstacle, Peer, RangeReads, RebuildReport, Rebuilder};
-use crate::peer::{RepairMessage, SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{RepairMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::unapplied_batch;
 use crate::segment_range::SegmentRange;
 

@@ -35,7 +35,7 @@ use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::{COPIES_IN_MAX, COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::log::Rebuilder;
-use crate::peer::{MessageKind, RaftMessage, RepairMessage, SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{MessageKind, RaftMessage, RepairMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::{Committed, Offered, RaftGroup, Token};
 use crate::requests::view::Damage;
 use crate::time::{Duration, Instant};

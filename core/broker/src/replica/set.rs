@@ -41,7 +41,7 @@ use crate::log::Log;
 use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{ReplicatedState, Unknown};
-use crate::peer::{GroupMessage, SnapshotMessage};
+use crate::peer_protocol::{GroupMessage, SnapshotMessage};
 use crate::raft::RaftGroup;
 use crate::time::Instant;
 
@@ -99,7 +99,7 @@ const DELAYED_SHARE: u64 = 4;
 impl Loads {
     /// Returns whether logs should collect the batches of several ticks, because each would write only a few.
     pub(super) fn may_delay_writes(&self, cx: &Cx<'_>) -> bool {
-        self.groups.len() > FLUSHED_LOGS_MAX.0 + cx.options.scaled(FLUSHED_LOGS_MAX.1)
+        self.groups.len() > FLUSHED_LOGS_MAX.0 + cx.config.settings.scaled(FLUSHED_LOGS_MAX.1)
             && self.unwritten_bytes < cx.config.settings.unwritten_bytes_max / DELAYED_SHARE
     }
 

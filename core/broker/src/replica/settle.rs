@@ -13,7 +13,7 @@ use crate::journal::Ticket;
 use crate::log;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Outcome;
-use crate::peer::{GroupMessage, MessageKind};
+use crate::peer_protocol::{GroupMessage, MessageKind};
 use crate::raft::{Output, Refused, Token, is_change};
 use crate::time::Instant;
 
@@ -78,12 +78,12 @@ impl Replicas {
     pub(crate) fn continue_tick(&mut self, cx: &mut Cx<'_>) -> Vec<(RaftGroupId, Term)> {
         let checkpoint_bytes = cx.config.settings.checkpoint_bytes;
         let level = self.level();
-        let silence_max = cx.config.settings.ticks_in(cx.options.broker_session_timeout);
-        let lag_max = cx.config.settings.ticks_in(cx.options.replica_lag_time_max);
+        let silence_max = cx.config.settings.ticks_in(cx.config.settings.broker_session_timeout);
+        let lag_max = cx.config.settings.ticks_in(cx.config.settings.replica_lag_time_max);
         let interval = cx.config.settings.tick;
         let may_delay_writes = self.loads.may_delay_writes(cx);
         let mut campaigning = Vec::new();
-        for group in self.tick_round.take_slice(cx.now.mono, &self.ticking, interval, cx.options.slice_units) {
+        for group in self.tick_round.take_slice(cx.now.mono, &self.ticking, interval, cx.config.settings.slice_units) {
             self.limit_scattering(group, cx);
             if self.is_idle(group, cx.config) || self.quiesce(group, level, cx.config) {
                 self.ticking.remove(&group);
@@ -250,8 +250,8 @@ impl Replicas {
         }
         // Brokers act on the controller's entries, and in a cluster with racks, consumers read from followers.
         let has_follower_readers =
-            group == RaftGroupId::CONTROLLER || (cx.options.follower_fetching && cx.config.rack.is_some());
-        replica.raft.defer_commit_notices(cx.options.defers_commit_notices && !has_follower_readers);
+            group == RaftGroupId::CONTROLLER || (cx.config.settings.follower_fetching && cx.config.rack.is_some());
+        replica.raft.defer_commit_notices(cx.config.settings.defers_commit_notices && !has_follower_readers);
         replica.raft.holds_proposals = self.hold.is_on && group != RaftGroupId::CONTROLLER;
         if replica.raft.holds_proposals {
             self.hold.groups.insert(group);

@@ -13,7 +13,7 @@ use crate::collections::VecMap;
 use crate::id::{Index, RaftGroupId, ReplicaId};
 use crate::limits::{COPY_READS_MAX, COPY_RETRY_TICKS};
 use crate::log::{Peer, UrgentScrub};
-use crate::peer::{RepairMessage, SnapshotBody};
+use crate::peer_protocol::{RepairMessage, SnapshotBody};
 use crate::time::{Duration, Instant};
 
 /// One replica's part in the proof. A move is identified by the controller log index of its latest change.

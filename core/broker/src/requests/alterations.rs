@@ -88,8 +88,13 @@ impl Alteration {
 }
 
 fn local_settings<'a>(cx: &Cx<'a>) -> LocalSettings<'a> {
-    let has_store = cx.options.store.is_some();
-    LocalSettings { groups: &cx.options.groups, topics: &cx.config.settings.topics, has_store, loggers: Loggers::NONE }
+    let has_store = cx.config.settings.store.is_some();
+    LocalSettings {
+        groups: &cx.config.settings.group_protocols,
+        topics: &cx.config.settings.topics,
+        has_store,
+        loggers: Loggers::NONE,
+    }
 }
 
 /// Applies validated changes to this broker's loggers.
@@ -129,7 +134,7 @@ impl Alterations {
     ) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
-        let loggers = Loggers { startup: cx.options.log_level.as_deref(), changes: log_levels };
+        let loggers = Loggers { startup: cx.config.settings.log_level.as_deref(), changes: log_levels };
         let broker = LocalSettings { loggers, ..local_settings(cx) };
         self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
             alter::incremental_steps_within(image, broker, request, next_origin)

@@ -57,7 +57,7 @@ pub(super) fn changed(
     detail: &str,
     result: i16,
 ) {
-    if cx.options.security.audit {
+    if cx.config.settings.security.audit {
         let detail = detail.chars().take(4 * NAME_BYTES_MAX).collect();
         cx.out.event(Event::Audit(Box::new(AuditRecord { detail, ..record(caller, operation, resource, result) })));
     }

@@ -9,7 +9,7 @@ use super::handler::Handler;
 use super::pending::{Key, Wait};
 use super::unfinished::Unfinished;
 use super::{Caller, Cx, Outcome, Waiter};
-use crate::config::{GroupSettings, Options, Settings, TransactionSettings};
+use crate::config::{GroupSettings, Settings, TransactionSettings};
 use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
 use crate::controller::configs::Source;
 use crate::controller::configs::dynamic;
@@ -109,9 +109,9 @@ fn add_results(
         topics: cx.config.settings.topics.clone(),
     };
     let details = BrokerDetails {
-        startup: &cx.options.startup_settings,
-        loggers: Loggers { startup: cx.options.log_level.as_deref(), changes: log_levels },
-        groups: Some(&cx.options.groups),
+        startup: &cx.config.settings.startup_settings,
+        loggers: Loggers { startup: cx.config.settings.log_level.as_deref(), changes: log_levels },
+        groups: Some(&cx.config.settings.group_protocols),
     };
     let coordinators = || groups(cx, image).into_iter().chain(offsets(cx, image)).chain(transactions(cx, image));
     let more = || storage(cx).into_iter().chain(coordinators()).chain(group_protocols(cx)).chain(fixed(cx)).collect();
@@ -137,7 +137,8 @@ pub(super) fn list_resources(cx: &mut Cx<'_>, caller: &Caller, request: &ListCon
 fn storage(cx: &Cx<'_>) -> [StaticConfig; 5] {
     let directory =
         |name| StaticConfig::without_default(name, List, Some(cx.config.log_dir.clone()), "The data directory.");
-    let (options, default) = (cx.options, Options::default());
+    let settings = &cx.config.settings;
+    let default = Settings::node();
     [
         directory("log.dir"),
         directory("log.dirs"),
@@ -151,14 +152,14 @@ fn storage(cx: &Cx<'_>) -> [StaticConfig; 5] {
         StaticConfig::new(
             "broker.session.timeout.ms",
             Int,
-            options.broker_session_timeout.as_millis(),
+            settings.broker_session_timeout.as_millis(),
             default.broker_session_timeout.as_millis(),
             "How long a broker may be silent before it is fenced.",
         ),
         StaticConfig::new(
             "replica.lag.time.max.ms",
             Long,
-            options.replica_lag_time_max.as_millis(),
+            settings.replica_lag_time_max.as_millis(),
             default.replica_lag_time_max.as_millis(),
             "How long a follower may lag before it leaves the ISR.",
         ),
@@ -203,7 +204,7 @@ fn groups(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 4] {
 
 /// The settings of the consumer protocol and of share groups.
 fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
-    let set = &cx.options.groups;
+    let set = &cx.config.settings.group_protocols;
     let default = &GroupProtocolSettings::default();
     let config = |name, kind, value: &dyn Fn(&GroupProtocolSettings) -> String, doc| {
         StaticConfig::new(name, kind, value(set), value(default), doc)
@@ -271,7 +272,7 @@ fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
 
 /// The settings for committed offsets and their topic.
 fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
-    let offsets_retention = retention_settings::offsets_retention_ms(image, cx.config, cx.options);
+    let offsets_retention = retention_settings::offsets_retention_ms(image, cx.config);
     let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
     let replicas = StaticConfig::new(
         "offsets.topic.replication.factor",
@@ -292,8 +293,8 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
         StaticConfig::new(
             "offsets.topic.segment.bytes",
             Int,
-            cx.options.offsets_segment_bytes,
-            Options::default().offsets_segment_bytes,
+            cx.config.settings.offsets_segment_bytes,
+            Settings::node().offsets_segment_bytes,
             "The segment.bytes with which __consumer_offsets is created.",
         ),
         StaticConfig::new(
@@ -323,10 +324,9 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
 
 /// The settings of the transaction coordinator and its topic.
 fn transactions(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 5] {
-    let id_expiration = crate::time::Duration::from_millis(
-        retention_settings::id_expiration_ms(image, cx.config, cx.options).unsigned_abs(),
-    );
-    let set = &TransactionSettings { id_expiration, ..cx.options.transactions };
+    let id_expiration =
+        crate::time::Duration::from_millis(retention_settings::id_expiration_ms(image, cx.config).unsigned_abs());
+    let set = &TransactionSettings { id_expiration, ..cx.config.settings.transactions };
     let default = TransactionSettings::default();
     let config = |name, value: &dyn Fn(&TransactionSettings) -> String, doc| {
         StaticConfig::new(name, Int, value(set), value(&default), doc)
@@ -374,7 +374,7 @@ fn fixed(cx: &Cx<'_>) -> Vec<StaticConfig> {
         ("security.inter.broker.protocol", ConfigType::String, &"PLAINTEXT", "The protocol between brokers."),
         ("socket.request.max.bytes", Int, &REQUEST_BYTES_MAX, "The maximum size of a request."),
     ];
-    let unset = settings.into_iter().filter(|(name, ..)| !cx.options.startup_settings.contains_key(*name));
+    let unset = settings.into_iter().filter(|(name, ..)| !cx.config.settings.startup_settings.contains_key(*name));
     unset
         .map(|(name, kind, value, doc)| StaticConfig::new(name, kind, value.to_string(), value.to_string(), doc))
         .collect()

@@ -22,8 +22,8 @@ use crate::controller::survivors::{self, Reports};
 use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
-use crate::peer::CallId;
-use crate::peer::moves::MovesStatus;
+use crate::peer_protocol::CallId;
+use crate::peer_protocol::moves::MovesStatus;
 use crate::time::Instant;
 
 /// A leadership transfer takes a moment, so a longer wait would only run into the client's request timeout.

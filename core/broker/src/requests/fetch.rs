@@ -163,7 +163,7 @@ impl Fetches {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(u64::from(FETCH_RESPONSE_BYTES_MAX)),
             deadline: cx.now.mono + Duration::from_millis(wait),
-            download_deadline: cx.now.mono + cx.options.download_wait(cx.view.image(), cx.config.node),
+            download_deadline: cx.now.mono + cx.config.settings.download_wait(cx.view.image(), cx.config.node),
             is_incremental: !session_epochs::is_full(&request),
             round: Round::default(),
             waiting: false,

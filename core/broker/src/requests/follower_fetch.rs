@@ -36,7 +36,7 @@ pub(super) fn read_offset(cx: &Cx<'_>, group: RaftGroupId, request: &FetchPartit
 pub(super) fn redirect(cx: &Cx<'_>, group: RaftGroupId, rack: &str, from: Offset) -> Option<NodeId> {
     // Below this level, the follower may run a release that serves no consumers.
     let image = cx.view.image().filter(|image| image.level() >= FeatureLevel::SCALING)?;
-    if !cx.options.follower_fetching || cx.config.rack.as_deref() == Some(rack) {
+    if !cx.config.settings.follower_fetching || cx.config.rack.as_deref() == Some(rack) {
         return None;
     }
     cx.view.partition(group).ok().filter(|partition| has_offset(partition, from))?;

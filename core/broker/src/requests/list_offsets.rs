@@ -203,7 +203,7 @@ impl OffsetLookups {
         let mut lookup = OffsetLookup::new(cx, caller, false, committed, requested);
         if timeout_ms > 0 {
             lookup.store_deadline = cx.deadline(timeout_ms);
-        } else if let Some(store) = cx.options.store {
+        } else if let Some(store) = cx.config.settings.store {
             lookup.store_deadline = lookup.store_deadline.max(cx.now.mono + store.reviews(STORE_WAIT_REVIEWS));
         }
         self.start(cx, key, lookup);

@@ -22,7 +22,7 @@ struct Addresses<'a> {
 }
 
 pub(super) fn rewrite_addresses(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
-    let listeners = &cx.options.listeners;
+    let listeners = &cx.config.settings.listeners;
     let position = listeners.iter().position(|it| it.listener == caller.session.identity.listener).unwrap_or(0);
     let Some(own) = listeners.get(position) else { return };
     let Some(image) = cx.view.image() else { return };

@@ -25,7 +25,7 @@ use crate::kafka::messages::{
 };
 use crate::mutants::Mutant;
 use crate::partition::producers::TxnStatus;
-use crate::peer::{TxnBody, TxnMessage};
+use crate::peer_protocol::{CoordinatorBody, CoordinatorMessage};
 use crate::time::Instant;
 
 /// An operator's abort of the transaction that is open in one partition.
@@ -50,7 +50,7 @@ struct Aborts {
 #[derive(Debug, Default)]
 pub(super) struct Markers {
     /// The markers that are being proposed, each with the broker and the response to send once it is applied.
-    proposed: BTreeMap<Key, (NodeId, TxnMessage)>,
+    proposed: BTreeMap<Key, (NodeId, CoordinatorMessage)>,
     /// The same markers, so that a repeated request is not proposed twice.
     in_flight: BTreeSet<(RaftGroupId, ProducerId, Index)>,
     aborts: Table<Aborts>,
@@ -83,8 +83,8 @@ impl Abort {
         let latest = cx.view.producers(partition).and_then(|producers| producers.transaction(producer));
         match latest.filter(|(_, latest)| latest.sequence == sequence).map(|(_, latest)| latest.status) {
             Some(TxnStatus::Open(_)) => {
-                let (coordinator, body) = (sequence.coordinator, TxnBody::Abort { sequence: sequence.index });
-                self.resend.poll(cx, coordinator, || TxnMessage::new(coordinator, partition, producer, body));
+                let (coordinator, body) = (sequence.coordinator, CoordinatorBody::Abort { sequence: sequence.index });
+                self.resend.poll(cx, coordinator, || CoordinatorMessage::new(coordinator, partition, producer, body));
                 None
             }
             Some(TxnStatus::Aborted) => Some(ErrorCode::None),
@@ -102,11 +102,13 @@ fn has_moved(cx: &Cx<'_>, partition: RaftGroupId) -> bool {
 
 impl Markers {
     /// Handles a coordinator's marker request. A broker that does not lead the partition ignores it.
-    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, key: Key, from: NodeId, message: &TxnMessage) {
-        let TxnBody::Marker { sequence: index, epoch, committed, coordinator_epoch } = message.body else { return };
-        let TxnMessage { coordinator, partition, producer, .. } = *message;
+    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, key: Key, from: NodeId, message: &CoordinatorMessage) {
+        let CoordinatorBody::Marker { sequence: index, epoch, committed, coordinator_epoch } = message.body else {
+            return;
+        };
+        let CoordinatorMessage { coordinator, partition, producer, .. } = *message;
         let is_leader = cx.view.partition(partition).is_ok_and(|replica| replica.serving_term.is_ok());
-        let response = message.with(TxnBody::MarkerApplied { sequence: index });
+        let response = message.with(CoordinatorBody::MarkerApplied { sequence: index });
         if cx.planted(Mutant::MarkerDroppedAfterMove) && !is_leader && has_moved(cx, partition) {
             return cx.actions.push(Action::Send { to: from, message: response });
         }
@@ -169,7 +171,7 @@ impl Handler for Markers {
     /// A marker was applied or lost. The coordinator repeats a lost one.
     fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let Some((to, message)) = self.proposed.remove(&waiter.key) else { return };
-        if let TxnBody::MarkerApplied { sequence } = message.body {
+        if let CoordinatorBody::MarkerApplied { sequence } = message.body {
             self.in_flight.remove(&(message.partition, message.producer, sequence));
         }
         if matches!(outcome, Outcome::TransactionApplied(_)) {

@@ -20,7 +20,7 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
-use crate::store::StoreHealth;
+use crate::object_store::StoreHealth;
 use crate::time::Instant;
 
 /// The timeout of the requests that have none.

@@ -72,7 +72,7 @@ use bytes::Bytes;
 use crate::backup_protocol::Pin;
 use crate::cluster_time::ClusterTime;
 use crate::compute::{Job, Output};
-use crate::config::{Config, Options};
+use crate::config::Config;
 use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::group_configs::GroupConfig;
 use crate::controller::image::{Applied, Rejection};
@@ -87,8 +87,8 @@ use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId
 use crate::mutants::Mutant;
 use crate::partition::share::OperationResult;
 use crate::partition::state_machine::AppendInfo;
-use crate::peer::moves::MovesStatus;
-use crate::peer::{CallId, ShareBody, ShareMessage, TxnBody, TxnMessage};
+use crate::peer_protocol::moves::MovesStatus;
+use crate::peer_protocol::{CallId, CoordinatorBody, CoordinatorMessage, ShareBody, ShareMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
 use crate::time::{Duration, Instant, Now, Timestamp};
@@ -207,7 +207,7 @@ pub(crate) enum Action {
     /// transaction, full disks accept it.
     ProposeTxnWrite { group: RaftGroupId, waiter: Waiter, write: Bytes, ends: bool },
     /// Sends a message to a broker, which may be this one. It has no outcome here, and may be lost.
-    Send { to: NodeId, message: TxnMessage },
+    Send { to: NodeId, message: CoordinatorMessage },
     /// Proposes encoded consumer group writes to a partition of `__consumer_offsets`. Yields
     /// [`Outcome::GroupWritesApplied`], or [`Outcome::Applied`] with an error if the proposal failed or its result is
     /// unknown.
@@ -279,7 +279,7 @@ pub(crate) enum Outcome {
     /// A message from [`Action::Send`] arrived. Its waiter is [`Waiter::NOTHING`].
     Received {
         from: NodeId,
-        message: TxnMessage,
+        message: CoordinatorMessage,
     },
     /// The new log start offset.
     LogStartApplied(Offset),
@@ -345,7 +345,6 @@ pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) time: ClusterTime,
     pub(crate) config: &'a Config,
-    pub(crate) options: &'a Options,
     pub(crate) view: &'a dyn View,
     pub(crate) connections: &'a mut Connections,
     pub(crate) ids: &'a mut IdAllocator,
@@ -386,7 +385,7 @@ impl Cx<'_> {
 
     /// Returns the values in effect for a group: its own configs, or else this broker's defaults.
     fn group_config(&self, group: &str) -> GroupConfig {
-        let settings = &self.options.groups;
+        let settings = &self.config.settings.group_protocols;
         self.view.image().map_or_else(|| GroupConfig::new(None, settings), |image| image.group_config(group, settings))
     }
 
@@ -436,7 +435,7 @@ impl Requests {
             _ => {}
         }
         let Some(request) = authorize::authorize(cx, &mut caller, body, batches) else { return };
-        if cx.options.security.audit {
+        if cx.config.settings.security.audit {
             caller.audited = audit::details(request.body()).map(Arc::new);
         }
         self.dispatch(cx, caller, request);
@@ -578,20 +577,22 @@ impl Requests {
     }
 
     /// Dispatches a message about a transaction to its handler.
-    fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: TxnMessage) {
+    fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: CoordinatorMessage) {
         let (key, handlers) = (self.key(), &mut self.handlers);
         match message.body {
-            TxnBody::Marker { .. } => handlers.markers.receive(cx, key, from, &message),
-            TxnBody::Verified { .. } if cx.view.groups(message.partition).is_some() => {
+            CoordinatorBody::Marker { .. } => handlers.markers.receive(cx, key, from, &message),
+            CoordinatorBody::Verified { .. } if cx.view.groups(message.partition).is_some() => {
                 handlers.groups.verified(cx, &message)
             }
-            TxnBody::Verified { .. } => handlers.produces.verified(cx, &message),
-            TxnBody::Verify { .. } | TxnBody::MarkerApplied { .. } | TxnBody::Abort { .. } => {
+            CoordinatorBody::Verified { .. } => handlers.produces.verified(cx, &message),
+            CoordinatorBody::Verify { .. } | CoordinatorBody::MarkerApplied { .. } | CoordinatorBody::Abort { .. } => {
                 handlers.transactions.receive(cx, from, message);
             }
-            TxnBody::DeadLetters { .. } => handlers.produces.append_dead_letters(cx, key, from, &message),
-            TxnBody::DeadLettersWritten { call, result } => handlers.shares.dead_letters_written(cx, call, result),
-            TxnBody::Share { group, body } => {
+            CoordinatorBody::DeadLetters { .. } => handlers.produces.append_dead_letters(cx, key, from, &message),
+            CoordinatorBody::DeadLettersWritten { call, result } => {
+                handlers.shares.dead_letters_written(cx, call, result)
+            }
+            CoordinatorBody::Share { group, body } => {
                 let message =
                     ShareMessage { coordinator: message.coordinator, partition: message.partition, group, body };
                 self.receive_share(cx, from, message);

@@ -35,7 +35,7 @@ use crate::kafka::messages::{
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
-use crate::peer::{TxnBody, TxnMessage};
+use crate::peer_protocol::{CoordinatorBody, CoordinatorMessage};
 use crate::time::{Instant, Timestamp};
 
 const ACKS_NONE: i16 = 0;
@@ -192,7 +192,7 @@ impl Part {
 enum Sender {
     Client(Caller),
     /// A broker with dead letters, and the response to it without its result.
-    Broker(NodeId, Box<TxnMessage>),
+    Broker(NodeId, Box<CoordinatorMessage>),
 }
 
 impl Sender {
@@ -307,9 +307,16 @@ impl Produces {
     }
 
     /// Starts to append the dead letters in another broker's message, or in one of this broker.
-    pub(super) fn append_dead_letters(&mut self, cx: &mut Cx<'_>, key: Key, from: NodeId, message: &TxnMessage) {
+    pub(super) fn append_dead_letters(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        from: NodeId,
+        message: &CoordinatorMessage,
+    ) {
         let Some((call, letters)) = message.dead_letters() else { return };
-        let response = message.with(TxnBody::DeadLettersWritten { call, result: Err(ErrorCode::UnknownTopicId) });
+        let response =
+            message.with(CoordinatorBody::DeadLettersWritten { call, result: Err(ErrorCode::UnknownTopicId) });
         let Some((topic, partition, _)) = cx.view.image().and_then(|image| image.partition_of(message.partition))
         else {
             return cx.actions.push(Action::Send { to: from, message: response });
@@ -371,7 +378,7 @@ impl Produces {
     }
 
     /// Handles a transaction coordinator's response to a verification.
-    pub(super) fn verified(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) {
+    pub(super) fn verified(&mut self, cx: &mut Cx<'_>, message: &CoordinatorMessage) {
         let verified = self.verifications.receive(cx, message);
         self.propose_verified(cx, Some(message.partition), verified);
     }
@@ -615,7 +622,7 @@ impl Produce {
         let caller = match sender {
             Sender::Client(caller) => caller,
             Sender::Broker(to, mut message) => {
-                if let TxnBody::DeadLettersWritten { result, .. } = &mut message.body {
+                if let CoordinatorBody::DeadLettersWritten { result, .. } = &mut message.body {
                     *result = parts.iter().find_map(|part| part.slot.error()).map_or(Ok(()), Err);
                 }
                 return cx.actions.push(Action::Send { to, message: *message });

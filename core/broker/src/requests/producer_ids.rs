@@ -58,7 +58,7 @@ impl IdBlock {
     pub(super) fn allocated(&mut self, cx: &Cx<'_>, outcome: &Outcome) -> bool {
         self.requested = false;
         if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = *outcome {
-            (self.next, self.remaining) = (cx.options.producer_id_base + first, count);
+            (self.next, self.remaining) = (cx.config.settings.producer_id_base + first, count);
         }
         self.remaining > 0
     }

@@ -351,7 +351,7 @@ fn add_balancer(cx: &Cx<'_>, image: &Image, response: &mut ListPartitionReassign
     response.growing_topics = growth::growing_topics(image);
     response.balancer_rate = image.dynamic_number(None, BALANCER_RATE).unwrap_or(BALANCER_RATE_DEFAULT).cast_signed();
     // The startup setting of the controller leader decides, and it reports no state while its balancer is off.
-    let heal_delay = balancer.and(Policy::of(image, cx.options.balancer).heal_delay);
+    let heal_delay = balancer.and(Policy::of(image, cx.config.settings.balancer).heal_delay);
     response.heal_delay_ms = heal_delay.map_or(-1, |delay| delay.as_millis().cast_signed());
     let past_limit = reports.iter().filter(|(_, status)| status.is_past_disk_limit);
     response.past_disk_limit = past_limit.map(|(node, _)| node.0.cast_signed()).collect();

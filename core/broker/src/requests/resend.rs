@@ -3,7 +3,7 @@
 use super::{Action, Cx};
 use crate::controller::responses::Leader;
 use crate::id::RaftGroupId;
-use crate::peer::TxnMessage;
+use crate::peer_protocol::CoordinatorMessage;
 use crate::time::Instant;
 
 /// The leader to which a message was last sent, and when to send it again.
@@ -12,7 +12,7 @@ pub(super) struct Resend(Option<(Leader, Instant)>);
 
 impl Resend {
     /// Sends the message if the Raft group has a new leader, or the last attempt has had no response for a while.
-    pub(super) fn poll<M: Into<TxnMessage>>(
+    pub(super) fn poll<M: Into<CoordinatorMessage>>(
         &mut self,
         cx: &mut Cx<'_>,
         group: RaftGroupId,

@@ -24,7 +24,7 @@ use crate::kafka::messages::{
     DescribeShareGroupOffsetsResponsePartition as PartitionResult,
     DescribeShareGroupOffsetsResponseTopic as TopicResult,
 };
-use crate::peer::{CallId, ShareBody, ShareMessage, ShareOffsets};
+use crate::peer_protocol::{CallId, ShareBody, ShareMessage, ShareOffsets};
 use crate::time::{Duration, Instant};
 
 /// A request reads no further group after this many partitions.
@@ -112,7 +112,7 @@ impl Query {
     }
 
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let limit = cx.actions.len() + cx.options.scaled(LOOKUPS_PER_STEP);
+        let limit = cx.actions.len() + cx.config.settings.scaled(LOOKUPS_PER_STEP);
         for (call, Lookup { coordinator, partition, position, resend }) in &mut self.lookups {
             if cx.actions.len() >= limit {
                 return;

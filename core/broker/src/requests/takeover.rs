@@ -5,7 +5,7 @@ use crate::controller::image::Rejection;
 use crate::controller::tiering::counter::Takeover;
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
-use crate::store::{AuditState, StoreHealth, Verdict};
+use crate::object_store::{AuditState, StoreHealth, Verdict};
 
 /// Returns whether the takeover would change anything, or why it cannot begin.
 pub(super) fn validate(cx: &Cx<'_>, takeover: Takeover) -> Result<bool, Rejection> {

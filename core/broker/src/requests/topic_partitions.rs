@@ -23,7 +23,7 @@ pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeTopic
         return cx.respond(caller, DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
     // Without at least one partition, a client would request the same page forever.
-    let broker_limit = cx.options.startup_number("max.request.partition.size.limit").unwrap_or(2_000);
+    let broker_limit = cx.config.settings.startup_number("max.request.partition.size.limit").unwrap_or(2_000);
     let limit = request.response_partition_limit.min(broker_limit).max(1);
     let response = page(image, &ViewRoutes(cx.view), request, limit);
     cx.respond(caller, response);

@@ -25,7 +25,7 @@ impl<T> Unfinished<T> {
     /// The budget of a request in the step in which it starts. It is smaller while others are unfinished, because many
     /// more large requests may be queued.
     pub(super) fn first_budget(&self, cx: &Cx<'_>) -> Budget {
-        let slice = Budget::new(cx.options.slice_units);
+        let slice = Budget::new(cx.config.settings.slice_units);
         if self.requests.is_empty() { slice } else { slice.share(BUSY_SHARE) }
     }
 
@@ -45,7 +45,10 @@ impl<T> Unfinished<T> {
     pub(super) fn start_slice(&mut self, cx: &Cx<'_>) -> Vec<(T, Budget)> {
         self.next_slice = None;
         let count = self.requests.len();
-        self.requests.drain(..).map(|request| (request, Budget::new(cx.options.slice_units).share(count))).collect()
+        self.requests
+            .drain(..)
+            .map(|request| (request, Budget::new(cx.config.settings.slice_units).share(count)))
+            .collect()
     }
 
     pub(super) fn retain(&mut self, keep: impl FnMut(&T) -> bool) {

@@ -41,7 +41,7 @@ pub(super) fn sasl_authenticate(cx: &mut Cx<'_>, caller: &Caller) {
 pub(super) fn disabled_group_type(cx: &Cx<'_>, body: &RequestBody) -> Option<String> {
     let (feature, needed) = match body {
         RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::ConsumerGroupDescribe(_) => {
-            if !cx.options.groups.consumer.enabled {
+            if !cx.config.settings.group_protocols.consumer.enabled {
                 return Some(NO_CONSUMER_PROTOCOL.to_owned());
             }
             ("Consumers with group.protocol=consumer", FeatureLevel::CONSUMER_GROUPS)

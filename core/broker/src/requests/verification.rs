@@ -20,7 +20,7 @@ use crate::event::Event;
 use crate::id::{Index, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
-use crate::peer::{CallId, TxnBody, TxnMessage};
+use crate::peer_protocol::{CallId, CoordinatorBody, CoordinatorMessage};
 use crate::time::Instant;
 
 /// A partition and a producer that writes to it.
@@ -90,8 +90,8 @@ impl<T> Queue<T> {
         let call = self.call.id;
         self.call.resend.poll(cx, coordinator, || {
             let add = adds.then(|| (topic.name.clone(), index));
-            let body = TxnBody::Verify { call, transactional_id: transactional_id.clone(), epoch: *epoch, add };
-            TxnMessage::new(coordinator, partition, producer, body)
+            let body = CoordinatorBody::Verify { call, transactional_id: transactional_id.clone(), epoch: *epoch, add };
+            CoordinatorMessage::new(coordinator, partition, producer, body)
         });
     }
 }
@@ -116,8 +116,8 @@ fn abort_orphan(cx: &mut Cx<'_>, writer: Writer, verified: Index) {
     let Some(TxnSequence { coordinator, index }) = possible_orphan(cx.view, writer) else { return };
     if index < verified {
         let (partition, producer) = writer;
-        let body = TxnBody::Abort { sequence: index };
-        Resend::default().poll(cx, coordinator, || TxnMessage::new(coordinator, partition, producer, body));
+        let body = CoordinatorBody::Abort { sequence: index };
+        Resend::default().poll(cx, coordinator, || CoordinatorMessage::new(coordinator, partition, producer, body));
     }
 }
 
@@ -140,9 +140,9 @@ impl<T> Verifications<T> {
     }
 
     /// Handles a coordinator's response.
-    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) -> Verified<T> {
+    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, message: &CoordinatorMessage) -> Verified<T> {
         let (writer, coordinator) = ((message.partition, message.producer), message.coordinator);
-        let TxnBody::Verified { call, result } = message.body else { return Vec::new() };
+        let CoordinatorBody::Verified { call, result } = message.body else { return Vec::new() };
         let Some(queue) = self.queues.get(&writer) else { return Vec::new() };
         if queue.call.id != call {
             cx.out.event(Event::Sometimes(coverage::VERIFICATION_STALE));

@@ -11,10 +11,10 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::log::{Span, TierSizes};
+use crate::object_store::StoreStatus;
 use crate::partition::producers::Producers;
 use crate::partition::share::ShareState;
-use crate::peer::moves::MoveReports;
-use crate::store::StoreStatus;
+use crate::peer_protocol::moves::MoveReports;
 use crate::time::{Instant, Now, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;

@@ -7,7 +7,7 @@ use tidelog_protocol::security::{ANONYMOUS, AclOperation, ResourceType};
 use crate::kafka::{ApiKey, ErrorCode};
 
 /// The advertised address of one listener.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Endpoint {
     /// The listener's name, in upper case.
     pub listener: String,
@@ -60,7 +60,7 @@ pub enum Login {
 }
 
 /// The security settings of a broker. The default allows every request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct SecuritySettings {
     /// Whether ACLs are enforced (Kafka: `authorizer.class.name`).
     pub authorizer: bool,

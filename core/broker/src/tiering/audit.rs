@@ -14,8 +14,8 @@ use crate::controller::tiering::counter::Takeover;
 use crate::event::Event;
 use crate::id::{Offset, RaftGroupId, Term};
 use crate::log::{RemoteSegment, TierChange, TierOperation};
-use crate::store::names::{self, Object};
-use crate::store::{AuditState, StoreHealth, Verdict};
+use crate::object_store::names::{self, Object};
+use crate::object_store::{AuditState, StoreHealth, Verdict};
 use crate::time::Instant;
 
 /// The most segments of a partition that one task checks, and that one review gives up.

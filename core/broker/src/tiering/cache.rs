@@ -15,10 +15,10 @@ use bytes::Bytes;
 use super::Cx;
 use super::client::{Client, Key, Owner};
 use crate::id::{Offset, RaftGroupId};
-use crate::remote::summary::Summary;
+use crate::object_store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use crate::remote_segments::summary::Summary;
 use crate::replica::Bucket;
 use crate::requests::Miss;
-use crate::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 use crate::time::{Duration, Instant, Timestamp};
 
 const DOWNLOADS_MAX: usize = 16;

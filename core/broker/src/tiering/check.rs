@@ -4,8 +4,8 @@ use super::upload::Upload;
 use crate::controller::moves::RECOVERY_INDEXES_SKIPPED;
 use crate::id::Offset;
 use crate::log::{Log, RemoteSegment, SealedSegment};
+use crate::object_store::names::{Kind, Object};
 use crate::partition::state_machine::Machine;
-use crate::store::names::{Kind, Object};
 use crate::time::Timestamp;
 
 /// Asserts what each step of an upload relies on.

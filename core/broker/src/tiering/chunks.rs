@@ -1,9 +1,9 @@
 //! Reads the chunks of one segment back from the store, several at a time, and compares each with the hash in its name.
 
 use super::step::{Done, Failure, Step};
-use crate::remote::summary::Summary;
-use crate::store::names::{Folder, Kind, Object};
-use crate::store::{StoreError, StoreOutput};
+use crate::object_store::names::{Folder, Kind, Object};
+use crate::object_store::{StoreError, StoreOutput};
+use crate::remote_segments::summary::Summary;
 
 /// How often a read is repeated that returns damaged bytes, or that fails in an audit.
 pub(super) const FAILED_READS_MAX: u32 = 3;

@@ -8,8 +8,8 @@ use super::health::{Operation, Operations};
 use crate::effect::Effect;
 use crate::event::Event;
 use crate::id::OpId;
-use crate::store::names::ObjectHash;
-use crate::store::{StoreCommand, StoreError, StoreResult};
+use crate::object_store::names::ObjectHash;
+use crate::object_store::{StoreCommand, StoreError, StoreResult};
 use crate::time::{Duration, Instant};
 
 /// The shortest time between two warnings about failed requests.

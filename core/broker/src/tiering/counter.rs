@@ -18,8 +18,8 @@ use super::client::{Client, Owner};
 use super::marker::Marker;
 use super::rounds::Rounds;
 use crate::controller::tiering::counter::{CounterChange, CounterState};
-use crate::store::names::{self, Count};
-use crate::store::{AuditState, StoreCommand, StoreHealth, StoreOutput, StoreResult, Verdict};
+use crate::object_store::names::{self, Count};
+use crate::object_store::{AuditState, StoreCommand, StoreHealth, StoreOutput, StoreResult, Verdict};
 use crate::time::Instant;
 
 /// The review intervals between two rounds, for which the tasks of all partitions wait together.

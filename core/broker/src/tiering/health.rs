@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::store::{StoreHealth, StoreSettings};
+use crate::object_store::{StoreHealth, StoreSettings};
 use crate::time::Instant;
 
 /// A kind of request is failing after so many failures in a row, if they span as many review intervals.

@@ -12,8 +12,8 @@ use crate::controller::tiering::TieringCommand;
 use crate::coverage;
 use crate::event::Event;
 use crate::level::FeatureLevel;
+use crate::object_store::{StoreCommand, StoreError, StoreHealth, StoreResult, names};
 use crate::rng::mix;
-use crate::store::{StoreCommand, StoreError, StoreHealth, StoreResult, names};
 use crate::time::Instant;
 
 /// The number of review intervals between two reads of the marker.
@@ -63,7 +63,7 @@ impl Marker {
     }
 
     pub(super) fn tick(&mut self, client: &mut Client, cx: &mut Cx<'_>) {
-        let Some(image) = cx.replicas.image().filter(|_| cx.options.store.is_some()) else { return };
+        let Some(image) = cx.replicas.image().filter(|_| cx.config.settings.store.is_some()) else { return };
         if self.health == StoreHealth::Absent {
             self.health = StoreHealth::Unchecked;
         }

@@ -12,7 +12,7 @@
 //! - Objects are deleted, and local segments dropped, only after a round of the [`counter`] has shown that the
 //!   store is neither an older copy nor in use by another copy of the cluster.
 //! - Produce requests, elections, starts and reads of local segments never wait for the store. A fetch that also
-//!   reads remote segments waits for at most [`Options::download_wait`].
+//!   reads remote segments waits for at most [`Settings::download_wait`].
 //! - A failure of the store is never reported as an offset out of range, after which a consumer would skip its history.
 
 mod audit;
@@ -46,9 +46,9 @@ use read::Attempt;
 use tasks::{TaskId, Tasks};
 use unreadable::Unreadable;
 
-use crate::cluster::peers::Peers;
+use crate::cluster_view::peers::Peers;
 use crate::compute::Job;
-use crate::config::{Config, Options};
+use crate::config::Config;
 use crate::controller::tiering::TieringCommand;
 use crate::controller::tiering::counter::CounterChange;
 use crate::coverage;
@@ -57,9 +57,9 @@ use crate::event::Event;
 use crate::id::{NodeId, Offset, OpId, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::log::{Candidate, Fetch, Fetched, TierChange, check_fetched};
+use crate::object_store::{AuditState, StoreError, StoreHealth, StoreResult, StoreSettings, StoreStatus, Verdict};
 use crate::replica::Replicas;
 use crate::requests::{Miss, Search};
-use crate::store::{AuditState, StoreError, StoreHealth, StoreResult, StoreSettings, StoreStatus, Verdict};
 use crate::time::{Duration, Instant, Timestamp};
 pub(crate) use client::StoreTraffic;
 pub(crate) use plan::has_reached_copy_lag;
@@ -84,7 +84,6 @@ pub(crate) struct Cx<'a> {
     pub(crate) seed: u64,
     pub(crate) has_caught_up: bool,
     pub(crate) config: &'a Config,
-    pub(crate) options: &'a Options,
     pub(crate) replicas: &'a mut Replicas,
     pub(crate) peers: &'a Peers,
     /// The jobs to start, each with the number for [`Tiering::step_done`].
@@ -98,11 +97,11 @@ pub(crate) struct Cx<'a> {
 
 impl Cx<'_> {
     fn settings(&self) -> StoreSettings {
-        self.options.store.unwrap_or_default()
+        self.config.settings.store.unwrap_or_default()
     }
 
     fn store_of(&self, peer: NodeId) -> Option<&StoreStatus> {
-        self.peers.store(peer, self.options.broker_session_timeout)
+        self.peers.store(peer, self.config.settings.broker_session_timeout)
     }
 
     /// Returns the state of the store of each other broker that may have one, which is `None` while the broker is down.
@@ -144,9 +143,9 @@ pub(crate) struct Tiering {
 }
 
 impl Tiering {
-    pub(crate) fn status(&self, options: &Options, now: Instant) -> StoreStatus {
+    pub(crate) fn status(&self, config: &Config, now: Instant) -> StoreStatus {
         let health = match self.health() {
-            StoreHealth::Absent if options.store.is_some() => StoreHealth::Unchecked,
+            StoreHealth::Absent if config.settings.store.is_some() => StoreHealth::Unchecked,
             health => health,
         };
         let explanation = self.audit.explain(health).map(|text| (self.diverged.map_or(now, |(at, _)| at), text));
@@ -456,7 +455,7 @@ impl Tiering {
         cx: &Cx<'_>,
         read: impl FnOnce(&mut Attempt<'_>, u32) -> Result<T, Miss>,
     ) -> Result<T, Miss> {
-        let settings = cx.options.store.ok_or(Miss::Failed)?;
+        let settings = cx.config.settings.store.ok_or(Miss::Failed)?;
         let log = &cx.replicas.get(reader.group).ok_or(Miss::Failed)?.machine.log;
         test_assert!(
             log.checks,
@@ -466,7 +465,7 @@ impl Tiering {
         let named = cx.replicas.image().zip(log.remote.generation());
         let prefix = named.and_then(|(image, it)| plan::prefix(image, reader.group, it)).ok_or(Miss::Failed)?;
         let expires = cx.now + settings.reviews(CLAIM_REVIEWS);
-        let wait = cx.options.download_wait(cx.replicas.image(), cx.config.node);
+        let wait = cx.config.settings.download_wait(cx.replicas.image(), cx.config.node);
         self.cache.limit = settings.cache_bytes;
         let streak = self.cache.attempt(reader, expires);
         read(&mut Attempt { cache: &mut self.cache, log, prefix, reader, now: cx.now, wait, expires }, streak)

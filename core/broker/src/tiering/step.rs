@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::id::Offset;
 use crate::log::TierChange;
-use crate::store::names::Object;
-use crate::store::{ChunkDigest, StoreCommand, StoreError, StoreResult};
+use crate::object_store::names::Object;
+use crate::object_store::{ChunkDigest, StoreCommand, StoreError, StoreResult};
 
 /// What a task does next.
 pub(super) enum Step {

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::step::{Done, Failure, Step};
 use crate::id::Index;
 use crate::mutants::{Mutant, Mutants};
-use crate::store::names::{self, Folder, Kind, Object};
-use crate::store::{StoreCommand, StoreOutput};
+use crate::object_store::names::{self, Folder, Kind, Object};
+use crate::object_store::{StoreCommand, StoreOutput};
 
 /// The part of a sweep that is not a deletion.
 const LISTING: usize = 0;

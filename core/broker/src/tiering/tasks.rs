@@ -24,11 +24,11 @@ use crate::event::Event;
 use crate::id::{FileId, Index, Offset, RaftGroupId, Term, TopicId};
 use crate::log::{Log, ReadError, SnapshotReadId, TierChange, TierOperation, UPLOAD_READS};
 use crate::mutants::Mutant;
+use crate::object_store::names::Object;
+use crate::object_store::{StoreCommand, StoreError};
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::replica::Bucket;
 use crate::requests::Waiter;
-use crate::store::names::Object;
-use crate::store::{StoreCommand, StoreError};
 use crate::time::{Duration, Instant};
 
 const SLOTS: usize = 8;

@@ -7,9 +7,9 @@ use std::ops::Range;
 use super::Cx;
 use super::client::{Client, Key, Owner};
 use crate::id::{Offset, RaftGroupId};
+use crate::object_store::StoreCommand;
+use crate::object_store::names::{Folder, Object};
 use crate::replica::{Bucket, Replicas};
-use crate::store::StoreCommand;
-use crate::store::names::{Folder, Object};
 use crate::time::Instant;
 
 /// The failures in a row that show that the damage is not in the responses alone.

@@ -6,9 +6,9 @@ use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{IndexFile, Log, RemoteSegment, SealedSegment, TierChange};
 use crate::mutants::{Mutant, Mutants};
-use crate::remote::summary::{Layout, Summary};
-use crate::store::names::{Folder, Kind, Object, ObjectHash};
-use crate::store::{ChunkDigest, StoreCommand, StoreSettings};
+use crate::object_store::names::{Folder, Kind, Object, ObjectHash};
+use crate::object_store::{ChunkDigest, StoreCommand, StoreSettings};
+use crate::remote_segments::summary::{Layout, Summary};
 use crate::time::Timestamp;
 
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use super::step::{Done, Failure, Step};
 use crate::id::Offset;
 use crate::log::{RemoteSegment, TierChange};
 use crate::mutants::{Mutant, Mutants};
-use crate::remote::summary::Summary;
-use crate::store::names::Object;
-use crate::store::{StoreCommand, StoreError, StoreOutput};
+use crate::object_store::names::Object;
+use crate::object_store::{StoreCommand, StoreError, StoreOutput};
+use crate::remote_segments::summary::Summary;
 
 #[derive(Debug)]
 pub(super) struct Verification {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, ToConnector};
 
-use super::{Builtin, File, HttpClient, RetryPolicy};
+use super::{Builtin, File, RetryPolicy};
 use crate::time::Duration;
+use tidelog_rest::HttpClient;
 
 /// The version of the built-in connectors.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");

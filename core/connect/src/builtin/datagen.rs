@@ -250,6 +250,7 @@ impl Source {
             value: Datum { schema: Some(Arc::clone(schema)), value },
             headers: Vec::new(),
             timestamp: None,
+            disposition: Default::default(),
         }
     }
 }

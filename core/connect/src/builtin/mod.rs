@@ -13,7 +13,7 @@ mod registry;
 pub use connector::{ConnectorIo, Next};
 pub use datagen::Datagen;
 pub use file::{File, FileInfo, FileResult, OpenedFile};
-pub use http::{HttpClient, Request, Response, RetryPolicy, Secret, Target};
+pub use http::{RetryPolicy, Target};
 use registry::Plugin;
 pub use registry::{ConnectorClass, NameTaken, Registry};
 

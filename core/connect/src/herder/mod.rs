@@ -30,12 +30,11 @@ use crate::api::{RestRequest, RestResponse, WorkerEffect};
 use crate::client::coverage::Reached;
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::{Change, Connectors, TargetState};
-use crate::coverage;
 use crate::offset_admin::{OffsetRequest, SourceChange};
 use crate::rest::{self, Reply, Tasks};
 use crate::shared::SharedRequest;
 use crate::time::{Duration, Instant, Now};
-use crate::{ConnectorConfig, ProviderValues, SourceOffsets, TaskId, ToTask, client};
+use crate::{ConnectorConfig, SourceOffsets, TaskId, ToTask, client, coverage};
 use adoption::Adoptions;
 use cluster::Cluster;
 use committer::Waiter;
@@ -46,6 +45,7 @@ use owner::Owner;
 use requests::{Request, Requests};
 use resolver::Resolver;
 use shared_requests::SharedRequests;
+use tidelog_config::providers::ProviderValues;
 use view::ClusterTasks;
 
 /// How long a stopping worker waits for its last offsets and statuses, and then for LeaveGroup.

@@ -355,7 +355,7 @@ fn start(
             "its class is a source on some workers and a sink on others: install the same plugin on all".to_owned()
         );
     }
-    let boundary = config.delivery(&connectors.config().overrides)?.boundary;
+    let boundary = config.delivery(&connectors.config().options)?.boundary;
     let transactional_id = assignment.transactional_id.clone().filter(|_| assignment.exactly_once);
     let offsets_topics = cluster.offsets.topics_of(connector);
     let exactly_once =

@@ -10,12 +10,13 @@ use serde_json::json;
 use super::cluster::Cluster;
 use super::config_store::Update;
 use super::records::{self, AssignmentState};
+use crate::TaskId;
 use crate::api::{RestRequest, RestResponse, WorkerEffect};
 use crate::client::compacted::{End, Ticket};
 use crate::connectors::{Change, Connectors, Layout, TargetState};
 use crate::offset_admin::REQUEST_TIMEOUT;
 use crate::time::{Duration, Instant};
-use crate::{ProviderValues, TaskId};
+use tidelog_config::providers::ProviderValues;
 
 /// How long a read waits for the brokers before it returns what the worker knows.
 pub(super) const STALE_AFTER: Duration = Duration::from_secs(1);

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::ConnectorConfig;
 use crate::api::WorkerEffect;
 use crate::connectors::Connectors;
-use crate::{ConnectorConfig, ProviderValues, Reference};
+use tidelog_config::providers::{ProviderValues, Reference};
 
 /// Has the host look references up each time they are needed, so that a restarted task gets the current values.
 #[derive(Debug, Default)]

@@ -67,9 +67,6 @@ pub struct Overrides {
     pub(super) credentials: Credentials,
     /// The key and value converters of a task, if they use a schema registry.
     pub(super) converters: [Option<SchemaFormat>; 2],
-    /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
-    /// fields.
-    pub(super) worker: WorkerOptions,
 }
 
 impl Overrides {
@@ -121,20 +118,20 @@ impl Overrides {
     }
 
     /// Parses the overrides of a connector. Also returns warnings about those that it does not use.
-    pub(super) fn of_connector(settings: &Reader<'_>, is_sink: bool, worker: &Self) -> (Self, Vec<String>) {
+    pub(super) fn of_connector(settings: &Reader<'_>, is_sink: bool, worker: &WorkerOptions) -> (Self, Vec<String>) {
         let (overrides, unapplied) = Self::read(settings, INFIX);
         let mut warnings = unapplied.warnings();
         for (key, why) in &unapplied.unsupported {
             settings.reject(key, why);
         }
-        if worker.worker.cluster.as_ref().is_some_and(|cluster| overrides.group.as_ref() == Some(&cluster.group)) {
+        if worker.cluster.as_ref().is_some_and(|cluster| overrides.group.as_ref() == Some(&cluster.group)) {
             settings.reject(GROUP, "is the group of the workers: use another");
         }
         let known = if unapplied.unknown.is_empty() { Vec::new() } else { Self::keys(INFIX) };
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
         for key in unapplied.unknown.iter().take_while(|_| !settings.is_full()) {
             let name = key.split_once(INFIX).map_or("", |(_, name)| name);
-            let is_own_server = |server| value::items(&worker.worker.servers, ',').any(|own| own == server);
+            let is_own_server = |server| value::items(&worker.servers, ',').any(|own| own == server);
             if name == "bootstrap.servers" && settings.list(key).into_iter().any(is_own_server) {
                 continue;
             }
@@ -149,7 +146,7 @@ impl Overrides {
                 None => warnings.push(format!("{key} is not supported and will be ignored")),
             }
         }
-        let (credentials, warning) = credentials::read(settings, is_sink, &worker.worker.protocols);
+        let (credentials, warning) = credentials::read(settings, is_sink, &worker.protocols);
         warnings.extend(warning);
         (Self { credentials, ..overrides }, warnings)
     }
@@ -170,7 +167,6 @@ impl Overrides {
         defaults.numbers.iter().for_each(|(name, number)| {
             self.numbers.get_or_insert_with(name, || *number);
         });
-        self.worker = defaults.worker.clone();
         self.reset = self.reset.or(defaults.reset);
         self.isolation = self.isolation.or(defaults.isolation);
         self.compression = self.compression.or(defaults.compression);
@@ -193,7 +189,6 @@ impl Overrides {
         if let Some(id) = self.client_ids.get(&SIDES[usize::from(is_sink)]) {
             client.client_id.clone_from(id);
         }
-        client.allow_auto_topic_creation |= !self.worker.creates_topics;
         self.set("producer.batch.size", &mut client.batch_bytes);
         self.millis("producer.linger.ms", &mut client.linger);
         self.set("consumer.fetch.max.bytes", &mut client.fetch_max_bytes);
@@ -215,8 +210,8 @@ impl Overrides {
     }
 
     /// Returns the timeout of an exactly-once source's transactions.
-    pub(super) fn transaction_timeout(&self) -> Duration {
-        let mut timeout = Duration::from_secs(60);
+    pub(super) fn transaction_timeout(&self, default: Duration) -> Duration {
+        let mut timeout = default;
         self.millis("producer.transaction.timeout.ms", &mut timeout);
         timeout
     }

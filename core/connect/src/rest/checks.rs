@@ -13,7 +13,8 @@ use crate::api::{RestRequest, RestResponse};
 use crate::builtin::Builtin;
 use crate::config::{ConnectorConfig, Rejection, WorkerConfig};
 use crate::settings::Settings;
-use crate::{ProviderValues, SourceOffset, SourceOffsets};
+use crate::{SourceOffset, SourceOffsets};
+use tidelog_config::providers::ProviderValues;
 
 /// A question for a connector whose class the host has registered.
 #[derive(Clone, Debug)]
@@ -86,7 +87,7 @@ pub(crate) fn required(
     settings.unhide(previous.as_ref()).ok()?;
     let mut worker = worker.clone();
     worker.providers.set_values(found.clone());
-    let (connector, settings, known) = match ConnectorConfig::parse(&settings, &worker.providers, &worker.overrides) {
+    let (connector, settings, known) = match ConnectorConfig::parse(&settings, &worker.providers, &worker.options) {
         Ok((config, _)) => (config.builtin, config.settings, ConfigErrors::default()),
         Err(rejection) => {
             let Rejection { errors, builtin, settings } = *rejection;

@@ -13,8 +13,9 @@ pub(super) use show::{health, unhealthy};
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
+use tidelog_rest::encoded;
 
 use super::TaskId;
 use super::api::{RestRequest, RestResponse};
@@ -97,12 +98,6 @@ pub(super) fn handle(
 /// Percent-decodes a path segment. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
     percent_decode_str(part).decode_utf8().ok().map(String::from)
-}
-
-/// Percent-encodes a path segment, such as a connector name.
-pub fn encoded(part: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(part, RESERVED).to_string()
 }
 
 /// A request and the worker state that it operates on.

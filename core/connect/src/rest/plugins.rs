@@ -156,7 +156,7 @@ pub(super) fn validate(
     }
     let mut errors = ConfigErrors::default();
     errors.ok(settings.unhide(previous));
-    errors.ok(ConnectorConfig::parse(&settings, &worker.providers, &worker.overrides).map_err(|it| it.errors));
+    errors.ok(ConnectorConfig::parse(&settings, &worker.providers, &worker.options).map_err(|it| it.errors));
     // Its errors are among those above.
     _ = settings.resolve(&worker.providers);
     settings.mark_secrets(worker.registry());

@@ -1,6 +1,5 @@
 //! The raw settings of a worker or connector, as they are written and with their references resolved.
 
-pub(super) mod address;
 mod json;
 pub(super) mod providers;
 

@@ -43,6 +43,8 @@ pub struct TaskSpec {
     pub client: client::Config,
     /// The producer and consumer overrides, including the consumer group settings.
     pub overrides: Overrides,
+    /// The worker's settings for all tasks.
+    pub(crate) worker: crate::worker_options::WorkerOptions,
     /// The interval between offset commits.
     pub flush_every: Duration,
     /// How long the task may take to stop gracefully.
@@ -52,6 +54,10 @@ pub struct TaskSpec {
 }
 
 impl TaskSpec {
+    pub(super) fn transaction_timeout(&self) -> Duration {
+        self.overrides.transaction_timeout(self.worker.transaction_timeout)
+    }
+
     /// Returns the `sasl.*` and `ssl.*` settings that the connector overrides for this task's connections.
     pub fn credentials(&self) -> impl Iterator<Item = (&str, &str)> {
         self.overrides

@@ -111,7 +111,7 @@ impl Attempt {
         }
         let fence = exactly_once.map(|exactly_once| {
             let mut config = TransactionConfig::new(&exactly_once.transactional_id);
-            config.timeout = spec.overrides.transaction_timeout();
+            config.timeout = spec.transaction_timeout();
             Prerequisite::Fence(config)
         });
         let mut prerequisites: Vec<_> = fence.into_iter().chain(ownership.map(|_| Prerequisite::Confirm)).collect();

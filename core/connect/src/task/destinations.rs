@@ -18,7 +18,7 @@ pub(super) struct Destinations {
 
 impl Destinations {
     pub(super) fn new(spec: &TaskSpec) -> Self {
-        let cluster = spec.overrides.worker.cluster.iter();
+        let cluster = spec.worker.cluster.iter();
         let internal = cluster.flat_map(|it| [&it.configs.name, &it.offsets.name, &it.statuses.name]);
         let reserved = internal.chain(spec.errors.letters.as_ref().map(|letters| &letters.topic));
         let reserved = reserved.chain(&spec.new_topics.offsets_topic);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_schemas::client::Part as Side;
-use tidelog_spi::contract::{Disposition, SinkRecord, SourceItem, SourceRecord, TopicPartition};
+use tidelog_spi::contract::{Disposition, SinkRecord, SourceRecord, TopicPartition};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Datum, Kind, Schema, Value};
 use tidelog_transforms::{Failed, Record, Transforms};
@@ -230,7 +230,7 @@ impl Pipeline {
     /// The key, the value and the headers may have been moved out of `item`, unless it has to wait.
     pub(super) fn write(
         &mut self,
-        item: &mut SourceItem,
+        item: &mut SourceRecord,
         now: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<Option<ConvertedRecord>, Unconverted> {
@@ -241,7 +241,7 @@ impl Pipeline {
 
     fn transform_and_convert(
         &mut self,
-        item: &mut SourceItem,
+        item: &mut SourceRecord,
         now: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<Option<ConvertedRecord>, Unconverted> {
@@ -252,7 +252,7 @@ impl Pipeline {
             let why = clipped(why.to_string(), ERROR_CHARS_MAX);
             return Err(RecordError { stage: "TASK_POLL", exception: DATA, why, suggests_config: false }.into());
         }
-        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = &mut item.record;
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = item;
         let topic = Arc::clone(topic);
         let partition = *partition;
         let timestamp = *timestamp;
@@ -279,20 +279,19 @@ impl Pipeline {
 
     /// Returns what the dead letter queue may see of a source record. If the transforms hide data, that is their result,
     /// or `None` if they have none.
-    pub(super) fn without_hidden_data(&mut self, original: SourceItem) -> Option<SourceItem> {
+    pub(super) fn without_hidden_data(&mut self, original: SourceRecord) -> Option<SourceRecord> {
         if !self.transforms.hides_data() {
             return Some(original);
         }
-        if matches!(original.disposition, Disposition::Rejected(_)) {
+        if original.rejection().is_some() {
             return None;
         }
-        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original.record;
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
         let headers = self.read_headers(&headers, &mut Budget::record()).ok()?;
         let record = Record { topic, partition, offset: None, key, value, headers, timestamp: timestamp.or(Some(0)) };
         let Record { key, value, headers, .. } = self.transforms.apply(record).ok()??;
         let headers = self.write_headers(headers).ok()?;
-        let record = SourceRecord { key, value, headers, timestamp, ..SourceRecord::default() };
-        Some(SourceItem::new(record, original.disposition))
+        Some(SourceRecord { key, value, headers, timestamp, ..SourceRecord::default() })
     }
 
     pub(super) fn log_warnings(&mut self, actions: &mut Actions) {

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_spi::contract::{Class, FromConnector, SourceItem, ToConnector, TopicPartition};
+use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector, TopicPartition};
 
 use super::backlog::Backlog;
 use super::bad_records::{BadRecords, Origin};
@@ -47,7 +47,7 @@ struct InFlight {
     /// The index of the destination in [`Source::topics`], and the size of the key and the value that were produced.
     produced: Option<(usize, usize)>,
     /// The record as the connector sent it, kept for the dead letter queue.
-    original: Option<Box<SourceItem>>,
+    original: Option<Box<SourceRecord>>,
     /// The partition and the offset that the record was written to.
     position: Option<(i32, i64)>,
     /// Whether its timestamp is not the time at which it arrived.
@@ -132,7 +132,7 @@ impl Source {
             topics: Vec::new(),
             destinations: Destinations::new(spec),
             new_topics: (!spec.builtin.connector().creates_topics()).then(|| spec.new_topics.clone()),
-            creates_topics: spec.overrides.worker.creates_topics,
+            creates_topics: spec.worker.creates_topics,
             probation: Probation::default(),
             arrived_at: Timestamp(0),
             max_message_bytes: spec.overrides.max_message_bytes(),
@@ -189,11 +189,7 @@ impl Source {
         match message {
             FromConnector::Opened => self.grant(actions),
             FromConnector::Closed => self.closed = true,
-            FromConnector::Batch { first, records } => {
-                let items = records.into_iter().map(SourceItem::from).collect();
-                return self.on_message(now, FromConnector::Items { first, items }, actions);
-            }
-            FromConnector::Items { first, items } if self.pending_failure.is_none() => {
+            FromConnector::Batch { first, records } if self.pending_failure.is_none() => {
                 let (next, bytes) = self.received();
                 if first != next {
                     return Err(bug(format!("the connector sent record {first}, but record {next} was expected")));
@@ -202,26 +198,26 @@ impl Source {
                     return Err(bug("the connector sent records without credit".to_owned()));
                 }
                 match &mut self.transactions {
-                    Some(transactions) => transactions.hold(now, items),
-                    None if self.backlog.is_empty() => self.send(now, items, actions),
-                    None => self.backlog.push_back(now, items),
+                    Some(transactions) => transactions.hold(now, records),
+                    None if self.backlog.is_empty() => self.send(now, records, actions),
+                    None => self.backlog.push_back(now, records),
                 }
             }
             FromConnector::TransactionBoundary if self.pending_failure.is_none() => {
                 self.transactions.as_mut().map_or(Ok(()), Transactions::hold_boundary)?;
             }
-            FromConnector::Items { .. } | FromConnector::TransactionBoundary => {}
+            FromConnector::Batch { .. } | FromConnector::TransactionBoundary => {}
             other => return Err(bug(format!("unexpected message from a source connector: {other:?}"))),
         }
         Ok(())
     }
 
-    fn send(&mut self, now: Timestamp, records: Vec<SourceItem>, actions: &mut Actions) {
+    fn send(&mut self, now: Timestamp, records: Vec<SourceRecord>, actions: &mut Actions) {
         let (mut buffer, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
         self.arrived_at = now;
         let mut records = records.into_iter();
         while let Some(mut item) = records.next() {
-            let record = &item.record;
+            let record = &item;
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
             let source = Arc::clone(&record.source);
             let mut topic = Arc::clone(&record.topic);
@@ -289,7 +285,7 @@ impl Source {
     }
 
     /// Holds records whose first waits for the schema registry. `are_all` is whether none of their batch was sent.
-    fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceItem>, are_all: bool) {
+    fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceRecord>, are_all: bool) {
         match &mut self.transactions {
             Some(transactions) => transactions.put_back(arrived, records, are_all),
             None => self.backlog.push_front(arrived, records),
@@ -359,7 +355,7 @@ impl Source {
         &mut self,
         origin: Origin,
         error: RecordError,
-        original: Option<Box<SourceItem>>,
+        original: Option<Box<SourceRecord>>,
         actions: &mut Actions,
     ) -> bool {
         let letter = original.and_then(|item| self.letters.of(self.pipeline.without_hidden_data(*item)?));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_spi::contract::{Disposition, SourceItem, SourceOffset, SourcePartition};
+use tidelog_spi::contract::{SourceOffset, SourcePartition, SourceRecord};
 use tidelog_spi::{Datum, Value};
 
 use super::bad_records::Origin;
@@ -27,9 +27,9 @@ impl SourceLetters {
     }
 
     /// Returns the dead letter for a record, or `None` if it cannot be written at all.
-    pub(super) fn of(&mut self, SourceItem { record, disposition, .. }: SourceItem) -> Option<Record> {
+    pub(super) fn of(&mut self, record: SourceRecord) -> Option<Record> {
         // The value of a rejected record is the raw input, which is kept as it is.
-        let value = match (matches!(disposition, Disposition::Rejected(_)), record.value) {
+        let value = match (record.rejection().is_some(), record.value) {
             (true, Datum { value: Value::Bytes(bytes), .. }) => Some(bytes),
             (true, Datum { value: Value::String(text), .. }) => Some(text.as_bytes().clone()),
             (true, datum) => self.as_json(Datum { schema: None, ..datum })?,

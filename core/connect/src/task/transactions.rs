@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 
-use tidelog_spi::contract::{Class, SourceItem};
+use tidelog_spi::contract::{Class, SourceRecord};
 
 use super::api::{ExactlyOnce, TaskSpec};
 use super::backlog::bytes;
@@ -34,7 +34,7 @@ const FIRST_OFFSET_WAIT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 enum Held {
     /// Records, with the time at which they arrived.
-    Records(Timestamp, Vec<SourceItem>),
+    Records(Timestamp, Vec<SourceRecord>),
     Boundary,
 }
 
@@ -88,7 +88,7 @@ pub(super) struct Transactions {
 
 impl Transactions {
     pub(super) fn new(spec: &TaskSpec, config: &ExactlyOnce) -> Self {
-        let default = spec.flush_every.min(Duration(spec.overrides.transaction_timeout().0 / 2));
+        let default = spec.flush_every.min(Duration(spec.transaction_timeout().0 / 2));
         Self {
             is_manual: config.boundary == Boundary::Connector,
             interval: if let Boundary::Interval(it) = config.boundary { it.unwrap_or(default) } else { Duration::ZERO },
@@ -105,7 +105,7 @@ impl Transactions {
             last_call: INIT_CALL,
             can_replay: spec.builtin.connector().can_replay(),
             has_offsets: false,
-            timeout: spec.overrides.transaction_timeout(),
+            timeout: spec.transaction_timeout(),
             began_at: Instant(0),
             has_accepted: false,
             has_rejected: false,
@@ -128,12 +128,12 @@ impl Transactions {
     }
 
     /// Queues a batch. Unless the connector chooses the boundaries, there is one after its last record with an offset.
-    pub(super) fn hold(&mut self, now: Timestamp, mut records: Vec<SourceItem>) {
+    pub(super) fn hold(&mut self, now: Timestamp, mut records: Vec<SourceRecord>) {
         let Some(last) = records.last() else { return };
-        self.is_covered = last.record.offset.is_some();
-        self.has_offsets = self.has_offsets || records.iter().any(|item| item.record.offset.is_some());
+        self.is_covered = last.offset.is_some();
+        self.has_offsets = self.has_offsets || records.iter().any(|item| item.offset.is_some());
         self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
-        if let Some(last) = records.iter().rposition(|item| item.record.offset.is_some()).filter(|_| !self.is_manual) {
+        if let Some(last) = records.iter().rposition(|item| item.offset.is_some()).filter(|_| !self.is_manual) {
             let tail = records.split_off(last + 1);
             self.held.extend([Held::Records(now, std::mem::replace(&mut records, tail)), Held::Boundary]);
             self.held_boundaries += 1;
@@ -161,7 +161,7 @@ impl Transactions {
         now: Instant,
         hurry: bool,
         actions: &mut Actions,
-    ) -> Option<(Timestamp, Vec<SourceItem>)> {
+    ) -> Option<(Timestamp, Vec<SourceRecord>)> {
         self.is_blocked = false;
         loop {
             let commit_at = match self.phase {
@@ -209,7 +209,7 @@ impl Transactions {
     }
 
     /// Holds the rest of the last released records again, because the first of them waits for the schema registry.
-    pub(super) fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceItem>, are_all: bool) {
+    pub(super) fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceRecord>, are_all: bool) {
         self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
         self.held.push_front(Held::Records(arrived, records));
         if are_all {

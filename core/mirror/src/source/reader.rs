@@ -289,6 +289,7 @@ fn convert(record: &mut Consumed, route: &Route, cursor: &Cursor) -> SourceRecor
         value: datum(record.value.take()),
         headers: std::mem::take(&mut record.headers),
         timestamp: Some(record.timestamp.0).filter(|timestamp| *timestamp >= 0),
+        disposition: Default::default(),
     };
     if is_incomplete {
         return copy.rejected(format!("the headers at offset {} are too many or too large", record.offset.0));

@@ -146,6 +146,7 @@ impl Records {
             value: datum(value),
             headers: Vec::new(),
             timestamp: None,
+            disposition: Default::default(),
         }
     }
 }

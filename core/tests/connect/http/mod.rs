@@ -9,9 +9,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
-use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next, Request, Response};
-use tidelog_connect::{ConnectorConfig, Providers, Settings};
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, Next};
+use tidelog_connect::{ConnectorConfig, Settings};
 use tidelog_protocol::time::Duration;
+use tidelog_providers::Providers;
+use tidelog_rest::{HttpClient, Request, Response};
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 use tidelog_spi::data::{Datum, Text, Value};
 

@@ -26,7 +26,10 @@ fn confluent_settings_shape_the_request() {
     let records = || [strings(2), vec![record(2, Value::Null, Value::Null)]].concat();
     let sink = Sink::new(&[settings]).put(records(), vec![ok()]);
     assert_eq!((sink.targets(), sink.bodies()), (vec!["PUT http://host/a".to_owned()], vec!["0,1"]));
-    let headers = sink.server.requests[0].headers.iter().map(|(name, value)| (name.as_str(), value.0.as_str()));
+    let headers = sink.server.requests[0]
+        .headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), str::from_utf8(value.expose()).unwrap()));
     assert_eq!(headers.collect::<Vec<_>>(), [("Authorization", "Basic dTpw"), ("A", "1,2"), ("B", "3")]);
     assert!(sink.refused().is_empty());
     assert_eq!(

@@ -22,7 +22,8 @@ fn failover_causes_no_rebalance_and_keeps_a_pending_revocation() {
 
 #[test]
 fn new_coordinator_expires_members_that_never_find_it() {
-    let fixture = &mut start(3, |cluster| cluster.options.groups.consumer.members.session_timeout_ms.default = 600);
+    let fixture =
+        &mut start(3, |cluster| cluster.settings.group_protocols.consumer.members.session_timeout_ms.default = 600);
     Consumer::new("a").beat(fixture);
     fail_over(fixture);
     assert_eq!(listed(fixture), "consumer Stable");

@@ -183,7 +183,8 @@ fn group_downgrades_when_a_classic_member_replaces_its_last_static_member() {
 
 #[test]
 fn downgrade_after_an_expiry_rebalances_under_the_next_coordinator() {
-    let fixture = &mut start(3, |cluster| cluster.options.groups.consumer.members.session_timeout_ms.default = 600);
+    let fixture =
+        &mut start(3, |cluster| cluster.settings.group_protocols.consumer.members.session_timeout_ms.default = 600);
     let (classic, _) = mixed(fixture, Consumer::new("z"));
     fixture.pass(700);
     fail_over(fixture);
@@ -193,7 +194,8 @@ fn downgrade_after_an_expiry_rebalances_under_the_next_coordinator() {
 
 #[test]
 fn empty_group_takes_the_protocol_of_its_next_member_under_any_policy() {
-    let fixture = &mut start(1, |cluster| cluster.options.groups.consumer.migration_policy = MigrationPolicy::Disabled);
+    let fixture =
+        &mut start(1, |cluster| cluster.settings.group_protocols.consumer.migration_policy = MigrationPolicy::Disabled);
     let classic = Classic::alone(fixture);
     let mut modern = Consumer::new("z");
     assert_eq!(modern.error(fixture, |_| {}), ErrorCode::GroupIdNotFound);
@@ -209,7 +211,8 @@ fn empty_group_takes_the_protocol_of_its_next_member_under_any_policy() {
 
 #[test]
 fn upgrade_policy_keeps_a_consumer_group_with_only_classic_members() {
-    let fixture = &mut start(1, |cluster| cluster.options.groups.consumer.migration_policy = MigrationPolicy::Upgrade);
+    let fixture =
+        &mut start(1, |cluster| cluster.settings.group_protocols.consumer.migration_policy = MigrationPolicy::Upgrade);
     let (mut classic, mut modern) = mixed(fixture, Consumer::new("z"));
     modern.leave(fixture, -1);
     assert_eq!(classic.beat(fixture), ErrorCode::RebalanceInProgress);

@@ -26,7 +26,7 @@ fn code(code: i16) -> ErrorCode {
 /// A coordinator with short sessions that assigns at once, unless `prepare` changes that.
 fn start(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> GroupFixture {
     GroupFixture::new(nodes, |cluster| {
-        let members = &mut cluster.options.groups.consumer.members;
+        let members = &mut cluster.settings.group_protocols.consumer.members;
         members.session_timeout_ms = Bounded::new(SESSION_MS as u32, 1, 60_000);
         members.heartbeat_interval_ms = Bounded::new(1_500, 1, 15_000);
         members.assignment_interval_ms.default = 0;

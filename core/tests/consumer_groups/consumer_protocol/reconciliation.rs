@@ -148,8 +148,9 @@ fn operator_removes_a_static_member_by_its_instance_id() {
 
 #[test]
 fn target_is_computed_once_in_each_assignment_interval() {
-    let fixture =
-        &mut start(1, |cluster| cluster.options.groups.consumer.members.assignment_interval_ms.default = 1_000);
+    let fixture = &mut start(1, |cluster| {
+        cluster.settings.group_protocols.consumer.members.assignment_interval_ms.default = 1_000
+    });
     let mut a = Consumer::new("a");
     assert_eq!(a.beat(fixture), "2: t0 t1");
     assert_eq!([Consumer::new("b").beat(fixture), Consumer::new("c").beat(fixture)], ["2:", "2:"]);

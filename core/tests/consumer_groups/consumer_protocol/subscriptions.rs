@@ -46,8 +46,9 @@ fn assignment_follows_created_grown_and_deleted_topics() {
 
 #[test]
 fn unsubscribed_topic_is_revoked_before_the_next_assignment() {
-    let fixture =
-        &mut start(1, |cluster| cluster.options.groups.consumer.members.assignment_interval_ms.default = 1_000);
+    let fixture = &mut start(1, |cluster| {
+        cluster.settings.group_protocols.consumer.members.assignment_interval_ms.default = 1_000
+    });
     let mut a = Consumer::new("a");
     a.beat(fixture);
     assert_eq!(a.beat_with(fixture, |it| it.subscribed_topic_names = Some(vec!["u".into()])), "2:");
@@ -149,8 +150,8 @@ fn new_member_gets_its_named_topics_before_those_of_its_pattern() {
 #[test]
 fn pattern_matches_only_the_topics_that_its_sender_may_describe() {
     let fixture = &mut start(1, |cluster| {
-        cluster.options.security.authorizer = true;
-        cluster.options.security.super_users.insert(ANONYMOUS.to_owned());
+        cluster.settings.security.authorizer = true;
+        cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     });
     let allow = |fixture: &mut GroupFixture, resource: ResourceType, name: &str| {
         let acl = AclCreation {

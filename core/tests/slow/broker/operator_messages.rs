@@ -5,7 +5,7 @@ use tidelog_broker::disk::{DiskCommand, DiskError};
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_broker::event::Event;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_broker::peer_protocol::{Envelope, MessageKind};
 use tidelog_protocol::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
 use tidelog_protocol::id::{DirectoryId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};

@@ -2,7 +2,7 @@
 
 use tidelog_broker::broker::Settings;
 use tidelog_broker::effect::Effect;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::messages::MetadataRequest;
 use tidelog_protocol::time::Duration;
@@ -15,7 +15,7 @@ type Loses = fn(NodeId, NodeId, &Envelope) -> bool;
 
 /// Returns three brokers with the topics `single` and `triple`, some seconds after the fault has begun.
 fn broken(loses: Loses) -> TestCluster {
-    let mut cluster = founded(3, |cluster| cluster.options.broker_session_timeout = Duration::from_secs(1));
+    let mut cluster = founded(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(1));
     assert_eq!((cluster.create_topic("single", 3, 1), cluster.create_topic("triple", 3, 3)), (0, 0));
     cluster.pass(Duration::from_secs(2));
     cluster.loses = loses;

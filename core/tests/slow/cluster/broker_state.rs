@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind};
 use tidelog_protocol::id::{ConnId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -24,7 +24,7 @@ const FENCING: Duration = Duration(SESSION.0 + NEWS.0);
 
 fn cluster(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
     strict(nodes, |cluster| {
-        (cluster.options.broker_session_timeout, cluster.options.replica_lag_time_max) = (SESSION, LAG);
+        (cluster.settings.broker_session_timeout, cluster.settings.replica_lag_time_max) = (SESSION, LAG);
         prepare(cluster);
     })
 }
@@ -150,7 +150,7 @@ fn silent_broker_is_fenced_after_its_session_timeout_and_returns_when_it_restart
 
 #[test]
 fn broker_that_shuts_down_is_fenced_without_a_timeout() {
-    let mut cluster = cluster(3, |cluster| cluster.options.broker_session_timeout = Duration::from_secs(60));
+    let mut cluster = cluster(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(60));
     cluster.pass(NEWS);
     let leaving = serves(&cluster, RaftGroupId::CONTROLLER);
     cluster.inputs.push_back((leaving, Input::Stop));

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::time::Duration;
 

@@ -22,9 +22,9 @@ fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
 
 #[test]
 fn survivor_keeps_the_records_and_reuses_no_producer_id() {
-    let controller = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Controller;
-    let broker = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Broker;
-    let mut cluster = founded(3, |cluster| controller(&mut cluster.options));
+    let controller = |settings: &mut tidelog_broker::broker::Settings| settings.membership.role = NodeRole::Controller;
+    let broker = |settings: &mut tidelog_broker::broker::Settings| settings.membership.role = NodeRole::Broker;
+    let mut cluster = founded(3, |cluster| controller(&mut cluster.settings));
     (4..=6).for_each(|id| cluster.start_joiner(id, None, broker));
     cluster.ready();
     assert_eq!(cluster.create_topic("kept", 1, 3), 0);
@@ -119,9 +119,9 @@ fn recovery_on_two_nodes_halts_one_and_can_be_repeated_on_the_other() {
 
 #[test]
 fn separate_controller_is_not_listed_as_a_broker_if_the_recovery_lost_its_role() {
-    let controller = |options: &mut tidelog_broker::broker::Options| options.membership.role = NodeRole::Controller;
+    let controller = |settings: &mut tidelog_broker::broker::Settings| settings.membership.role = NodeRole::Controller;
     let mut cluster = TestCluster::empty(3);
-    controller(&mut cluster.options);
+    controller(&mut cluster.settings);
     cluster.loses = |from, _, envelope| from == NodeId(2) && !envelope.commands.is_empty();
     (1..=3).for_each(|id| cluster.start(NodeId(id), MemoryDisk::default(), 1));
     cluster.settle();

@@ -20,7 +20,7 @@ fn rack_of(node: NodeId) -> &'static str {
 fn with_racks(follower_fetching: bool) -> (TestCluster, NodeId, NodeId) {
     let mut cluster = founded(3, |cluster| {
         cluster.racks = (1..).map(NodeId).zip(RACKS).collect();
-        cluster.options.follower_fetching = follower_fetching;
+        cluster.settings.follower_fetching = follower_fetching;
     });
     assert_eq!(cluster.create_topic("t", 1, 3), 0);
     cluster.append("t", "first");

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tidelog_broker::controller::command::{AllocateProducerIds, Command, Origin};
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_broker::formation::Message;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftMessage};
 use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::AddRaftVoterRequest;

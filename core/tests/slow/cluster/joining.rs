@@ -1,6 +1,6 @@
 //! New nodes join a running cluster, as brokers or as separate controllers, or are refused with the reason.
 
-use tidelog_broker::broker::Options;
+use tidelog_broker::broker::Settings;
 use tidelog_broker::effect::Effect;
 use tidelog_broker::event::Event;
 use tidelog_broker::formation::Membership;
@@ -24,7 +24,7 @@ const TWO: NodeId = NodeId(2);
 
 /// Starts node 2, and asserts that it stays outside and that its log gives the reason once.
 #[track_caller]
-fn assert_join_is_refused(cluster: &mut TestCluster, configure: impl FnOnce(&mut Options), reason: &str) {
+fn assert_join_is_refused(cluster: &mut TestCluster, configure: impl FnOnce(&mut Settings), reason: &str) {
     cluster.start_joiner(2, None, configure);
     cluster.pass(Duration::from_secs(3));
     assert_eq!(said(cluster, TWO, reason), 1, "{:?}", cluster.notes);
@@ -68,7 +68,7 @@ fn joining_node_never_founds_a_cluster() {
 
 #[test]
 fn host_receives_the_addresses_of_the_members() {
-    let mut cluster = founded(1, |cluster| cluster.options.membership.peer_address = Some(PeerAddress::new("a", 1)));
+    let mut cluster = founded(1, |cluster| cluster.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
     cluster.watch = Some(|_, node, seen| match seen {
         Seen::Effect(Effect::Peers(table)) if node == TWO => {
             let members = table.members.iter().flatten();
@@ -79,7 +79,8 @@ fn host_receives_the_addresses_of_the_members() {
     cluster.join([2, 3]);
     assert_eq!(cluster.log.last().map(String::as_str), Some("1@a:1 3@host3:9192 "));
     let stopped = cluster.stop(NodeId(3));
-    cluster.start_joiner(3, Some(stopped), |options| options.membership.peer_address = Some(PeerAddress::new("b", 2)));
+    cluster
+        .start_joiner(3, Some(stopped), |settings| settings.membership.peer_address = Some(PeerAddress::new("b", 2)));
     cluster.wait_until("the new address arrives", |cluster| cluster.log.last().is_some_and(|it| it == "1@a:1 3@b:2 "));
 }
 
@@ -87,7 +88,7 @@ fn host_receives_the_addresses_of_the_members() {
 fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
     for (level, is_passed_on) in [(FeatureLevel::SHARE_GROUPS, false), (FeatureLevel::MEMBER_GOSSIP, true)] {
         let mut cluster = founded(3, |cluster| {
-            cluster.options.membership.peer_address = Some(PeerAddress::new("a", 1));
+            cluster.settings.membership.peer_address = Some(PeerAddress::new("a", 1));
             cluster.newest.extend((1..=3).map(|id| (NodeId(id), level)));
         });
         cluster.join([4, 5]);
@@ -100,8 +101,9 @@ fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
             }
             _ => None,
         });
-        cluster
-            .start_joiner(5, Some(stopped), |options| options.membership.peer_address = Some(PeerAddress::new("b", 2)));
+        cluster.start_joiner(5, Some(stopped), |settings| {
+            settings.membership.peer_address = Some(PeerAddress::new("b", 2))
+        });
         cluster.pass(Duration::from_secs(3));
         assert_eq!(cluster.log.last().is_some_and(|it| it == "b:2"), is_passed_on, "level {level}");
     }
@@ -111,7 +113,7 @@ fn member_passes_on_the_address_of_a_node_that_reaches_no_other() {
 fn cluster_of_an_earlier_release_grows_after_its_upgrade() {
     let mut cluster = founded(1, |cluster| {
         cluster.newest = [(ONE, FeatureLevel(8))].into();
-        cluster.options.membership.peer_address = Some(PeerAddress::new("host1", 9192));
+        cluster.settings.membership.peer_address = Some(PeerAddress::new("host1", 9192));
     });
     assert_eq!(cluster.create_topic("old", 1, 1), 0);
     cluster.newest.clear();
@@ -138,7 +140,7 @@ fn raise_level(cluster: &mut TestCluster) {
 fn node_that_is_removed_before_it_learns_the_feature_level_stops() {
     let mut cluster = founded(1, |cluster| {
         cluster.newest = [(ONE, FeatureLevel(8))].into();
-        cluster.options.membership.peer_address = Some(PeerAddress::new("host1", 9192));
+        cluster.settings.membership.peer_address = Some(PeerAddress::new("host1", 9192));
     });
     cluster.newest.clear();
     cluster.restart(ONE);
@@ -173,10 +175,10 @@ fn node_of_an_earlier_release_is_not_added() {
 #[test]
 fn broker_without_the_authorizer_is_refused() {
     let mut cluster = founded(1, |cluster| {
-        cluster.options.security.authorizer = true;
-        cluster.options.security.super_users.insert(ANONYMOUS.to_owned());
+        cluster.settings.security.authorizer = true;
+        cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     });
-    assert_join_is_refused(&mut cluster, |options| options.security.authorizer = false, "authorizer.class.name");
+    assert_join_is_refused(&mut cluster, |settings| settings.security.authorizer = false, "authorizer.class.name");
     let stopped = cluster.stop(TWO);
     cluster.start_joiner(2, Some(stopped), |_| {});
     cluster.ready();
@@ -186,8 +188,8 @@ fn broker_without_the_authorizer_is_refused() {
 #[test]
 fn broker_without_a_common_listener_is_refused() {
     let endpoints = vec![Endpoint::new("INSIDE", "a", 1), Endpoint::new("OUTSIDE", "a", 2)];
-    let mut cluster = founded(1, |cluster| cluster.options.listeners = endpoints);
-    assert_join_is_refused(&mut cluster, |options| options.listeners.truncate(1), "a listener named OUTSIDE");
+    let mut cluster = founded(1, |cluster| cluster.settings.listeners = endpoints);
+    assert_join_is_refused(&mut cluster, |settings| settings.listeners.truncate(1), "a listener named OUTSIDE");
 }
 
 #[test]
@@ -237,7 +239,7 @@ fn returning_broker_follows_a_leader_that_joined_while_it_was_down() {
 
 #[test]
 fn joins_and_removals_are_audited() {
-    let mut cluster = founded(1, |cluster| cluster.options.security.audit = true);
+    let mut cluster = founded(1, |cluster| cluster.settings.security.audit = true);
     cluster.watch = Some(|_, node, seen| match seen {
         Seen::Event(Event::Audit(record)) if node == ONE => Some(format!("{:?} {}", record.api, record.detail)),
         _ => None,
@@ -251,9 +253,9 @@ fn joins_and_removals_are_audited() {
 
 #[test]
 fn separate_controllers_vote_and_brokers_hold_the_partitions() {
-    let mut cluster = founded(3, |cluster| cluster.options.membership.role = NodeRole::Controller);
+    let mut cluster = founded(3, |cluster| cluster.settings.membership.role = NodeRole::Controller);
     for id in 4..=6 {
-        cluster.start_joiner(id, None, |options| options.membership.role = NodeRole::Broker);
+        cluster.start_joiner(id, None, |settings| settings.membership.role = NodeRole::Broker);
     }
     cluster.ready();
     let at = NodeId(4);
@@ -278,7 +280,7 @@ fn node_with_replicas_cannot_become_a_separate_controller() {
     let mut cluster = founded(3, |_| {});
     assert_eq!(cluster.create_topic("t", 1, 3), 0);
     let stopped = cluster.stop(TWO);
-    cluster.start_joiner(2, Some(stopped), |options| options.membership.role = NodeRole::Controller);
+    cluster.start_joiner(2, Some(stopped), |settings| settings.membership.role = NodeRole::Controller);
     cluster.wait_until("the node stops", |cluster| cluster.nodes[&TWO].stopped);
     let stopped = cluster.stop(TWO);
     assert!(matches!(&stopped.halted, Some(Halt::Foreign(why)) if why.contains("holds replicas")));

@@ -2,7 +2,7 @@
 //! has no replica.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{NodeId, RaftGroupId, Term};
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};

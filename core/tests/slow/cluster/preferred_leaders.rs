@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{ConnId, NodeId};
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{MetadataRequest, MetadataRequestTopic};

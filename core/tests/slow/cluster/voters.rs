@@ -17,7 +17,7 @@ fn founders_keep_their_votes() {
 
 #[test]
 fn setting_raises_the_number_of_voters() {
-    let mut cluster = founded(3, |cluster| cluster.options.membership.voters = Some(5));
+    let mut cluster = founded(3, |cluster| cluster.settings.membership.voters = Some(5));
     cluster.join(4..=6);
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]);
 }
@@ -32,7 +32,7 @@ fn voters_are_spread_over_racks() {
 
 #[test]
 fn voter_is_replaced_only_after_the_timeout() {
-    let mut cluster = founded(3, |cluster| cluster.options.membership.voter_timeout = Duration::from_secs(20));
+    let mut cluster = founded(3, |cluster| cluster.settings.membership.voter_timeout = Duration::from_secs(20));
     cluster.join([4]);
     let stopped = cluster.stop(NodeId(3));
     cluster.pass(Duration::from_secs(15));

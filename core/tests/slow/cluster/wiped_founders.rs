@@ -13,7 +13,7 @@ const ONE: NodeId = NodeId(1);
 
 /// Returns a cluster of so many founders with peer ports, which two more nodes have joined.
 fn grown(founders: u32) -> TestCluster {
-    let mut cluster = founded(founders, |it| it.options.membership.peer_address = Some(PeerAddress::new("a", 1)));
+    let mut cluster = founded(founders, |it| it.settings.membership.peer_address = Some(PeerAddress::new("a", 1)));
     cluster.join([founders + 1, founders + 2]);
     cluster.wait_until("there are three voters", |cluster| cluster.running_voters().len() == 3);
     cluster

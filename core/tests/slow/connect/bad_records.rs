@@ -10,7 +10,7 @@ use tidelog_connect::{FromTask, State, TaskInput, TaskMetrics};
 use tidelog_protocol::id::ConnId;
 use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
 use tidelog_protocol::time::{Duration, Timestamp};
-use tidelog_spi::contract::{Disposition, FromConnector, SourceItem, SourceRecord};
+use tidelog_spi::contract::{FromConnector, SourceRecord};
 use tidelog_spi::data::{Datum, Value};
 
 use super::with_broker::{NODE, World, tasks_on};
@@ -269,23 +269,17 @@ fn source_routes_by_the_current_time_and_reports_the_topic_that_it_used() {
 fn record_that_the_source_rejects_keeps_its_raw_value_in_the_dead_letter_queue() {
     let good = record("out", "{raw");
     let end = SourceRecord::offset_only(Arc::default(), Arc::new([("position".to_owned(), json!(2))].into()));
-    let items = vec![
-        SourceItem::new(good.clone(), Disposition::Rejected("it is not JSON".into())),
-        SourceItem::new(good.clone(), Disposition::Produce),
-        SourceItem::new(SourceRecord { offset: end.offset.clone(), ..good.clone() }, Disposition::OffsetOnly),
-    ];
     let records = vec![good.clone().rejected("it is not JSON"), good, end];
-    for message in [FromConnector::Batch { first: 0, records }, FromConnector::Items { first: 0, items }] {
-        let mut world = world(&source(), &json!({}), &[]);
-        world.start(0);
-        world.step(0, TaskInput::Connector { attempt: 1, said: vec![message] });
-        world.pass(Duration::from_secs(70));
-        assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([1, 1, 1], Some(3), None));
-        assert_eq!(read(&mut world, "out").len(), 1);
-        let letter = &read(&mut world, "letters")[0];
-        assert_eq!(letter.value.as_deref(), Some(&b"{raw"[..]));
-        assert_eq!([header(letter, "stage"), header(letter, "exception.message")], ["TASK_POLL", "it is not JSON"]);
-    }
+    let message = FromConnector::Batch { first: 0, records };
+    let mut world = world(&source(), &json!({}), &[]);
+    world.start(0);
+    world.step(0, TaskInput::Connector { attempt: 1, said: vec![message] });
+    world.pass(Duration::from_secs(70));
+    assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([1, 1, 1], Some(3), None));
+    assert_eq!(read(&mut world, "out").len(), 1);
+    let letter = &read(&mut world, "letters")[0];
+    assert_eq!(letter.value.as_deref(), Some(&b"{raw"[..]));
+    assert_eq!([header(letter, "stage"), header(letter, "exception.message")], ["TASK_POLL", "it is not JSON"]);
 }
 
 #[test]

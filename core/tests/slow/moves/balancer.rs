@@ -52,7 +52,7 @@ impl Fixture {
 
 #[test]
 fn new_broker_gets_its_share_after_the_delay() {
-    let mut fixture = Fixture::empty(3, |cluster| cluster.options.balancer = None);
+    let mut fixture = Fixture::empty(3, |cluster| cluster.settings.balancer = None);
     assert_eq!(fixture.cluster.create_topic("t", 8, 2), 0);
     fixture.create("placed", &[&[1], &[1], &[2], &[2], &[3], &[3]]);
     fixture.write(5);

@@ -1,6 +1,6 @@
 //! A move removes a replica only while an intact one remains, and waits with its reason if it cannot copy one.
 
-use tidelog_broker::peer::{RepairMessage, SnapshotBody};
+use tidelog_broker::peer_protocol::{RepairMessage, SnapshotBody};
 use tidelog_client::Reassignment;
 use tidelog_protocol::id::{FileKind, NodeId};
 

@@ -4,7 +4,7 @@ use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::membership::ControllerRecovery;
-use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_broker::peer_protocol::{Envelope, MessageKind};
 use tidelog_protocol::id::{FileKind, NodeId};
 use tidelog_protocol::kafka::ErrorCode;
 

@@ -1,6 +1,6 @@
 //! Objects that are damaged at rest replace no local copy, and are reported if they were the last one.
 
-use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_broker::object_store::{StoreCommand, StoreHealth};
 use tidelog_protocol::id::{NodeId, Offset};
 use tidelog_protocol::kafka::ErrorCode;
 

@@ -6,7 +6,7 @@ use tidelog_broker::controller::image::{Controller, Image};
 use tidelog_broker::controller::moves::Cause;
 use tidelog_broker::controller::snapshot::SnapshotError;
 use tidelog_broker::formation::{Message, NoRecord, Record, Role, Written};
-use tidelog_broker::peer::{BadEnvelope, Envelope};
+use tidelog_broker::peer_protocol::{BadEnvelope, Envelope};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::level::FeatureLevel;
 

@@ -111,7 +111,7 @@ fn unwritten_segments_and_batches_in_bulk_files_move_off_a_full_disk() {
     let mut fixture = Fixture::empty(2, |cluster| {
         cluster.settings.segment_bytes_max = 3_500;
         cluster.settings.copy_piece_bytes = 700;
-        cluster.options.bulk_batch_bytes_min = Some(512);
+        cluster.settings.bulk_batch_bytes_min = Some(512);
     });
     fixture.create("t", &[&[1]]);
     fixture.write(20);

@@ -225,7 +225,7 @@ fn brokers_that_missed_two_recoveries_set_their_records_aside() {
 
 #[test]
 fn copy_of_a_running_broker_is_noticed_after_a_restart_of_all_brokers() {
-    let mut fixture = Fixture::empty(3, |cluster| cluster.options.broker_session_timeout = Duration::from_secs(60));
+    let mut fixture = Fixture::empty(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(60));
     fixture.create("t", &[&[3]]);
     fixture.write(1);
     fixture.pass(1_000);

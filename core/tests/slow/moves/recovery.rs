@@ -1,7 +1,7 @@
 //! Forced recovery of partitions that have lost their majority.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_client::{Election, Operation, Reassignment};
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersTopic};

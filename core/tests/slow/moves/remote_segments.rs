@@ -1,7 +1,7 @@
 //! The uploads, reads and deletions of remote segments, on whole brokers.
 
 use bytes::Bytes;
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 use tidelog_client::OffsetSpec;
 use tidelog_client::scan::{Scan, Selection};
 use tidelog_protocol::id::{NodeId, Offset};
@@ -127,7 +127,7 @@ fn segments_stay_local_while_most_voters_cannot_use_the_store() {
 
 #[test]
 fn every_read_completes_with_a_cache_that_is_smaller_than_a_block() {
-    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.settings.store.as_mut().unwrap().cache_bytes = 1);
     fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Get { .. });
     fixture.cluster.answers.clear();
     for offset in 0..12 {
@@ -142,7 +142,7 @@ fn every_read_completes_with_a_cache_that_is_smaller_than_a_block() {
 
 #[test]
 fn abandoned_read_yields_a_full_cache_and_a_slow_reader_still_completes() {
-    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.settings.store.as_mut().unwrap().cache_bytes = 1);
     fixture.configure(FETCH_WAIT, Some("1"));
     fixture.cluster.store.holds = |_, _| true;
     assert_eq!(size(&fixture.fetch(0, 0)), 0);
@@ -160,7 +160,7 @@ fn abandoned_read_yields_a_full_cache_and_a_slow_reader_still_completes() {
 
 #[test]
 fn read_outlasts_its_claim_on_a_download_that_exceeds_the_cache() {
-    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.options.store.as_mut().unwrap().cache_bytes = 1);
+    let mut fixture = Fixture::tiered(1, &[1], |cluster| cluster.settings.store.as_mut().unwrap().cache_bytes = 1);
     fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Get { .. });
     let conn = fixture.cluster.connect_to(ONE);
     fixture.cluster.answers.clear();

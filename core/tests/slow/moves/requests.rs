@@ -168,7 +168,7 @@ fn preferred_election_returns_when_the_first_replica_leads() {
 
 #[test]
 fn moves_and_elections_are_audited() {
-    let mut fixture = Fixture::empty(2, |cluster| cluster.options.security.audit = true);
+    let mut fixture = Fixture::empty(2, |cluster| cluster.settings.security.audit = true);
     fixture.create("t", &[&[1, 2]]);
     fixture.cluster.watch = Some(|_, _, seen| match seen {
         Seen::Event(Event::Audit(it)) => Some(format!("{:?} {} {}", it.api, it.result, it.detail)),
@@ -196,7 +196,7 @@ fn moves_need_the_feature_level() {
     assert_error(&result, ErrorCode::UnsupportedVersion, "tidelog cluster upgrade");
 
     fixture.cluster.newest.clear();
-    fixture.cluster.options.balancer = None;
+    fixture.cluster.settings.balancer = None;
     (1..=2).for_each(|node| fixture.cluster.restart(NodeId(node)));
     fixture.cluster.ready();
     fixture.pass(1_000);

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_broker::remote::restore::{Committed, Histories, Loss};
-use tidelog_broker::store::names::{Count, Folder, Kind, Object, parse_in_topic};
-use tidelog_broker::store::{StoreCommand, StoreError, StoreHealth};
+use tidelog_broker::object_store::names::{Count, Folder, Kind, Object, parse_in_topic};
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreHealth};
+use tidelog_broker::remote_segments::restore::{Committed, Histories, Loss};
 use tidelog_protocol::id::{NodeId, Offset};
 use tidelog_protocol::kafka::ErrorCode::{InvalidRequest, KafkaStorageError};
 use tidelog_protocol::kafka::messages::{DeleteTopicsRequest, UnregisterBrokerRequest};

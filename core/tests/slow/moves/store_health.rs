@@ -1,6 +1,6 @@
 //! The health of an object store is that of each kind of request, and decides which replica leads.
 
-use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_broker::object_store::{StoreCommand, StoreHealth};
 use tidelog_client::{Election, GroupOperation, Operation, ShareConfig, ShareConsumerOperation, call};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::kafka::ErrorCode;
@@ -130,7 +130,7 @@ fn missing_object_is_reported_and_moves_no_leader() {
 
 #[test]
 fn readers_slow_down_while_the_store_refuses_them() {
-    let mut fixture = Fixture::tiered(1, &[1], |it| it.options.store.as_mut().unwrap().review_every.0 *= 4);
+    let mut fixture = Fixture::tiered(1, &[1], |it| it.settings.store.as_mut().unwrap().review_every.0 *= 4);
     fixture.configure(super::tiered::FETCH_WAIT, Some("1"));
     fixture.cluster.store.refuses = |_, command| matches!(command, StoreCommand::Get { range: Some(_), .. });
     let conn = fixture.cluster.connect_to(ONE);

@@ -3,7 +3,7 @@
 use tidelog_broker::broker::GroupStatus;
 use tidelog_broker::controller::image::Image;
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_client::call::{self, Call, Output};
 use tidelog_client::{Election, Moves, Operation, PartitionOperation, PartitionResult, Reassignment};
 use tidelog_protocol::id::{NodeId, RaftGroupId};
@@ -55,10 +55,10 @@ impl Fixture {
     pub(super) fn empty(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let cluster = strict(nodes, |cluster| {
             cluster.strict = false;
-            cluster.options.balancer = Some(false);
-            cluster.options.broker_session_timeout = Duration::from_secs(1);
-            cluster.options.replica_lag_time_max = Duration::from_secs(2);
-            cluster.options.transactions.log_partitions = 1;
+            cluster.settings.balancer = Some(false);
+            cluster.settings.broker_session_timeout = Duration::from_secs(1);
+            cluster.settings.replica_lag_time_max = Duration::from_secs(2);
+            cluster.settings.transactions.log_partitions = 1;
             cluster.settings.groups.offsets_partitions = 1;
             prepare(cluster);
         });

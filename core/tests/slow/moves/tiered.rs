@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use tidelog_broker::broker::{Metrics, MetricsScan};
 use tidelog_broker::membership::ControllerRecovery;
-use tidelog_broker::peer::{BadEnvelope, BrokerStatus, Envelope};
-use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_broker::object_store::{StoreCommand, StoreHealth};
+use tidelog_broker::peer_protocol::{BadEnvelope, BrokerStatus, Envelope};
 use tidelog_client::{Election, PartitionTiers, Reassignment, call};
 use tidelog_protocol::id::{FileId, NodeId, Offset};
 use tidelog_protocol::kafka::messages::*;
@@ -25,7 +25,7 @@ pub(super) const FETCH_WAIT: &str = "remote.fetch.max.wait.ms";
 pub(super) const RECORDS: usize = 20;
 
 pub(super) fn with_store(cluster: &mut TestCluster) {
-    cluster.options.store = Some(store_settings());
+    cluster.settings.store = Some(store_settings());
     cluster.settings.segment_bytes_max = 4 * RECORD_BYTES as u64;
 }
 
@@ -96,7 +96,7 @@ impl Fixture {
     }
 
     fn restart_with_store(&mut self, node: u32, has_store: bool) {
-        self.cluster.options.store = has_store.then(store_settings);
+        self.cluster.settings.store = has_store.then(store_settings);
         let stopped = self.stop([node]);
         self.start(stopped);
         self.until("the broker is unfenced", |it| !it.image().is_fenced(NodeId(node)));
@@ -222,7 +222,7 @@ fn deleting_a_topic_extends_the_purge_of_its_earlier_generation() {
 fn purge_ends_if_the_topic_was_disabled_before_its_first_upload() {
     let mut fixture = Fixture::empty(1, |cluster| {
         with_store(cluster);
-        cluster.options.store.as_mut().unwrap().sweep_every = Duration::from_secs(1);
+        cluster.settings.store.as_mut().unwrap().sweep_every = Duration::from_secs(1);
     });
     fixture.create("t", &[&[1]]);
     assert_eq!(fixture.alter("t", &[ENABLE]), Ok(()));
@@ -332,7 +332,7 @@ fn list_offsets_returns_the_bounds_of_the_tiers() {
 #[test]
 fn list_offsets_waits_for_the_store_as_long_as_the_request_says() {
     let mut fixture = Fixture::tiered(1, &[1], |cluster| {
-        cluster.options.store.as_mut().unwrap().review_every = Duration::from_millis(100);
+        cluster.settings.store.as_mut().unwrap().review_every = Duration::from_millis(100);
     });
     fixture.cluster.store.holds = |_, command| matches!(command, StoreCommand::Get { .. });
     for (timeout_ms, expected_ms) in [(300, 300), (5_000, 5_000), (0, 3_000)] {

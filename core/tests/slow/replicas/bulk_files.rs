@@ -25,7 +25,7 @@ type BatchAt = fn(&str, i64) -> Bytes;
 /// Starts brokers with the topics `t` and `u`. They cache no batches, so every fetch reads files.
 fn start_with(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = strict(nodes, |cluster| {
-        cluster.options.bulk_batch_bytes_min = Some(4_096);
+        cluster.settings.bulk_batch_bytes_min = Some(4_096);
         (cluster.settings.tail_bytes, cluster.settings.segment_bytes_max) = (0, 200_000);
         prepare(cluster);
     });
@@ -43,7 +43,7 @@ fn start_at_level(nodes: u32, level: FeatureLevel) -> TestCluster {
 /// partition is busy with three of 31 medium batches. Its ticks are so short that no window fills up in twenty.
 fn start_with_busy_minimum() -> TestCluster {
     start_with(1, |cluster| {
-        cluster.options.bulk_busy_batch_bytes_min = Some(512);
+        cluster.settings.bulk_busy_batch_bytes_min = Some(512);
         cluster.settings.tick = Duration::from_millis(5);
     })
 }
@@ -52,7 +52,7 @@ const EVEN: [&str; 16] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k",
 
 /// Starts a broker for which the tests' rate is high enough to scatter medium batches, with the topics `EVEN`.
 fn start_scattering(configs: &[(&str, &str)]) -> TestCluster {
-    let mut cluster = start_with(1, |cluster| cluster.options.bulk_busy_batch_bytes_min = Some(512));
+    let mut cluster = start_with(1, |cluster| cluster.settings.bulk_busy_batch_bytes_min = Some(512));
     EVEN.iter().for_each(|topic| create(&mut cluster, topic, &[1], configs));
     produce_batches(&mut cluster, &EVEN, 10, medium_batch_at);
     cluster
@@ -223,7 +223,7 @@ fn medium_batches_of_compacted_topics_are_not_scattered() {
 #[test]
 fn many_small_holes_wait_while_their_file_may_become_empty() {
     for empties in [true, false] {
-        let mut cluster = start_with(1, |cluster| cluster.options.bulk_batch_bytes_min = Some(512));
+        let mut cluster = start_with(1, |cluster| cluster.settings.bulk_batch_bytes_min = Some(512));
         let produced = produce_batches(&mut cluster, &["t", "u", "t"], 100, medium_batch_at);
         let before = bulk_bytes_when_idle(&mut cluster);
         delete_records(&mut cluster, 200);
@@ -269,7 +269,7 @@ fn batches_survive_power_loss_and_turning_bulk_files_off() {
     let mut cluster = start(1);
     for round in 1..=8 {
         produce(&mut cluster, &["t", "u"], 11);
-        cluster.options.bulk_batch_bytes_min = Some(if round % 3 == 0 { 0 } else { 4_096 });
+        cluster.settings.bulk_batch_bytes_min = Some(if round % 3 == 0 { 0 } else { 4_096 });
         lose_power(&mut cluster);
         assert_reads(&mut cluster, "t", round * 11);
         assert_reads(&mut cluster, "u", round * 11);

@@ -20,8 +20,8 @@ const LARGE: usize = 6_000;
 /// Starts brokers with the topics `t`, which has these configs, and `u`.
 fn start(nodes: u32, configs: &[(&str, &str)]) -> TestCluster {
     let mut cluster = strict(nodes, |cluster| {
-        cluster.options.erases_removed_records = true;
-        cluster.options.bulk_batch_bytes_min = Some(4_096);
+        cluster.settings.erases_removed_records = true;
+        cluster.settings.bulk_batch_bytes_min = Some(4_096);
         cluster.settings.topics.insert("file.delete.delay.ms".into(), (DELAY.0 / 1_000).to_string());
         (cluster.settings.tail_bytes, cluster.settings.segment_bytes_max) = (0, 50_000);
         cluster.settings.retention_look_every = Duration::from_millis(100);
@@ -152,7 +152,7 @@ fn records_are_erased_while_other_topics_are_written() {
 
 #[test]
 fn delay_of_a_topic_applies_to_its_deletion() {
-    let mut cluster = strict(1, |cluster| cluster.options.erases_removed_records = true);
+    let mut cluster = strict(1, |cluster| cluster.settings.erases_removed_records = true);
     create(&mut cluster, "t", &[1], &[("file.delete.delay.ms", "0")]);
     create(&mut cluster, "u", &[1], &[]);
     write_both(&mut cluster, 5, [SMALL, SMALL]);
@@ -196,8 +196,8 @@ fn cost(_: &TestCluster, _: NodeId, seen: &Seen<'_>) -> Option<String> {
 /// Returns the bytes and the syncs of a broker whose topics keep records for a second.
 fn cost_of_retention(erases: bool, len: usize, pause_ms: u64) -> [usize; 2] {
     let mut cluster = strict(1, |cluster| {
-        cluster.options.erases_removed_records = erases;
-        cluster.options.bulk_batch_bytes_min = Some(4_096);
+        cluster.settings.erases_removed_records = erases;
+        cluster.settings.bulk_batch_bytes_min = Some(4_096);
         cluster.settings.topics.insert("file.delete.delay.ms".into(), "8000".into());
         cluster.settings.segment_bytes_max = 50 * len as u64;
         cluster.settings.retention_look_every = Duration::from_millis(100);

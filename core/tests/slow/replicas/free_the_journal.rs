@@ -1,7 +1,7 @@
 //! What keeps old files of the journal in use and cannot go into a checkpoint is written again at its end, if that frees more than it takes.
 
 use tidelog_broker::coverage;
-use tidelog_broker::peer::MessageKind;
+use tidelog_broker::peer_protocol::MessageKind;
 use tidelog_protocol::id::{FileKind, NodeId, RaftGroupId};
 
 use super::support::*;

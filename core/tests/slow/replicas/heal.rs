@@ -3,7 +3,7 @@
 use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::{Effect, Input};
-use tidelog_broker::peer::{Envelope, MessageKind, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, MessageKind, SnapshotBody};
 use tidelog_protocol::id::{FileKind, Index, NodeId};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};

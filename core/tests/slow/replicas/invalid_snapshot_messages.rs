@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
 use tidelog_broker::log::Manifest;
-use tidelog_broker::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer_protocol::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_broker::raft::Conf;
 use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_protocol::time::Duration;

@@ -6,7 +6,7 @@ use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::Effect;
 use tidelog_broker::log::Manifest;
-use tidelog_broker::peer::SnapshotBody;
+use tidelog_broker::peer_protocol::SnapshotBody;
 use tidelog_protocol::id::{FileId, FileKind, Index};
 use tidelog_protocol::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS};
 

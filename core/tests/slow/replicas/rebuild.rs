@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{RepairMessage, SegmentRange, SnapshotBody};
+use tidelog_broker::peer_protocol::{RepairMessage, SegmentRange, SnapshotBody};
 use tidelog_protocol::id::{FileId, FileKind, Index, NodeId, Offset};
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::{Check, views};

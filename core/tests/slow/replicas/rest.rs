@@ -4,7 +4,7 @@ use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::{Effect, Input};
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::SnapshotBody;
+use tidelog_broker::peer_protocol::SnapshotBody;
 use tidelog_protocol::id::{Index, Offset, RaftGroupId};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;

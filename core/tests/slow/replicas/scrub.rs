@@ -29,7 +29,7 @@ fn slow_scrub_at(level: FeatureLevel) -> TestCluster {
         write(&mut cluster, topic, 11);
         pass(&mut cluster, 1);
     }
-    cluster.options.scrub_bytes_per_second = Some(1_000);
+    cluster.settings.scrub_bytes_per_second = Some(1_000);
     cluster
 }
 
@@ -98,7 +98,7 @@ fn resumed_pass_is_followed_by_the_files_before_its_position() {
 #[test]
 fn pass_repeats_after_a_day_and_resets_the_age() {
     let mut cluster = slow_scrub();
-    cluster.options.scrub_bytes_per_second = Some(1 << 30);
+    cluster.settings.scrub_bytes_per_second = Some(1 << 30);
     run(&mut cluster, 1);
     corrupt(&mut cluster, 3);
     pass(&mut cluster, 6);

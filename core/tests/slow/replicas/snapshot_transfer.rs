@@ -4,7 +4,7 @@
 use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::{Envelope, RepairMessage, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, RepairMessage, SnapshotBody};
 use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_protocol::limits::COPY_PIECE_BYTES_MAX;

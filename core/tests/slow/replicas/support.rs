@@ -4,7 +4,7 @@ pub(super) use crate::support::disk::writes_journal;
 pub(super) use crate::support::requests::start_at;
 use tidelog_broker::broker::{GroupStatus, Metrics, MetricsScan, Settings};
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer_protocol::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_protocol::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
 use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::Builder;

@@ -7,7 +7,7 @@ use tidelog_broker::coverage;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::halt::Halt;
 use tidelog_broker::log::Manifest;
-use tidelog_broker::peer::{Offer, SnapshotBody};
+use tidelog_broker::peer_protocol::{Offer, SnapshotBody};
 use tidelog_broker::raft::Conf;
 use tidelog_protocol::id::{FileId, FileKind, Index, Offset, Term};
 use tidelog_protocol::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};

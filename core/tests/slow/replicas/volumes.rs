@@ -86,7 +86,7 @@ const SHORT_RETENTION: &[(&str, &str)] = &[("retention.bytes", "32768")];
 #[test]
 fn journal_never_fills_a_small_volume() {
     for size in [2 * JOURNAL_FILE, 5 * JOURNAL_FILE] {
-        let mut cluster = start(1, size, SHORT_RETENTION, |it| it.options.bulk_batch_bytes_min = Some(2_048));
+        let mut cluster = start(1, size, SHORT_RETENTION, |it| it.settings.bulk_batch_bytes_min = Some(2_048));
         for bytes in [1_500, 4_000] {
             assert!((0..400).all(|_| try_write(&mut cluster, "t", bytes)), "{size} bytes: {:?}", cluster.notes);
         }

@@ -41,7 +41,7 @@ fn config_takes_effect_and_is_clamped_to_the_bounds_after_a_restart() {
     assert_eq!((list(&mut queues, GROUP), list(&mut queues, 4)), (Ok(vec!["g".into()]), Ok(vec!["1".into()])));
     assert_eq!(list(&mut queues, 3), Err(UnsupportedVersion.code()));
 
-    let bounds = &mut queues.0.cluster.options.groups.share.members.heartbeat_interval_ms;
+    let bounds = &mut queues.0.cluster.settings.group_protocols.share.members.heartbeat_interval_ms;
     bounds.default = 6_000;
     bounds.max = 7_000;
     queues.0.cluster.restart(NodeId(1));
@@ -54,7 +54,8 @@ fn config_takes_effect_and_is_clamped_to_the_bounds_after_a_restart() {
 
 #[test]
 fn invalid_configs_are_rejected() {
-    let mut queues = Queues::new(1, |cluster| cluster.options.groups.consumer.members.session_timeout_ms.min = 1);
+    let mut queues =
+        Queues::new(1, |cluster| cluster.settings.group_protocols.consumer.members.session_timeout_ms.min = 1);
     for (name, value, reason) in [
         ("retention.ms", "1", "Unknown group config name: retention.ms"),
         ("share.record.lock.duration.ms", "14999", "group.share.min.record.lock.duration.ms (15000)"),
@@ -102,7 +103,7 @@ fn lower_levels_name_the_upgrade() {
 
 #[test]
 fn consumer_protocol_can_be_turned_off() {
-    let mut queues = Queues::new(1, |cluster| cluster.options.groups.consumer.enabled = false);
+    let mut queues = Queues::new(1, |cluster| cluster.settings.group_protocols.consumer.enabled = false);
     let response =
         unwrap!(ConsumerGroupHeartbeat, queues.0.request(OFFSETS, 1, ConsumerGroupHeartbeatRequest::default()));
     assert_eq!(code(response.error_code), UnsupportedVersion);

@@ -79,7 +79,8 @@ fn members_share_a_partition_and_keep_it_after_a_failover() {
 
 #[test]
 fn silent_member_is_removed_and_the_group_stays() {
-    let mut queues = Queues::new(1, |cluster| cluster.options.groups.share.members.session_timeout_ms.default = 6_000);
+    let mut queues =
+        Queues::new(1, |cluster| cluster.settings.group_protocols.share.members.session_timeout_ms.default = 6_000);
     queues.join("g", "a", "t");
     queues.0.pass(6_500);
     let request = ListGroupsRequest { types_filter: vec!["share".into()], ..Default::default() };
@@ -91,7 +92,7 @@ fn silent_member_is_removed_and_the_group_stays() {
 
 #[test]
 fn invalid_heartbeats_change_nothing() {
-    let mut queues = Queues::new(1, |cluster| cluster.options.groups.share.members.size_max = 1);
+    let mut queues = Queues::new(1, |cluster| cluster.settings.group_protocols.share.members.size_max = 1);
     queues.join("g", "a", "t");
     let before = describe(&mut queues, "g");
     let long_id = "m".repeat(37);

@@ -41,8 +41,8 @@ fn deleting_acls(resource: ResourceType) -> DeleteAclsRequest {
 
 fn secured() -> Queue {
     let mut queue = Queue::new(1, |cluster| {
-        cluster.options.security.authorizer = true;
-        cluster.options.security.super_users.insert(ANONYMOUS.to_owned());
+        cluster.settings.security.authorizer = true;
+        cluster.settings.security.super_users.insert(ANONYMOUS.to_owned());
     });
     allow_reading(&mut queue, ResourceType::Group, "g");
     allow_reading(&mut queue, ResourceType::Topic, "t");

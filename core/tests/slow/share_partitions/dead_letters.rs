@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use tidelog_broker::broker::SharePartitionMetrics;
 use tidelog_broker::effect::Input;
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{NodeId, RaftGroupId};
 use tidelog_protocol::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
 use tidelog_protocol::kafka::messages::*;
@@ -168,7 +168,7 @@ fn brokers_create_the_topic_if_they_may() {
 
 #[test]
 fn waiting_records_count_against_the_lock_limit() {
-    let mut queue = without_topic(1, |cluster| cluster.options.groups.share.record_locks_max.default = 3);
+    let mut queue = without_topic(1, |cluster| cluster.settings.group_protocols.share.record_locks_max.default = 3);
     queue.append(&[1]);
     let mut member = queue.member("a");
     assert_eq!(queue.fetch(&mut member, 9, &[]), "0-2x1");
@@ -202,7 +202,7 @@ fn with_remote_topic() -> Queue {
 }
 
 fn carries(envelope: &Envelope, kind: &str) -> bool {
-    envelope.transactions.iter().any(|message| format!("{message:?}").contains(kind))
+    envelope.coordinator_messages.iter().any(|message| format!("{message:?}").contains(kind))
 }
 
 #[test]

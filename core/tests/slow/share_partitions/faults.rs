@@ -119,7 +119,7 @@ fn state_moves_with_its_partition() {
 
 /// Returns a queue with one record, whose partition has lost the group's state in a forced recovery.
 fn recovered_without_state() -> Queue {
-    let mut queue = Queue::new(3, |cluster| cluster.options.broker_session_timeout = Duration::from_secs(1));
+    let mut queue = Queue::new(3, |cluster| cluster.settings.broker_session_timeout = Duration::from_secs(1));
     move_to(&mut queue, &[3]);
     deliver_some(&mut queue);
     queue.cluster.stop(NodeId(3));

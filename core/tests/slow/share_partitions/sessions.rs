@@ -100,7 +100,7 @@ fn acknowledgement_ends_the_wait_of_the_fetch_ahead_of_it() {
 
 #[test]
 fn session_beyond_the_limit_is_refused_after_the_wait() {
-    let mut queue = Queue::new(1, |cluster| cluster.options.groups.share.sessions_max = 1);
+    let mut queue = Queue::new(1, |cluster| cluster.settings.group_protocols.share.sessions_max = 1);
     let [mut first, second] = ["a", "b"].map(|id| queue.member(id));
     assert_eq!(queue.fetch(&mut first, 1, &[]), "");
     let mut request = second.clone().fetch(1, &[]);

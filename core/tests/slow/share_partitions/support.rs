@@ -132,8 +132,8 @@ impl Queue {
     /// Starts a cluster in which the group has no state yet.
     pub(super) fn without_state(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut queue = Self(Fixture::new(nodes, |cluster| {
-            cluster.options.groups.share.record_lock_duration_ms = Bounded::new(LOCK_MS as u32, 1, 60_000);
-            cluster.options.balancer = Some(false);
+            cluster.settings.group_protocols.share.record_lock_duration_ms = Bounded::new(LOCK_MS as u32, 1, 60_000);
+            cluster.settings.balancer = Some(false);
             cluster.watch = Some(|_, _, seen| match seen {
                 Seen::Event(Event::DeliveryLimitReached { group, offsets, .. }) => Some(format!("{group} {offsets:?}")),
                 _ => None,
@@ -152,7 +152,7 @@ impl Queue {
     }
 
     pub(super) fn with_lock_limit(nodes: u32, limit: u32) -> Self {
-        Self::new(nodes, |cluster| cluster.options.groups.share.record_locks_max.default = limit)
+        Self::new(nodes, |cluster| cluster.settings.group_protocols.share.record_locks_max.default = limit)
     }
 
     /// Starts one broker, and writes batches of these sizes.

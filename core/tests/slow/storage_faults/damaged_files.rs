@@ -4,7 +4,7 @@
 use tidelog_broker::coverage;
 use tidelog_broker::effect::Input;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, SnapshotBody};
 use tidelog_protocol::id::{ConnId, FileId, FileKind, NodeId};
 use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};

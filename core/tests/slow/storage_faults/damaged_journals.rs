@@ -5,7 +5,7 @@
 use tidelog_broker::coverage;
 use tidelog_broker::formation::Message;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
 use tidelog_protocol::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};

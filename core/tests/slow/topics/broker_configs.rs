@@ -24,7 +24,7 @@ fn cluster(nodes: u32, level: FeatureLevel) -> TestCluster {
     let mut cluster = TestCluster::empty(nodes);
     cluster.settings.topics.insert("max.message.bytes".into(), "5000".into());
     cluster.settings.checkpoint_bytes = 1;
-    cluster.options.log_level = Some("root=INFO,tidelog.net=WARN".to_owned());
+    cluster.settings.log_level = Some("root=INFO,tidelog.net=WARN".to_owned());
     for node in (1..=nodes).map(NodeId) {
         cluster.newest.insert(node, level);
         cluster.start(node, MemoryDisk::default(), 1);

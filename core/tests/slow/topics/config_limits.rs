@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tidelog_broker::broker::GroupAudit;
 use tidelog_broker::coverage;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{Envelope, RaftEntry};
+use tidelog_broker::peer_protocol::{Envelope, RaftEntry};
 use tidelog_protocol::id::{FileKind, NodeId, RaftGroupId};
 use tidelog_protocol::kafka::messages::*;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};

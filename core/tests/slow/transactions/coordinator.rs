@@ -105,7 +105,7 @@ fn transaction_times_out_and_its_producer_may_resume() {
 
 #[test]
 fn producer_moves_to_a_new_id_when_its_epochs_are_used_up() {
-    let mut fixture = Fixture::new(1, |cluster| cluster.options.transactions.epoch_max = 0);
+    let mut fixture = Fixture::new(1, |cluster| cluster.settings.transactions.epoch_max = 0);
     let first = fixture.init("a", true);
     fixture.write(first, "t", 0, "1");
     let second = fixture.end(first, true).unwrap();
@@ -148,7 +148,7 @@ fn invalid_requests_change_nothing() {
 
 #[test]
 fn unused_id_expires() {
-    let mut fixture = Fixture::new(1, |cluster| cluster.options.transactions.id_expiration = Duration::from_secs(5));
+    let mut fixture = Fixture::new(1, |cluster| cluster.settings.transactions.id_expiration = Duration::from_secs(5));
     let (idle, busy) = (fixture.init("a", false), fixture.init("b", false));
     fixture.write(busy, "t", 0, "1");
     fixture.pass(4_900);

@@ -1,6 +1,6 @@
 //! Failovers, lost messages, delayed requests, deleted topics and full disks.
 
-use tidelog_broker::peer::TxnMessage;
+use tidelog_broker::peer_protocol::CoordinatorMessage;
 use tidelog_protocol::id::{ConnId, NodeId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::ErrorCode::*;
@@ -36,7 +36,8 @@ fn transaction_commits_across_a_broken_link() {
 #[test]
 fn new_coordinator_finishes_a_prepared_commit() {
     let (mut fixture, producer, topic) = with_remote_partition();
-    fixture.cluster.spoils = |envelope| envelope.transactions.retain(|it| !TxnMessage::is_marker_request(it));
+    fixture.cluster.spoils =
+        |envelope| envelope.coordinator_messages.retain(|it| !CoordinatorMessage::is_marker_request(it));
     fixture.end(producer, true).unwrap();
     assert_eq!([fixture.log(topic), fixture.state("a")], ["| 1", "PrepareCommit"]);
     assert_eq!(fixture.add(producer, &[topic]), [ConcurrentTransactions]);
@@ -51,7 +52,8 @@ fn new_coordinator_finishes_a_prepared_commit() {
 #[test]
 fn transaction_that_is_begun_and_aborted_in_one_write_gets_its_markers() {
     let (mut fixture, producer, topic) = with_remote_partition();
-    fixture.cluster.spoils = |envelope| envelope.transactions.retain(|it| !TxnMessage::is_marker_request(it));
+    fixture.cluster.spoils =
+        |envelope| envelope.coordinator_messages.retain(|it| !CoordinatorMessage::is_marker_request(it));
     let next = fixture.end(Producer { v2: true, ..producer }, true).unwrap();
     // Both requests wait at the coordinator until the first transaction is complete.
     let (leader, coordinator) = (fixture.leader(topic), fixture.leader(STATE));
@@ -70,7 +72,7 @@ fn transaction_that_is_begun_and_aborted_in_one_write_gets_its_markers() {
 #[test]
 fn duplicated_messages_have_no_effect() {
     let (mut fixture, producer, topic) = with_remote_partition();
-    fixture.cluster.spoils = |envelope| envelope.transactions.extend(envelope.transactions.clone());
+    fixture.cluster.spoils = |envelope| envelope.coordinator_messages.extend(envelope.coordinator_messages.clone());
     fixture.end(producer, true).unwrap();
     fixture.write(producer, topic, 1, "2");
     assert_eq!(fixture.log(topic), "1 commit | 2");

@@ -91,7 +91,7 @@ pub(crate) struct Fixture {
 impl Fixture {
     pub(crate) fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut cluster = TestCluster::empty(nodes);
-        (cluster.settings.groups.offsets_partitions, cluster.options.transactions.log_partitions) = (1, 1);
+        (cluster.settings.groups.offsets_partitions, cluster.settings.transactions.log_partitions) = (1, 1);
         prepare(&mut cluster);
         (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
         cluster.settle();

@@ -44,15 +44,15 @@ use topic_plan::TopicPlan;
 
 /// Arguments of `tidelog apply`.
 #[derive(Clone, Debug, Args)]
-pub struct ApplyArgs {
+pub(crate) struct ApplyArgs {
     #[command(flatten)]
     url_source: UrlSource,
     /// Apply this file, or the .properties and .json files in this directory and below it; can be repeated
     #[arg(short, long = "file", required = true, num_args = 1.., value_name = "PATH")]
-    pub files: Vec<PathBuf>,
+    pub(crate) files: Vec<PathBuf>,
     /// Validate the files and show the differences without changing anything
     #[arg(long)]
-    pub dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Send connectors to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the
     /// host [default: connect.url of the client properties, or http://127.0.0.1:8083]
     #[arg(
@@ -64,21 +64,21 @@ pub struct ApplyArgs {
         hide_default_value = true,
         value_parser = rest::url
     )]
-    pub url: String,
+    pub(crate) url: String,
     /// Register schemas with the registry at this URL [default: TIDELOG_SCHEMA_REGISTRY_URL, schema.registry.url of
     /// --command-config, or http://127.0.0.1:8081]
     #[arg(long, value_name = "URL", value_parser = rest::url)]
-    pub schema_registry: Option<String>,
+    pub(crate) schema_registry: Option<String>,
     /// Also apply the .sql files in directories, and send statements to the SQL server at this URL [default:
     /// TIDELOG_SQL_URL, sql.url of the client properties, or http://127.0.0.1:8088]
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = NO_URL)]
     #[arg(value_parser = |text: &str| rest::url(if text == NO_URL { crate::client::SQL_URL } else { text }))]
-    pub sql_url: Option<String>,
+    pub(crate) sql_url: Option<String>,
     #[command(flatten)]
     force: Force,
     /// Connection and output flags.
     #[command(flatten)]
-    pub client: ClientArgs,
+    pub(crate) client: ClientArgs,
 }
 
 pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {

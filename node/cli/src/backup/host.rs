@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tidelog_broker::backup::{Done, Error, Failure, Host, Next, Op, Output, Progress};
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 use tidelog_client::{CallId, NodeOperation, Operation, Outcome};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Instant, Now};

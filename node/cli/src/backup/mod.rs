@@ -25,7 +25,7 @@ const PAUSED: &str = "tidelog.restore.paused";
 
 /// Arguments of `tidelog backup`.
 #[derive(Clone, Debug, Args)]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     #[command(subcommand)]
     command: BackupCommand,
 }

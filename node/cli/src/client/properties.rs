@@ -23,7 +23,7 @@ const SECRETS_AND_NAMES: [(&str, &str); 2] =
 
 /// The flags that select a profile and override client properties.
 #[derive(Clone, Debug, Default, Args)]
-pub struct ProfileArgs {
+pub(crate) struct ProfileArgs {
     /// Read the client properties of this profile [default: TIDELOG_PROFILE, or the current profile]
     #[arg(long, value_name = "NAME", value_parser = profile_name)]
     profile: Option<String>,

@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 ///
 /// This declares no flag. It must precede the field of that flag, which removes its value from the matches.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ServerSource {
+pub(crate) struct ServerSource {
     pub(super) is_default: bool,
 }
 

@@ -17,7 +17,7 @@ use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog cluster config`.
 #[derive(Clone, Debug, Args)]
-pub struct ConfigArgs {
+pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     command: ConfigCommand,
 }

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use serde_json::json;
-use tidelog_broker::broker::{self, Broker, Status};
+use tidelog_broker::broker::{Broker, Status};
 use tidelog_broker::effect::{Effects, Input};
 use tidelog_broker::halt::Halt;
-use tidelog_broker::membership::{ControllerRecovery, RecoveryReport};
+use tidelog_broker::membership::{ControllerRecovery, MembershipSettings, RecoveryReport};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::Now;
 use tidelog_text::escape;
@@ -22,7 +22,7 @@ use tidelog_server::data_dir::is_formatted;
 use tidelog_server::driver::Machine;
 use tidelog_server::error::StartError;
 use tidelog_server::options::Options;
-use tidelog_server::server::{self, Ended, Server};
+use tidelog_server::server::{self, Ended, NewMachine, Parts, Server};
 
 const WARNING: &str = "Every change of the metadata after that entry is lost: topics, configs, users and ACLs. The \
                        records of all topics that are not listed are deleted. Access that was revoked may be valid \
@@ -46,7 +46,7 @@ impl Machine for Recovery {
         self.broker.status()
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         false
     }
 }
@@ -56,13 +56,11 @@ fn start(
     step: ControllerRecovery,
     report: &Arc<OnceLock<RecoveryReport>>,
 ) -> Result<Server, StartError> {
-    let mut settings = broker::Options::default();
-    settings.membership.joins = true;
-    settings.membership.recovery = Some(step);
-    server::start_with(options, |config, directory| Recovery {
-        broker: Broker::with_options(config, settings, directory.boot()),
-        report: Arc::clone(report),
-    })
+    let machine: NewMachine<'_> = Box::new(|mut config, boot| {
+        config.settings.membership = MembershipSettings { joins: true, recovery: Some(step), ..Default::default() };
+        Box::new(Recovery { broker: Broker::new(config, boot), report: Arc::clone(report) })
+    });
+    server::start_with(options, Parts { machine, ..Parts::default() })
 }
 
 /// Performs the step, and returns the node's id and what its copy of the metadata held before.

@@ -19,24 +19,24 @@ use rest::{RestClient, connector_path};
 
 /// Arguments of `tidelog connector`.
 #[derive(Clone, Debug, Args)]
-pub struct ConnectorArgs {
+pub(crate) struct ConnectorArgs {
     /// The flags before the subcommand. The parser copies them into the subcommand's own flags, which take effect.
     #[command(flatten)]
-    pub worker: WorkerArgs,
+    pub(crate) worker: WorkerArgs,
     /// The subcommand.
     #[command(subcommand)]
-    pub command: ConnectorCommand,
+    pub(crate) command: ConnectorCommand,
 }
 
 /// Connection and output flags of the `tidelog connector` subcommands.
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("profile", |arg| arg.global(true)))]
 #[command(mut_arg("command_properties", |arg| arg.global(true)))]
-pub struct WorkerArgs {
+pub(crate) struct WorkerArgs {
     /// The profile, and single client properties.
     // It reads the source of `url`, so it must come first.
     #[command(flatten)]
-    pub profile: ProfileArgs,
+    pub(crate) profile: ProfileArgs,
     /// Connect to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the host
     /// [default: connect.url of the client properties, or http://127.0.0.1:8083]
     #[arg(
@@ -49,13 +49,13 @@ pub struct WorkerArgs {
         hide_default_value = true,
         value_parser = rest::url
     )]
-    pub url: String,
+    pub(crate) url: String,
     /// Read the trust store and the client certificate for an HTTPS URL from this file of client properties
     #[arg(long, global = true, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
-    pub command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
     /// Print one JSON object per line
     #[arg(long, global = true)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Wait this many seconds for a connector to reach the requested state
     #[arg(
         long,
@@ -64,34 +64,34 @@ pub struct WorkerArgs {
         default_value_t = 30,
         value_parser = values::seconds(1..=86_400)
     )]
-    pub timeout: u32,
+    pub(crate) timeout: u32,
 }
 
 /// Arguments of the subcommands that operate on one connector.
 #[derive(Clone, Debug, Args)]
-pub struct NameArgs {
+pub(crate) struct NameArgs {
     /// Name of the connector
     #[arg(value_name = "CONNECTOR", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub name: String,
+    pub(crate) name: String,
     /// Connection and output flags.
     #[command(flatten)]
-    pub worker: WorkerArgs,
+    pub(crate) worker: WorkerArgs,
 }
 
 /// Arguments of the subcommands that read configuration files.
 #[derive(Clone, Debug, Args)]
-pub struct FileArgs {
+pub(crate) struct FileArgs {
     /// Connector configurations, as properties or JSON (the same files as for `tidelog connect standalone`)
     #[arg(required = true, value_name = "FILE")]
-    pub files: Vec<PathBuf>,
+    pub(crate) files: Vec<PathBuf>,
     /// Connection and output flags.
     #[command(flatten)]
-    pub worker: WorkerArgs,
+    pub(crate) worker: WorkerArgs,
 }
 
 /// Subcommands of `tidelog connector`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ConnectorCommand {
+pub(crate) enum ConnectorCommand {
     /// List the connectors, with their states and any task errors
     #[command(visible_alias = "ls")]
     List {

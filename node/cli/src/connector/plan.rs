@@ -9,7 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use tidelog_connect::{Settings, TargetState, encoded};
+use tidelog_connect::{Settings, TargetState};
+use tidelog_rest::encoded;
 
 use super::lifecycle::{self, Action};
 use super::rest::{RestClient, connector_path};

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use serde_json::Value as Json;
-use tidelog_connect::builtin::{HttpClient as _, Request, Secret};
-use tidelog_connect::encoded;
+use tidelog_config::Secret;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::{HttpClient as _, Request, encoded};
 
 use crate::client::PropertySource;
 use tidelog_service::web::{UreqClient, json_endpoint};

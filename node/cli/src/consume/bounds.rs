@@ -1,7 +1,5 @@
 //! The values of `tidelog consume --offset`, in the forms of kcat, rpk and Kafka's console consumer.
 
-use clap::error::ErrorKind;
-use clap::{ArgMatches, Args, Command, FromArgMatches};
 use tidelog_client::OffsetSpec;
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::time::Timestamp;
@@ -27,17 +25,14 @@ pub(super) enum Stop {
 }
 
 /// The start and the stop that `--offset` selects.
-///
-/// This declares no flag. It reads the text of `--offset`, because the released field of that flag can hold only a
-/// number. It must precede that field and `group`, which remove their values from the matches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Bounds {
+pub(super) struct Bounds {
     pub(super) start: Option<Start>,
     pub(super) stop: Option<Stop>,
 }
 
 impl Bounds {
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         if let Some(time) = text.strip_prefix("e@") {
             return Ok(Self { start: None, stop: Some(Stop::Time(values::time(time)?)) });
         }
@@ -74,47 +69,6 @@ fn parse_start(text: &str) -> Result<Start, String> {
             (_, Ok(negative)) => Ok(Start::BeforeEnd(negative.saturating_neg())),
             (_, Err(_)) => Err(EXPECTED.to_owned()),
         },
-    }
-}
-
-/// Validates a value of `--offset`. Returns the offset at which it starts, or -1 if it names none.
-pub(super) fn start_offset(text: &str) -> Result<i64, String> {
-    match Bounds::parse(text)?.start {
-        Some(Start::At(OffsetSpec::Offset(Offset(offset)))) => Ok(offset),
-        _ => Ok(-1),
-    }
-}
-
-impl FromArgMatches for Bounds {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut bounds = Self::default();
-        bounds.update_from_arg_matches(matches)?;
-        Ok(bounds)
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        for text in matches.get_raw("offset").into_iter().flatten() {
-            let next =
-                Self::parse(&text.to_string_lossy()).map_err(|why| clap::Error::raw(ErrorKind::InvalidValue, why))?;
-            self.start = next.start.or(self.start);
-            self.stop = next.stop.or(self.stop);
-        }
-        if matches.contains_id("group") && !self.suits_group() {
-            let why = "with --group, --offset can only be beginning or end: to move the group's offsets, run `tidelog \
-                       group reset-offsets`";
-            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, why));
-        }
-        Ok(())
-    }
-}
-
-impl Args for Bounds {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
     }
 }
 

@@ -11,7 +11,7 @@ use tour::Tour;
 
 /// Arguments of `tidelog demo`.
 #[derive(Clone, Debug, Args)]
-pub struct DemoArgs {
+pub(crate) struct DemoArgs {
     /// Listen on ports that the system chooses [default: each service's usual port, if it is free]
     #[arg(long)]
     random_ports: bool,

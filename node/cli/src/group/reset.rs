@@ -24,44 +24,44 @@ use tidelog_service::limits;
 /// Arguments of `tidelog group reset-offsets`.
 #[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("to").required(true))]
-pub struct ResetArgs {
+pub(crate) struct ResetArgs {
     /// Name of the group [default: that of --group]
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "group_flag")]
     #[arg(required = false, required_unless_present = "group_flag")]
     // The field needs a value until the name of --group replaces it.
     #[arg(default_value_if("group_flag", ArgPredicate::IsPresent, "-"))]
-    pub name: String,
+    pub(crate) name: String,
     /// Name the group with a flag instead
     #[arg(short = 'g', long = "group", value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
-    pub group_flag: Option<String>,
+    pub(crate) group_flag: Option<String>,
     /// Reset only this topic or partition; can be repeated [default: every partition with a committed offset]
     #[arg(short, long = "topic", value_name = "TOPIC[:PARTITION]", value_parser = topic_partition)]
-    pub topics: Vec<(String, Option<i32>)>,
+    pub(crate) topics: Vec<(String, Option<i32>)>,
     /// Reset to the earliest offset
     #[arg(long, group = "to")]
-    pub to_earliest: bool,
+    pub(crate) to_earliest: bool,
     /// Reset to the latest offset
     #[arg(long, group = "to")]
-    pub to_latest: bool,
+    pub(crate) to_latest: bool,
     /// Reset to this offset, or to the nearest one that each partition has
     #[arg(long, group = "to", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
-    pub to_offset: Option<i64>,
+    pub(crate) to_offset: Option<i64>,
     /// Reset to the first record at or after this time: 2026-03-01T12:00:00.000 (UTC unless an offset such as +01:00
     /// follows), a duration before now such as 2h, or milliseconds since the Unix epoch
     #[arg(long, group = "to", value_name = "TIME", value_parser = values::time)]
-    pub to_datetime: Option<i64>,
+    pub(crate) to_datetime: Option<i64>,
     /// Move the committed offsets forward by N, or back if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
-    pub shift_by: Option<i64>,
+    pub(crate) shift_by: Option<i64>,
     /// Create the group as a share group if it does not exist
     #[arg(long)]
-    pub share: bool,
+    pub(crate) share: bool,
     /// Commit the new offsets instead of only printing them
     #[arg(long)]
-    pub execute: bool,
+    pub(crate) execute: bool,
     /// Connection and output flags.
     #[command(flatten)]
-    pub client: ClientArgs,
+    pub(crate) client: ClientArgs,
 }
 
 fn topic_partition(text: &str) -> Result<(String, Option<i32>), String> {

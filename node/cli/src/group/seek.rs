@@ -16,7 +16,7 @@ use crate::error::CommandError;
 use crate::values;
 
 /// Set the offsets of a group that has no active members, without a dry run
-#[derive(Args)]
+#[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
 pub(crate) struct SeekArgs {
     /// Name of the group
@@ -41,7 +41,7 @@ pub(crate) struct SeekArgs {
     client: ClientArgs,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Position {
     Start,
     End,

@@ -54,7 +54,7 @@ const SCRIPTS: [(&str, Run); 15] = [
 
 /// Arguments of `tidelog kafka-script`.
 #[derive(Clone, Debug, Args)]
-pub struct KafkaScriptArgs {
+pub(crate) struct KafkaScriptArgs {
     /// Keep the output of daemons and the process IDs of brokers in this directory
     #[arg(long, value_name = "DIR", default_value = "logs")]
     log_dir: PathBuf,

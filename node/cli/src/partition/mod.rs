@@ -23,7 +23,7 @@ use tidelog_service::client::Driver;
 
 /// Arguments of `tidelog partition`.
 #[derive(Clone, Debug, Args)]
-pub struct PartitionArgs {
+pub(crate) struct PartitionArgs {
     #[command(subcommand)]
     command: PartitionCommand,
 }

@@ -22,7 +22,7 @@ use tidelog_worker::plugins::{discovery, installed};
 
 /// Arguments of `tidelog plugin install`.
 #[derive(Clone, Debug, Args)]
-pub struct InstallArgs {
+pub(crate) struct InstallArgs {
     /// NAME or NAME@VERSION of a plugin in the index, the path or URL of an archive, or a plugin's directory
     #[arg(value_name = "PLUGIN")]
     plugin: String,
@@ -43,7 +43,7 @@ pub struct InstallArgs {
 
 /// Arguments of `tidelog plugin uninstall`.
 #[derive(Clone, Debug, Args)]
-pub struct UninstallArgs {
+pub(crate) struct UninstallArgs {
     /// NAME to remove all versions of a plugin, or NAME@VERSION
     #[arg(value_name = "PLUGIN")]
     plugin: String,

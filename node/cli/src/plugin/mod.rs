@@ -14,15 +14,15 @@ use super::error::CommandError;
 
 /// Arguments of `tidelog plugin`.
 #[derive(Clone, Debug, Args)]
-pub struct PluginArgs {
+pub(crate) struct PluginArgs {
     /// The subcommand.
     #[command(subcommand)]
-    pub command: PluginCommand,
+    pub(crate) command: PluginCommand,
 }
 
 /// Subcommands of `tidelog plugin`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum PluginCommand {
+pub(crate) enum PluginCommand {
     /// Create a project with a working connector in Rust or Python
     New(new::NewArgs),
     /// Build a plugin and run the conformance checks on it, without a broker

@@ -37,21 +37,21 @@ const RESERVED_IN_RUST: [&str; 5] = ["build", "deps", "examples", "incremental",
 /// Arguments of `tidelog plugin new`.
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("language").required(true)), group(ArgGroup::new("direction").required(true)))]
-pub struct NewArgs {
+pub(crate) struct NewArgs {
     /// Name of the plugin, and of the directory to create in the current one
-    pub name: String,
+    pub(crate) name: String,
     /// Write the connector in Rust
     #[arg(long, group = "language")]
-    pub rust: bool,
+    pub(crate) rust: bool,
     /// Write the connector in Python
     #[arg(long, group = "language")]
-    pub python: bool,
+    pub(crate) python: bool,
     /// Start from a source, which reads an external system and writes to topics
     #[arg(long, group = "direction")]
-    pub source: bool,
+    pub(crate) source: bool,
     /// Start from a sink, which reads topics and writes to an external system
     #[arg(long, group = "direction")]
-    pub sink: bool,
+    pub(crate) sink: bool,
 }
 
 /// An example plugin.

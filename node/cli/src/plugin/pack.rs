@@ -15,7 +15,7 @@ use tidelog_worker::plugins::{project, replace_file};
 
 /// Arguments of `tidelog plugin pack`.
 #[derive(Clone, Debug, Args)]
-pub struct PackArgs {
+pub(crate) struct PackArgs {
     /// Directory of the plugin, with its plugin.json
     #[arg(value_name = "DIR", default_value = ".")]
     dir: PathBuf,

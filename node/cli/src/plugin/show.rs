@@ -18,7 +18,7 @@ use tidelog_worker::plugins::{Installed, archive, discovery, read_manifest};
 
 /// Arguments of `tidelog plugin list`.
 #[derive(Clone, Debug, Args)]
-pub struct ListArgs {
+pub(crate) struct ListArgs {
     #[command(flatten)]
     dir: DirFlags,
     /// Print one JSON object per line
@@ -28,7 +28,7 @@ pub struct ListArgs {
 
 /// Arguments of `tidelog plugin search`.
 #[derive(Clone, Debug, Args)]
-pub struct SearchArgs {
+pub(crate) struct SearchArgs {
     /// Show the plugins that have all these words in their name, description or classes [default: all plugins]
     #[arg(value_name = "TEXT")]
     words: Vec<String>,
@@ -41,7 +41,7 @@ pub struct SearchArgs {
 
 /// Arguments of `tidelog plugin describe`.
 #[derive(Clone, Debug, Args)]
-pub struct DescribeArgs {
+pub(crate) struct DescribeArgs {
     /// NAME or NAME@VERSION of a plugin that is installed or in the index, or the path of an archive or directory
     #[arg(value_name = "PLUGIN")]
     plugin: String,

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{self as blocking, RecvTimeoutError};
 use std::time::Duration;
 
-use clap::{Args, Command};
+use clap::Args;
 use rustix::event::{PollFd, PollFlags, poll};
 use tidelog_service::{limits, warn};
 use tidelog_text::{UTF8_BOM, is_utf16};
@@ -29,7 +29,7 @@ const TYPED_LINES_MAX: usize = 1 << 20;
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The files to produce, in kcat's syntax.
-#[derive(Default, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct FileFlags {
     /// Write each of these files as one record, instead of the lines of stdin
     #[arg(value_name = "FILE")]
@@ -40,14 +40,6 @@ pub(crate) struct FileFlags {
 }
 
 impl FileFlags {
-    /// After `--topic`, the first argument is a file too.
-    pub(crate) fn augment(command: Command) -> Command {
-        Self::augment_args(command).mut_args(|arg| match arg.get_id() == "topic" {
-            true => arg.conflicts_with(clap::builder::Resettable::Reset),
-            false => arg,
-        })
-    }
-
     /// Resolves the topic, and opens the input.
     pub(super) fn open(mut self, args: &mut ProduceArgs) -> Result<Source, CommandError> {
         if args.named.is_set() && !args.topic.is_empty() {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value as Json, json};
-use tidelog_connect::encoded;
+use tidelog_rest::encoded;
 use tidelog_schemas::SchemaType;
 
 use super::file::{self, Format, SubjectVersion};

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
-use tidelog_connect::encoded;
+use tidelog_rest::encoded;
 use tidelog_service::warn;
 
 use super::commands::ConnectionArgs;

@@ -20,7 +20,7 @@ use super::error::CommandError;
 
 /// Arguments of `tidelog schema`.
 #[derive(Clone, Debug, Args)]
-pub struct SchemaArgs {
+pub(crate) struct SchemaArgs {
     #[command(subcommand)]
     command: SchemaCommand,
 }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use tidelog_client::{Consumed, Record};
+use tidelog_registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError, is_passing};
 use tidelog_schemas::client::{Client, Expiry, Part, Query, Registered};
 use tidelog_schemas::wire::{Frame, SchemaId};
 use tidelog_schemas::{JsonStyle, Model, Value};
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryClient, RegistryError, is_passing};
 use tidelog_service::warn;
 
 use super::file::SubjectVersion;
@@ -24,7 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The arguments of `tidelog consume` that decode records.
 #[derive(Clone, Debug, Default, Args)]
-pub struct DecodeArgs {
+pub(crate) struct DecodeArgs {
     /// Print Avro, Protobuf and JSON Schema keys and values as JSON, with the schemas of the registry at this URL, or
     /// else at TIDELOG_SCHEMA_REGISTRY_URL, schema.registry.url of --command-config or http://127.0.0.1:8081 [default:
     /// off]
@@ -46,7 +46,7 @@ enum Style {
 
 /// The arguments of `tidelog produce` that encode records.
 #[derive(Clone, Debug, Default, Args)]
-pub struct EncodeArgs {
+pub(crate) struct EncodeArgs {
     /// Read each value as JSON, and encode it with this subject's schema, by default in its latest version; an empty
     /// value after a key is a tombstone [default: none]
     #[arg(long, value_name = "SUBJECT[:VERSION]", value_parser = SubjectVersion::parse, conflicts_with = "from_json")]

@@ -5,8 +5,8 @@ use std::time::{Duration as StdDuration, Instant};
 
 use serde_json::Value as Json;
 use tidelog_protocol::time::Duration;
+use tidelog_registry_client::{RegistryHttp, is_passing};
 use tidelog_schemas::client::encoded;
-use tidelog_service::registry_client::{RegistryHttp, is_passing};
 use tidelog_service::warn;
 
 use crate::client::{PropertySource, Service};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use tidelog_registry::Status;
+use tidelog_registry_client::LocalRegistry;
 use tidelog_registry_server::{Config, DEFAULT_ADDRESS, FILE_SHARES, Plan, Reader};
-use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::Running;
 
 use crate::error::CommandError;
@@ -23,7 +23,7 @@ const SERVICE: &str = "the schema registry";
 
 /// The arguments of `tidelog node` that configure the schema registry.
 #[derive(Clone, Debug, Default, Args)]
-pub struct RegistryArgs {
+pub(crate) struct RegistryArgs {
     /// Run a schema registry in this process, on this address or else on 127.0.0.1:8081 [default: off]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1)]
     schema_registry: Option<Option<String>>,

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Arguments of `tidelog sql`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct SqlArgs {
+pub(crate) struct SqlArgs {
     #[command(subcommand)]
     command: Option<SqlCommand>,
     #[command(flatten)]

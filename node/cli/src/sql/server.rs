@@ -22,7 +22,7 @@ const DEFAULT_STATE_DIR: &str = "tidelog-sql-state";
 
 /// The arguments of `tidelog node` that configure the SQL server.
 #[derive(Clone, Debug, Default, Args)]
-pub struct SqlServerArgs {
+pub(crate) struct SqlServerArgs {
     /// Run a SQL server in this process, on this address or else on 127.0.0.1:8088 [default: off]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1)]
     sql: Option<Option<String>>,

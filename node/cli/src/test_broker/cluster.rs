@@ -126,17 +126,18 @@ impl Cluster {
         broker.security.super_users.insert(PRIVATE_PRINCIPAL.to_owned());
         broker.producer_id_base = i64::from(self.resets) * PRODUCER_IDS_PER_RESET;
         let brokers = self.layout.brokers.len();
-        let machine: server::NewMachine<'_> = Box::new(|mut config, options, directory| {
+        let machine: server::NewMachine<'_> = Box::new(|mut config, boot| {
             if brokers > 1 {
                 let settings = &mut config.settings;
                 settings.tick.0 /= u64::from(TICK_DIVISOR);
                 settings.election_ticks_min = settings.election_ticks_min.saturating_mul(TICK_DIVISOR);
                 settings.election_ticks_max = settings.election_ticks_max.saturating_mul(TICK_DIVISOR);
             }
-            let broker = Broker::with_options(config, options, directory.boot());
+            let broker = Broker::new(config, boot);
             Box::new(TestMachine::new(broker, layout.id, brokers, Arc::clone(&self.controls)))
         });
-        Ok(server::start_with_machine(&options, broker, network, machine).map_err(|error| error.to_string())?)
+        let parts = server::Parts { settings: broker, network, machine };
+        Ok(server::start_with(&options, parts).map_err(|error| error.to_string())?)
     }
 
     /// Returns the client properties for the private listeners.

@@ -4,8 +4,8 @@ use std::io::Write as _;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
-use tidelog_connect::builtin::Request;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::Request;
 use tidelog_service::web::{UreqClient, json_endpoint};
 use url::form_urlencoded::byte_serialize;
 

@@ -243,7 +243,7 @@ impl Machine for TestMachine {
         self.broker.status()
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         self.broker.accepts_clients()
     }
 

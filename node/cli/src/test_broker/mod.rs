@@ -38,7 +38,7 @@ use supervisor::Supervisor;
 /// Arguments of `tidelog test-broker`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true, subcommand_value_name = "ACTION")]
-pub struct TestBrokerArgs {
+pub(crate) struct TestBrokerArgs {
     /// Create the topics, schemas, connectors and SQL streams of this file or directory, as `tidelog apply` does; can
     /// be repeated [default: only the topics of KAFKA_CREATE_TOPICS]
     #[arg(short, long = "file", alias = "apply", num_args = 1.., value_name = "PATH")]

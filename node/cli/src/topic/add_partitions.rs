@@ -11,7 +11,7 @@ use crate::error::{CommandError, Failures};
 use crate::names::MoreTopics;
 
 /// Add partitions to topics
-#[derive(Args)]
+#[derive(Clone, Debug, Args)]
 #[command(mut_arg("force", |arg| arg.short('f')))]
 pub(crate) struct AddPartitionsArgs {
     /// Name of the topic [default: those of --topic]

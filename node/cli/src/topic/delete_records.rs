@@ -19,7 +19,7 @@ use tidelog_service::limits;
 
 /// The value of `--before`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Before {
+pub(crate) enum Before {
     /// Delete the records before this offset.
     Offset(i64),
     /// Delete all current records.
@@ -38,7 +38,7 @@ pub(super) fn before(text: &str) -> Result<Before, String> {
 }
 
 /// Delete the oldest records of a topic, as `delete-records` does, with the flags of rpk
-#[derive(Args)]
+#[derive(Clone, Debug, Args)]
 #[command(alias = "trim")]
 pub(crate) struct TrimArgs {
     /// Name of the topic

@@ -19,22 +19,22 @@ use tidelog_service::client::Driver;
 
 /// The filters of `tidelog topic describe`. A partition is shown if it matches any of the partition filters.
 #[derive(Clone, Debug, Default, Args)]
-pub struct TopicFilters {
+pub(crate) struct TopicFilters {
     /// Show only partitions with a replica that is not in sync, other than one that a move is adding
     #[arg(long)]
-    pub under_replicated_partitions: bool,
+    pub(crate) under_replicated_partitions: bool,
     /// Show only partitions without a leader
     #[arg(long)]
-    pub unavailable_partitions: bool,
+    pub(crate) unavailable_partitions: bool,
     /// Show only partitions with fewer in-sync replicas than acks=all needs: a majority, or min.insync.replicas
     #[arg(long)]
-    pub under_min_isr_partitions: bool,
+    pub(crate) under_min_isr_partitions: bool,
     /// Show only partitions with exactly as many in-sync replicas as acks=all needs
     #[arg(long)]
-    pub at_min_isr_partitions: bool,
+    pub(crate) at_min_isr_partitions: bool,
     /// Show only topics that override a config
     #[arg(long)]
-    pub topics_with_overrides: bool,
+    pub(crate) topics_with_overrides: bool,
 }
 
 impl TopicFilters {

@@ -5,8 +5,8 @@
 
 use maud::{Markup, html};
 use serde_json::{Value as Json, json};
-use tidelog_connect::encoded;
 use tidelog_html::escape;
+use tidelog_rest::encoded;
 
 use super::connector_fields::{Config, fields};
 use super::connectors::{call, items, path, short, standalone_warning, text};

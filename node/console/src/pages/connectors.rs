@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use serde_json::Value as Json;
-use tidelog_connect::encoded;
 use tidelog_html::{escape, escape_block};
 use tidelog_protocol::security::AclOperation;
+use tidelog_rest::encoded;
 use tidelog_service::caller::Action;
 use tidelog_service::http::StatusCode;
 

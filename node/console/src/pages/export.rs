@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use tidelog_client::scan::PARTITIONS_MAX;
-use tidelog_connect::encoded;
+use tidelog_rest::encoded;
 use tidelog_service::http::{Response, StatusCode};
 use tokio::sync::mpsc;
 

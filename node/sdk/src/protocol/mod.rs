@@ -20,6 +20,11 @@ pub use message::{
 };
 pub use rows::{RawDatum, RawHeader, RawValue, Rows, SinkRow, SourceRow};
 
+/// The name of the value schema that marks a source record of which only the offset is stored.
+pub const OFFSET_ONLY_SCHEMA: &str = "tidelog.connect.OffsetOnly";
+/// The name of the value schema that marks a bad source record. The schema's `doc` is the reason.
+pub const REJECTED_SCHEMA: &str = "tidelog.connect.Rejected";
+
 /// The version of the protocol that this module implements.
 pub const VERSION: u32 = 1;
 /// The argument that makes a plugin's program print its descriptors and exit.

@@ -218,7 +218,7 @@ mod tests {
             Status::default()
         }
 
-        fn answers(&self) -> bool {
+        fn accepts_clients(&self) -> bool {
             true
         }
 

@@ -19,7 +19,7 @@ use tidelog_broker::broker::{Broker, MetricsScan, Status};
 use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_broker::event::Event;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 use tidelog_protocol::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_protocol::kafka::{Response, ResponseBody};
 use tidelog_protocol::time::{self, Instant, Now};
@@ -56,7 +56,7 @@ pub trait Machine: Send + 'static {
     /// See [`Broker::status`].
     fn status(&self) -> Status;
     /// See [`Broker::accepts_clients`].
-    fn answers(&self) -> bool;
+    fn accepts_clients(&self) -> bool;
     /// Returns the name of the partition that `group` replicates, such as `orders-0`, if it is known. Used for logging.
     fn partition_name(&self, _group: RaftGroupId) -> Option<String> {
         None
@@ -89,7 +89,7 @@ impl Machine for Broker {
         Broker::status(self)
     }
 
-    fn answers(&self) -> bool {
+    fn accepts_clients(&self) -> bool {
         Broker::accepts_clients(self)
     }
 
@@ -385,7 +385,7 @@ impl Driver {
             link.respond_directly(responses);
         }
         if self.open_port.is_some()
-            && self.machine.answers()
+            && self.machine.accepts_clients()
             && let Some(open_port) = self.open_port.take()
         {
             // The listener may already have shut down.

@@ -23,7 +23,7 @@ macro_rules! integer {
             parser: Parser::BrokerInteger {
                 min: $min,
                 max: $max,
-                set: |options, n| options.groups.$($field).+ = n as u32,
+                set: |options, n| options.group_protocols.$($field).+ = n as u32,
             },
         }
     };
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<GroupProtocolSettings, String> {
-        KafkaSettings::parse(text).broker_options().map(|options| options.groups)
+        KafkaSettings::parse(text).broker_settings().map(|settings| settings.group_protocols).map_err(String::from)
     }
 
     #[test]

@@ -171,7 +171,7 @@ impl KafkaSettings {
         }
         if self.get(ADVERTISED).is_none() {
             // A plain broker has its controller on another host, which must be able to reach it.
-            let is_remote = self.role().is_ok_and(|role| !role.may_vote()) && self.check_is_voter().is_err();
+            let is_remote = self.role().is_ok_and(|role| !role.may_vote()) && self.is_missing_from_voters();
             self.set(ADVERTISED, if is_remote { "PLAINTEXT://:9092" } else { "PLAINTEXT://localhost:9092" });
         }
         let derive = |listener: &Listener| format!("{}://0.0.0.0:{}", listener.name, listener.port);

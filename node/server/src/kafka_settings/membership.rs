@@ -178,7 +178,7 @@ impl KafkaSettings {
     }
 
     /// Sets the wanted number of voters, and whether consumers may fetch from followers.
-    pub(super) fn apply_membership(&self, options: &mut broker::Options, errors: &mut ConfigErrors) {
+    pub(super) fn apply_membership(&self, options: &mut broker::Settings, errors: &mut ConfigErrors) {
         let parse = |value: &str| integer(value, 1, WANTED_VOTERS_MAX.into()).map(|count| count as u16);
         options.membership.voters = errors.ok(self.parsed(WANTED_VOTERS, parse)).flatten();
         options.follower_fetching =

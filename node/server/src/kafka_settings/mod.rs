@@ -27,7 +27,6 @@ use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_service::{info, warn};
 
-use self::listeners::Protocol;
 pub use self::membership::JoinAddresses;
 use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
@@ -48,13 +47,8 @@ pub struct ParsedSettings {
     pub unused: Vec<String>,
 }
 
-/// Like [`log_unused_of`], but cannot warn of values that tidelog does not enforce.
-pub fn log_unused(unused: &[String]) {
-    log_unused_of(&KafkaSettings::default(), unused);
-}
-
 /// Logs the keys that were ignored.
-pub fn log_unused_of(settings: &KafkaSettings, unused: &[String]) {
+pub fn log_unused(settings: &KafkaSettings, unused: &[String]) {
     let (warnings, harmless) = unused::explain(settings, unused);
     for warning in warnings {
         warn!("{warning}");
@@ -74,62 +68,26 @@ fn has_tolerated_invalid_value(key: &str, value: &str) -> bool {
 }
 
 impl KafkaSettings {
-    /// Returns the broker options that the settings select. They include the settings themselves, for DescribeConfigs.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message for the user about all of these options that are invalid.
-    pub fn broker_options(&self) -> Result<broker::Options, String> {
-        Ok(self.parse_broker_options()?)
-    }
-
-    /// Like [`Self::broker_options`], with the individual errors.
-    pub fn parse_broker_options(&self) -> Result<broker::Options, ConfigErrors> {
-        let (mut options, mut errors) = (broker::Options::default(), ConfigErrors::default());
+    /// Returns the broker's settings. They include the text of all settings, for DescribeConfigs.
+    pub fn broker_settings(&self) -> Result<broker::Settings, ConfigErrors> {
+        let mut broker = broker::Settings::node();
+        let mut errors = ConfigErrors::default();
         for (key, value) in &self.0 {
             if let Some(Parser::BrokerInteger { min, max, set }) = setting(key).map(|setting| &setting.parser) {
-                let number = integer(value, *min, *max).map(|number| set(&mut options, number));
+                let number = integer(value, *min, *max).map(|number| set(&mut broker, number));
                 errors.ok(number.map_err(|reason| ConfigError::invalid_value(key, value, &reason)));
             }
-            options.startup_settings.insert(key.clone(), startup_setting(key, value));
+            broker.startup_settings.insert(key.clone(), startup_setting(key, value));
         }
-        options.balancer = errors.ok(self.parsed(table::BALANCER_ENABLE, values::boolean)).flatten();
-        options.security = self.security(&mut errors);
-        self.apply_membership(&mut options, &mut errors);
-        self.apply_group_protocols(&mut options.groups, &mut errors);
-        errors.or_value(options)
+        broker.balancer = errors.ok(self.parsed(table::BALANCER_ENABLE, values::boolean)).flatten();
+        broker.security = self.security(&mut errors);
+        self.apply_membership(&mut broker, &mut errors);
+        self.apply_group_protocols(&mut broker.group_protocols, &mut errors);
+        errors.or_value(broker)
     }
 
-    /// Validates the settings and applies them to the default options.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message for the user about all settings that are invalid or unsupported. That includes security
-    /// settings and a second client listener, which [`Options`] cannot express. `tidelog::cli::run` honours them.
-    pub fn options(&self) -> Result<ParsedSettings, String> {
-        self.check_is_combined()?;
-        let mut errors = ConfigErrors::default();
-        let parsed = self.node_options(&mut errors);
-        if errors.get("node.id").is_none() {
-            errors.ok_at("controller.quorum.voters", self.check_is_voter());
-        }
-        let (mut parsed, clients) = (errors.or_value(parsed)?, self.client_listeners()?);
-        let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
-        let listeners = clients.iter().map(|it| (it.name.clone(), it.protocol)).chain(self.secured_broker_listeners()?);
-        let problem = match (key, listeners.into_iter().find(|(_, protocol)| *protocol != Protocol::PLAINTEXT)) {
-            (Some(key), _) => format!("cannot start with {key}"),
-            (_, Some((name, protocol))) => format!("listener {name} uses {}", protocol.name),
-            _ if clients.len() > 1 => format!("found {} client listeners", clients.len()),
-            _ => {
-                parsed.unused.extend(self.0.keys().filter(|key| is_documented(key) || is_for_store(key)).cloned());
-                parsed.unused.sort();
-                return Ok(parsed);
-            }
-        };
-        Err(format!("{problem}: an embedded node has one listener, without TLS, SASL or ACLs; run `tidelog node`"))
-    }
-
-    /// Like [`Self::options`], for a caller that also checks the security keys and applies the network options.
+    /// Validates the settings and applies them to the default options. The caller also checks the security keys, and
+    /// applies the network options.
     pub fn node_options(&self, errors: &mut ConfigErrors) -> ParsedSettings {
         let mut options = Options::default();
         let mut unused = Vec::new();
@@ -198,11 +156,6 @@ impl KafkaSettings {
     }
 }
 
-/// Whether the key is one of the supported settings of tiered storage, which only `tidelog node` applies.
-fn is_for_store(key: &str) -> bool {
-    setting(key).is_some() && (key.starts_with("remote.") || key == table::REMOTE_CACHE_BYTES)
-}
-
 fn setting(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().chain(groups::GROUP_SETTINGS).find(|setting| setting.name == key)
 }
@@ -240,8 +193,10 @@ mod tests {
     use super::*;
     use crate::advertise::Advertise;
 
-    fn parse(text: &str) -> Result<ParsedSettings, String> {
-        KafkaSettings::parse(text).options()
+    pub(super) fn parse(text: &str) -> Result<ParsedSettings, String> {
+        let mut errors = ConfigErrors::default();
+        let parsed = KafkaSettings::parse(text).node_options(&mut errors);
+        Ok(errors.or_value(parsed)?)
     }
 
     /// An excerpt of the `server.properties` that ships with Apache Kafka 4.
@@ -290,9 +245,9 @@ log.retention.hours=168
         for Setting { name, default, .. } in SETTINGS.iter().chain(groups::GROUP_SETTINGS) {
             if let table::DefaultValue::Literal(value) = default {
                 assert_eq!(parse(&format!("{name}={value}")).expect(name).options, Options::default(), "{name}");
-                let mut broker = KafkaSettings::parse(&format!("{name}={value}")).broker_options().expect(name);
+                let mut broker = KafkaSettings::parse(&format!("{name}={value}")).broker_settings().expect(name);
                 broker.startup_settings.clear();
-                assert_eq!(broker, broker::Options::default(), "{name}");
+                assert_eq!(broker, broker::Settings::node(), "{name}");
             }
         }
     }
@@ -300,7 +255,7 @@ log.retention.hours=168
     #[test]
     fn broker_options_are_taken_from_their_settings() {
         let text = "broker.session.timeout.ms=3000\nreplica.lag.time.max.ms=4000\noffsets.topic.segment.bytes=2000000";
-        let options = KafkaSettings::parse(text).broker_options().expect("the settings are valid");
+        let options = KafkaSettings::parse(text).broker_settings().expect("the settings are valid");
         let times = [options.broker_session_timeout, options.replica_lag_time_max].map(|time| time.as_millis());
         assert_eq!((times, options.offsets_segment_bytes), ([3_000, 4_000], 2_000_000));
         assert_eq!(parse(text).map(|parsed| parsed.unused), Ok(Vec::new()));
@@ -369,12 +324,6 @@ log.retention.hours=168
     }
 
     #[test]
-    fn rejection_does_not_reveal_a_password() {
-        let error = parse("ssl.keystore.password=hunter2").expect_err("`Options` has no TLS");
-        assert!(!error.contains("hunter2"), "{error}");
-    }
-
-    #[test]
     fn files_are_parsed_like_java_properties() {
         let text = "a b\n  c : d = e\r\nf=g\\\n   h\ni\\:j=\\u006b\\\\\n!no\nl\nm = n \\t o\n";
         let read: Vec<_> = KafkaSettings::parse(text).0.into_iter().collect();
@@ -396,34 +345,15 @@ log.retention.hours=168
     #[test]
     fn invalid_and_unsupported_settings_are_rejected() {
         for (text, why) in [
-            ("listeners=SSL://:9092", "uses SSL"),
-            ("listeners=OUT://:9092\nlistener.security.protocol.map=OUT:SASL_SSL", "uses SASL_SSL"),
-            (
-                "listeners=PLAINTEXT://:1,EXTRA://:2\nlistener.security.protocol.map=EXTRA:PLAINTEXT",
-                "found 2 client listeners",
-            ),
             ("listeners=9092", "PLAINTEXT://host:9092"),
-            ("sasl.enabled.mechanisms=PLAIN", "TLS, SASL or ACLs"),
-            ("ssl.keystore.location=/k", "TLS, SASL or ACLs"),
-            ("listener.name.out.ssl.keystore.location=/k", "TLS, SASL or ACLs"),
-            ("authorizer.class.name=x", "TLS, SASL or ACLs"),
             ("log.dirs=/a,/b", "only one data directory"),
-            ("process.roles=controller", "an embedded node has both roles"),
             ("delete.topic.enable=false", "use ACLs"),
             ("log.retention.hours=0", "at least 1"),
             ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
             ("node.id=-1", "integer from 0"),
             ("group.max.size=many", "integer from 1"),
             ("auto.create.topics.enable=yes", "true or false"),
-            ("security.inter.broker.protocol=SSL", "uses SSL"),
-            ("authorizer.class.name org.apache.kafka.Authorizer", "TLS, SASL or ACLs"),
-            ("# a comment has no continuation line \\\nauthorizer.class.name=x", "TLS, SASL or ACLs"),
-            ("listeners=plaintext://:1\nlistener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
-            ("listeners=PLAINTEXT://:1\nlistener.security.protocol.map=plaintext:SASL_SSL", "uses SASL_SSL"),
-            ("listener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
             ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "no consumer could join"),
-            ("node.id=2\ncontroller.quorum.voters=1@a:1", "does not include this broker"),
-            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "an embedded node has both roles"),
             ("log.dirs=", "must not be empty"),
             ("log.retention.hours=long", "must be an integer"),
             ("log.segment.bytes=1", "must be at least 1048576"),

@@ -38,27 +38,10 @@ impl KafkaSettings {
         self.role().map(drop)
     }
 
-    /// Fails if the node is only a controller, or expects other nodes to be the controllers.
-    pub(super) fn check_is_combined(&self) -> Result<(), ConfigError> {
-        let role = self.role()?;
-        let is_voter = self.get(VOTERS).is_some() && self.check_is_voter().is_ok();
-        if role == NodeRole::Combined || (role == NodeRole::Broker && is_voter) {
-            return Ok(());
-        }
-        let message = format!("cannot start with {ROLES}={role}: an embedded node has both roles; run `tidelog node`");
-        Err(ConfigError::new(ROLES, message))
-    }
-
-    pub(super) fn check_is_voter(&self) -> Result<(), String> {
-        match self.get(VOTERS).zip(self.id()) {
-            Some((voters, (_, id))) if !items(voters, ',').any(|voter| voter.split('@').next() == Some(id)) => {
-                Err(format!(
-                    "{VOTERS}={voters} does not include this broker ({id}): an embedded node must be listed there; \
-                     run `tidelog node` to join the cluster"
-                ))
-            }
-            _ => Ok(()),
-        }
+    /// Whether there is a list of voters that lacks this node.
+    pub(super) fn is_missing_from_voters(&self) -> bool {
+        let Some((voters, (_, id))) = self.get(VOTERS).zip(self.id()) else { return false };
+        !items(voters, ',').any(|voter| voter.split('@').next() == Some(id))
     }
 
     pub(super) fn check_bootstrap_servers(&self, value: &str) -> Result<(), String> {

@@ -1,9 +1,9 @@
 //! Checks that tidelog honours every security setting. A misspelt or unsupported one stops the start.
 
+use tidelog_config::definition::nearest;
 use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_sasl::Mechanism;
 use tidelog_service::warn;
-use tidelog_spi::definition::nearest;
 
 use super::listeners::Protocol;
 use super::security::ADMIN_LISTENER;

@@ -29,7 +29,7 @@ pub(super) fn startup_setting(name: &str, value: &str) -> StartupSetting {
 /// unless a startup setting has them. `clients` and `peers` are the addresses that were bound.
 pub(crate) fn describe_node(
     node: &Options,
-    options: &mut broker::Options,
+    options: &mut broker::Settings,
     clients: &[BoundListener],
     peers: Option<SocketAddr>,
 ) {

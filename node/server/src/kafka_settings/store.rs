@@ -1,7 +1,7 @@
 //! The settings of tiered storage.
 
 use tidelog_broker::broker;
-use tidelog_broker::store::StoreSettings;
+use tidelog_broker::object_store::StoreSettings;
 use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_service::{info, warn};
 use tidelog_store::StoreConfig;
@@ -24,7 +24,7 @@ impl KafkaSettings {
     pub fn apply_store(
         &self,
         options: &Options,
-        broker: &mut broker::Options,
+        broker: &mut broker::Settings,
         network: &mut NetworkOptions,
         unused: &mut Vec<String>,
     ) -> Result<(), ConfigErrors> {

@@ -35,7 +35,7 @@ pub enum Parser {
     /// An integer in `min..=max`.
     Integer { min: i64, max: i64, set: fn(&mut Options, i64) },
     /// An integer in `min..=max` that sets one of the broker's own options.
-    BrokerInteger { min: i64, max: i64, set: fn(&mut broker::Options, i64) },
+    BrokerInteger { min: i64, max: i64, set: fn(&mut broker::Settings, i64) },
     /// A function that can consult the other settings. Its error is the reason that the value is invalid.
     Custom(fn(&KafkaSettings, &str, &mut Options) -> Result<(), String>),
     /// The setting changes no option itself, but other settings and checks may read it.
@@ -184,7 +184,7 @@ pub const SETTINGS: &[Setting] = &[
         parser: Parser::BrokerInteger {
             min: 200,
             max: 60_000,
-            set: |options, n| options.election_timeout = (n != 500).then(|| millis(n)),
+            set: |options, n| options.set_election_timeout(millis(n)),
         },
     },
     Setting {

@@ -4,8 +4,8 @@
 //! [unsupported](configs::unsupported) and gets a warning with the reason. None stops the start.
 
 use tidelog_broker::controller::configs::{self, unsupported};
+use tidelog_config::definition::nearest;
 use tidelog_config::{ConfigError, ConfigErrors};
-use tidelog_spi::definition::nearest;
 
 use super::values::KafkaSettings;
 use super::{parse_topic_default, setting, startup, topic_config};
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn invalid_default_of_a_newer_topic_config_does_not_stop_the_start() {
-        let parse = |text| KafkaSettings::parse(text).options().expect("earlier releases ignored the key");
+        let parse = |text| super::super::tests::parse(text).expect("earlier releases ignored the key");
         assert_eq!(parse("log.remote.copy.lag.ms=-5").unused, ["log.remote.copy.lag.ms"]);
         assert!(reason("log.remote.copy.lag.ms", "-5").is_some_and(|reason| reason.contains("at least -1")));
         assert_eq!(parse("log.remote.copy.lag.ms=5").options.topics["remote.copy.lag.ms"], "5");

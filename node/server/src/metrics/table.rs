@@ -9,7 +9,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge, Histogram};
 use tidelog_broker::broker::{Metrics, TopicMetrics};
-use tidelog_broker::store::StoreHealth;
+use tidelog_broker::object_store::StoreHealth;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::metrics::{Metric, Sample, Value, encode_metric, number};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::transport::{Backoff, ConnectError, Lane, Target};
+use tidelog_broker::peer_links::{Backoff, ConnectError, Lane, Target};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time;
 use tidelog_service::claim::PublicKey;

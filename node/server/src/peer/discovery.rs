@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidelog_broker::effect::Input;
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::transport::{ConnectError, Lane, Target};
+use tidelog_broker::peer_links::{ConnectError, Lane, Target};
 use tidelog_service::{debug, warn};
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 

@@ -26,7 +26,7 @@
 use std::fmt;
 use std::io;
 
-use tidelog_broker::transport::{Introduction, Lane};
+use tidelog_broker::peer_links::{Introduction, Lane};
 use tidelog_protocol::id::{ClusterId, DirectoryId, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

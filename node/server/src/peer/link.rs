@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tidelog_broker::membership::{PeerAddress, removal_message};
-use tidelog_broker::transport::{ConnectError, Dial, DialEffect, DialInput, Lane, Outbox, Target};
+use tidelog_broker::peer_links::{ConnectError, Dial, DialEffect, DialInput, Lane, Outbox, Target};
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time;
 use tidelog_service::{debug, info, warn};

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tidelog_broker::effect::{Input, PreparedInput};
-use tidelog_broker::peer::{BadEnvelope, Envelope};
-use tidelog_broker::transport::Lane;
+use tidelog_broker::peer_links::Lane;
+use tidelog_broker::peer_protocol::{BadEnvelope, Envelope};
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_service::claim::PublicKey;

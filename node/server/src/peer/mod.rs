@@ -1,4 +1,4 @@
-//! Transports envelopes between brokers, as [`tidelog_broker::transport`] decides.
+//! Transports envelopes between brokers, as [`tidelog_broker::peer_links`] decides.
 //!
 //! Connections are one-way. Each broker sends on the connections that it opens to the other brokers, and receives on
 //! those that it accepts. A connection starts with a handshake ([`hello`]), followed by frames: a 4-byte big-endian
@@ -21,7 +21,7 @@ mod writer;
 use std::sync::{Arc, Mutex};
 
 use tidelog_broker::membership::PeerTable;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{DirectoryId, NodeId};
 use tidelog_service::warn;
 use tokio::sync::mpsc;

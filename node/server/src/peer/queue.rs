@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tidelog_broker::peer::Envelope;
-use tidelog_broker::transport::{Lane, Outbox};
+use tidelog_broker::peer_links::{Lane, Outbox};
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
 use tidelog_service::{info, warn};
 use tokio::sync::Notify;

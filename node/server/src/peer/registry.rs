@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidelog_broker::membership::{MEMBERS_MAX, PeerAddress, PeerTable};
-use tidelog_broker::peer::Envelope;
-use tidelog_broker::transport::{AddressBook, Introduction};
+use tidelog_broker::peer_links::{AddressBook, Introduction};
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::{ClusterId, NodeId};
 use tidelog_service::{debug, warn};
 use tokio::sync::{Notify, mpsc, watch};

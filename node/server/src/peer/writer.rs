@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::{Buf, Bytes};
-use tidelog_broker::peer::Envelope;
-use tidelog_broker::transport::{ConnectError, Frame, Lane, Outbox};
+use tidelog_broker::peer_links::{ConnectError, Frame, Lane, Outbox};
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits::ENVELOPE_BYTES_MAX;

@@ -29,10 +29,6 @@ impl Reader {
         }
     }
 
-    pub(super) fn u16(&mut self) -> Result<u16, Malformed> {
-        self.0.try_get_u16_le().map_err(|_| Malformed)
-    }
-
     pub(super) fn u32(&mut self) -> Result<u32, Malformed> {
         self.0.try_get_u32_le().map_err(|_| Malformed)
     }

@@ -9,7 +9,7 @@ use super::{FORMAT, MAGIC};
 /// The version of this package, without the commit.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The last format without a version in its header. Its entries are also valid in [`FORMAT`].
+/// The last format without a version in its header.
 const UNVERSIONED_FORMAT: u16 = 5;
 
 /// Where a recording comes from.
@@ -50,7 +50,7 @@ impl Header {
 
     /// Whether this version can parse the entries that follow.
     pub(super) fn is_supported(&self) -> bool {
-        (UNVERSIONED_FORMAT..=FORMAT).contains(&self.format)
+        self.format == FORMAT
     }
 }
 

@@ -6,16 +6,15 @@ use bytes::{Buf, BufMut, Bytes};
 use tidelog_broker::compute::Job;
 use tidelog_broker::disk::{DiskError, DiskOutput, DiskResult, DiskSpace};
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::object_store::{StoreError, StoreOutput, StoreResult};
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_broker::security::{Identity, Login};
-use tidelog_broker::store::{StoreError, StoreOutput, StoreResult};
 use tidelog_protocol::id::{ClusterId, ConnId, FileId, JobId, NodeId, OpId, RequestId};
 use tidelog_protocol::kafka::decode_request;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 use super::bytes::{Malformed, Reader, put_bytes};
-use super::config::{put_optional, take_optional};
 
 /// The compute jobs that the broker has submitted and whose results it has not yet received.
 pub(super) type Jobs = BTreeMap<JobId, Job>;
@@ -214,6 +213,15 @@ fn take_result(r: &mut Reader) -> Result<DiskResult, Malformed> {
         5 => Err(DiskError::Io(r.string()?)),
         _ => return Err(Malformed),
     })
+}
+
+fn put_optional(out: &mut Vec<u8>, text: Option<&str>) {
+    out.put_u8(text.is_some().into());
+    put_bytes(out, text.unwrap_or_default().as_bytes());
+}
+
+fn take_optional(r: &mut Reader) -> Result<Option<String>, Malformed> {
+    Ok(r.bool()?.then_some(r.string()?))
 }
 
 #[cfg(test)]

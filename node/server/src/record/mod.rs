@@ -5,16 +5,16 @@
 //! or clocks, and reports the first step whose output differs. A recording can only be replayed by the version that
 //! wrote it.
 //!
-//! # Format 7
+//! # Format 8
 //!
 //! All numbers are little-endian. The file starts with the magic `tidelog record\n`, the format version (2 bytes) and
-//! the version of tidelog (a length of 1 byte, then text; absent in format 5). Each entry that follows is a length
+//! the version of tidelog (a length of 1 byte, then text). Each entry that follows is a length
 //! (8 bytes) and that many bytes. After the first entry, each step has its inputs, with an empty entry between two of
-//! them, and its outcome. Before format 7, a step had one input.
+//! them, and its outcome.
 //!
 //! | Entry | Contents |
 //! |---|---|
-//! | first | The boot and the configuration. The broker's options follow, unless an earlier release wrote the entry. |
+//! | first | The boot and the configuration, as a JSON array. |
 //! | input | Both clocks and the input. Requests and envelopes are in wire format; disk reads include their data. |
 //! | outcome | The number of effects and of events, and a digest of each list. |
 //!
@@ -24,8 +24,6 @@
 //! and disk reads, so a recording is deleted when the first one appears, unless the operator has allowed them.
 
 mod bytes;
-mod config;
-mod group_settings;
 mod header;
 mod input;
 mod outcome;
@@ -37,7 +35,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use ::bytes::Bytes;
-use tidelog_broker::broker::{Boot, Config, Options};
+use tidelog_broker::broker::{Boot, Config};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::time::Now;
@@ -50,7 +48,7 @@ pub use replay::{ReplayError, Replayed, replay};
 pub use {header::Header, header::VERSION, replay::replay_entries};
 
 /// The format that this version writes and reads.
-pub const FORMAT: u16 = 7;
+pub const FORMAT: u16 = 8;
 
 const MAGIC: &[u8] = b"tidelog record\n";
 /// The size of the write buffer.
@@ -70,7 +68,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Starts a recording in a new file. Fails if the file exists, to protect the recording of an earlier run.
-    pub(crate) fn create(path: &Path, config: &Config, options: &Options, boot: &Boot) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path, config: &Config, boot: &Boot) -> io::Result<Self> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         let mut recorder = Self {
@@ -80,7 +78,7 @@ impl Recorder {
             has_input: false,
             forbids_verifiers: true,
         };
-        config::put(&mut recorder.entry, config, options, boot);
+        serde_json::to_writer(&mut recorder.entry, &(boot, config))?;
         let file = recorder.file.as_mut().expect("the file was just created");
         header::Header::write(file)?;
         write(file, &recorder.entry)?;

@@ -7,7 +7,7 @@ use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::{Effect, Effects};
 use tidelog_broker::event::Event;
 use tidelog_broker::halt::Halt;
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 use tidelog_protocol::rng::mix;
 
 use super::bytes::{Malformed, Reader};

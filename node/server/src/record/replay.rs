@@ -10,7 +10,7 @@ use tidelog_broker::effect::{Effect, Effects, PreparedInput};
 use super::bytes::{Malformed, Reader};
 use super::header::Header;
 use super::input::Jobs;
-use super::{FORMAT, Outcome, config, input};
+use super::{FORMAT, Outcome, input};
 
 /// The result of a replay in which every step matched the recording.
 #[derive(Debug)]
@@ -89,9 +89,8 @@ pub fn replay_entries(header: &Header, mut recording: impl Read) -> Result<Repla
         return Err(ReplayError::Format);
     }
     let first = entry(&mut recording)?.ok_or(ReplayError::Format)?;
-    let (config, options, boot) =
-        config::take(&mut Reader(first)).map_err(|Malformed| ReplayError::Malformed { step: 0 })?;
-    let mut broker = Broker::with_options(config, options, boot);
+    let (boot, config) = serde_json::from_slice(&first).map_err(|_| ReplayError::Malformed { step: 0 })?;
+    let mut broker = Broker::new(config, boot);
     let mut out = Effects::default();
     let mut jobs = Jobs::new();
     let mut steps = 0;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_broker::broker::{Boot, Config};
+use tidelog_broker::broker::{Boot, Config, Settings};
 use tokio::signal::ctrl_c;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
@@ -73,8 +73,8 @@ pub async fn run<M: Machine>(
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let disk = Disk::start(dir, inbox.clone());
     let counters = Counters { disk: Arc::clone(disk.counts()), ..Counters::default() };
-    let config = options.config(dir.directory(), &advertised);
-    let recorder = options.recorder(&config, &Default::default(), &boot)?;
+    let config = options.config(dir.directory(), &advertised, Settings::node());
+    let recorder = options.recorder(&config, &boot)?;
     let machine = machine(config, boot);
     let contacts = PeerSettings::default().contacts(options, peer_address);
     let (peers, links) = peer::queues(options.node, dir.directory(), contacts, machine.emits_peers());

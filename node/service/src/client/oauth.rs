@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value as Json;
-use tidelog_connect::builtin::{self, Request};
-use tidelog_connect::encoded;
 use tidelog_protocol::security::Secret;
 use tidelog_protocol::time;
+use tidelog_rest::{Request, encoded};
 use tidelog_spi::json::base64;
 
 use crate::text_file;
@@ -78,7 +77,7 @@ impl TokenSource {
         let request = Request {
             method: "POST",
             url: url.to_owned(),
-            headers: headers.map(|(name, value)| (name.to_owned(), builtin::Secret(value))).into(),
+            headers: headers.map(|(name, value)| (name.to_owned(), Secret::new(value))).into(),
             body: format!("grant_type=client_credentials{scope}").into(),
         };
         let http = UreqClient::with_optional_tls(trust.transpose()?, TIMEOUT, TIMEOUT);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::{info, warn};
+use tidelog_config::definition::nearest;
 use tidelog_sasl::Mechanism;
-use tidelog_spi::definition::nearest;
 
 use crate::advertise::Advertise;
 use crate::tls::{self, ClientTls, TlsSettings};

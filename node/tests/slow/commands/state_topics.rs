@@ -3,8 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
-use tidelog_connect::builtin::Request;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::Request;
 use tidelog_service::web::UreqClient;
 use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::{Map, Value as Json};
-use tidelog_connect::{Providers, Settings, TargetState, WorkerConfig};
+use tidelog_connect::{Settings, TargetState, WorkerConfig};
 use tidelog_service::{info, warn};
 use tidelog_spi::definition::nearest;
 
@@ -21,7 +21,7 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     let text = text_file::read(file).map_err(|error| error.to_string())?;
     let read = || {
         let mut settings = Settings::read(&text)?;
-        let mut known = Providers::read(&settings)?;
+        let mut known = settings.providers()?;
         known.set_values(config_providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
         let (mut config, unused) = WorkerConfig::read_with_security(&settings).map_err(|mistakes| {

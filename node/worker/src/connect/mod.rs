@@ -23,7 +23,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidelog_connect::builtin::Secret;
 use tidelog_connect::shared::SharedResponse;
 use tidelog_connect::{
     ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
@@ -218,7 +217,7 @@ impl Plan {
             .with_pause_check();
         let is_distributed = self.is_distributed();
         let Listener { host, account, .. } = self.config.listener;
-        let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
+        let accounts = account.map_or(self.http_accounts, |account| vec![account.expose_text().into_owned()]);
         let address = rest.as_ref().and_then(|bound| bound.local_addr().ok());
         let has_login = !accounts.is_empty() || self.rest_tls.as_ref().is_some_and(ServerTls::requires_certificate);
         if let Some(address) = address

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use tidelog_connect::{RegistryEndpoint, TaskInput};
+use tidelog_registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_schemas::client::{Request, Response};
-use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tokio::sync::mpsc;
 
 use crate::client::ClientProperties;

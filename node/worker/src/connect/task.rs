@@ -2,10 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next, RetryPolicy};
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, Next, RetryPolicy};
 use tidelog_connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
 use tidelog_mirror::MirrorConnector;
 use tidelog_protocol::time::Instant;
+use tidelog_rest::HttpClient;
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use tidelog_broker::backup::{Done, Failure, Host, Next, Op, Output, Progress};
-use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput};
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput};
 use tidelog_protocol::time::{Instant, Now};
 
 use super::store::ObjectStore;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_broker::broker::{Boot, Broker, Config, Options, Settings};
+use tidelog_broker::broker::{Boot, Broker, Config, Settings};
 use tidelog_broker::disk::DiskResult;
 use tidelog_broker::effect::{Effects, Input};
 use tidelog_broker::membership::{NodeRole, PeerAddress};
@@ -44,7 +44,6 @@ pub(crate) struct Host {
     /// The broker index, from 0. The broker's `node.id` is `index + 1`.
     pub(crate) index: u32,
     pub(crate) config: Config,
-    pub(crate) options: Options,
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
@@ -220,29 +219,30 @@ pub(crate) fn longest_election(scenario: &Scenario) -> u64 {
     scenario.sizes.tick * u64::from(Settings::simulation().election_ticks_max)
 }
 
-/// Returns the brokers' options. The timeouts are short, so that ordinary faults make the controller fence brokers.
-pub(crate) fn options(scenario: &Scenario) -> Options {
-    let mut options =
-        Options { broker_session_timeout: Duration(4 * longest_election(scenario)), ..Default::default() };
+/// Returns the settings that all brokers share. The timeouts are short, so that ordinary faults make the controller fence
+/// brokers.
+pub(crate) fn settings(scenario: &Scenario) -> Settings {
+    let mut settings = scenario.settings();
+    settings.broker_session_timeout = Duration(4 * longest_election(scenario));
     let has_short_lag = scenario.variations.perturbations.is_some_and(|spec| spec.short_lag);
-    options.replica_lag_time_max = Duration(if has_short_lag { 2 } else { 8 } * longest_election(scenario));
-    options.balancer = Some(false);
-    options.internal_checks = true;
-    options.transactions = scenario.transaction_settings();
-    options.groups = scenario.group_protocol_settings();
-    options.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
-    options.bulk_busy_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.busy_batch_bytes_min);
-    options.fetch_session_slots = scenario.variations.fetch_session_slots.map(|slots| slots.get().into());
-    options.defers_commit_notices = scenario.variations.deferred_commit_notices;
-    options.store = scenario.variations.tiering.map(|spec| spec.settings());
+    settings.replica_lag_time_max = Duration(if has_short_lag { 2 } else { 8 } * longest_election(scenario));
+    settings.balancer = Some(false);
+    settings.internal_checks = true;
+    settings.transactions = scenario.transaction_settings();
+    settings.group_protocols = scenario.group_protocol_settings();
+    settings.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
+    settings.bulk_busy_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.busy_batch_bytes_min);
+    settings.fetch_session_slots = scenario.variations.fetch_session_slots.map(|slots| slots.get().into());
+    settings.defers_commit_notices = scenario.variations.deferred_commit_notices;
+    settings.store = scenario.variations.tiering.map(|spec| spec.settings());
     if let Some(delay) = scenario.variations.file_delete_delay() {
-        options.erases_removed_records = true;
-        options.file_delete_delay = delay;
+        settings.erases_removed_records = true;
+        settings.file_delete_delay = delay;
     }
     if let Some(units) = scenario.variations.slice_units {
-        options.slice_units = units.get().into();
+        settings.slice_units = units.get().into();
     }
-    options
+    settings
 }
 
 /// The port of a node's first peer address. Each change of the address adds one.
@@ -253,11 +253,10 @@ pub(crate) fn rack_of(node: u32, racks: u32) -> String {
     format!("rack-{}", node % racks)
 }
 
-/// Returns the options of one node.
-fn node_options(scenario: &Scenario, node: u32) -> Options {
-    let mut options = scenario.secure(options(scenario), &format!("broker-{node}"));
-    let Some(spec) = scenario.variations.scaling else { return options };
-    let membership = &mut options.membership;
+fn node_settings(scenario: &Scenario, node: u32) -> Settings {
+    let mut settings = scenario.secure(settings(scenario), &format!("broker-{node}"));
+    let Some(spec) = scenario.variations.scaling else { return settings };
+    let membership = &mut settings.membership;
     membership.peer_address = Some(PeerAddress::new(format!("broker-{node}"), PEER_PORT));
     membership.joins = spec.joins_within > 0 && !scenario.founders().contains(&NodeId(node));
     if node > scenario.brokers {
@@ -268,7 +267,7 @@ fn node_options(scenario: &Scenario, node: u32) -> Options {
     if spec.voter_timeout > 0 {
         membership.voter_timeout = Duration(spec.voter_timeout);
     }
-    options
+    settings
 }
 
 fn node_config(scenario: &Scenario, index: u32, mutants: Mutants) -> Config {
@@ -286,7 +285,7 @@ fn node_config(scenario: &Scenario, index: u32, mutants: Mutants) -> Config {
         settings: Settings {
             segment_bytes_max: segment_bytes(scenario, index),
             topics: topic_defaults(scenario, node),
-            ..scenario.settings()
+            ..node_settings(scenario, node)
         },
         newest_level: scenario.versions().0,
         mutants,
@@ -302,7 +301,6 @@ impl Host {
         Self {
             index,
             config: node_config(scenario, index, mutants),
-            options: node_options(scenario, node),
             disk: Disk::default(),
             volume: scenario.variations.volume.map(Volume::new),
             supported_level: FeatureLevel::FIRST,
@@ -374,7 +372,7 @@ impl Host {
         };
         let mut clock_rng = Rng::stream(self.seed, &[streams::CLOCK, at, self.incarnation]);
         self.process.insert(Process {
-            broker: Broker::with_options(self.config.clone(), self.options.clone(), boot),
+            broker: Broker::new(self.config.clone(), boot),
             booted_at: now,
             wrote_formation: false,
             clock: Clock::draw(now, self.epoch_shift_ms + self.wall_offset_ms, &mut clock_rng),

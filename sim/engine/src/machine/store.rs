@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use tidelog_broker::store::{StoreCommand, StoreError, StoreOutput, StoreResult};
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreOutput, StoreResult};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectStore {

@@ -32,9 +32,9 @@ pub(crate) struct ReportLimits {
 
 impl ReportLimits {
     pub(crate) fn new(scenario: &Scenario) -> Self {
-        let options = host::options(scenario);
+        let settings = host::settings(scenario);
         let spread = ELECTIONS * host::longest_election(scenario) + SECOND;
-        Self { silence: options.broker_session_timeout.0 + spread, lag: options.replica_lag_time_max.0 + spread }
+        Self { silence: settings.broker_session_timeout.0 + spread, lag: settings.replica_lag_time_max.0 + spread }
     }
 
     /// Returns the time within which all reports must reflect a fault.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_broker::broker::Audit;
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::{GroupMessage, MessageKind};
+use tidelog_broker::peer_protocol::{GroupMessage, MessageKind};
 use tidelog_properties::DetailedViolation;
 use tidelog_properties::whitebox::Whitebox;
 use tidelog_protocol::id::{NodeId, Offset, RaftGroupId};

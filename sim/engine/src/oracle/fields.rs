@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_broker::broker::Broker;
 use tidelog_broker::event::{Event, PlacementEvent};
-use tidelog_broker::peer::{GroupMessage, MessageKind};
+use tidelog_broker::peer_protocol::{GroupMessage, MessageKind};
 use tidelog_properties::fields::Fields;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 use tidelog_protocol::id::{ConnId, NodeId, RaftGroupId, Term};

@@ -139,7 +139,7 @@ impl Oracle for FollowersOracle {
 
     fn new(scenario: &Scenario) -> Self {
         // A follower may reach its previous goal just in time, and then has the same time for the next.
-        let lag = 2 * host::options(scenario).replica_lag_time_max.0;
+        let lag = 2 * host::settings(scenario).replica_lag_time_max.0;
         Self {
             limit: lag + lag / 8 + SECOND / 4,
             stored: BTreeMap::new(),

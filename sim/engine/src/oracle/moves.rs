@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker::controller::moves::Cause;
 use tidelog_broker::event::{Event, PlacementEvent};
 use tidelog_broker::membership::MembershipChange;
-use tidelog_broker::peer::{SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer_protocol::{SnapshotBody, SnapshotMessage};
 use tidelog_properties::fields::Topic;
 use tidelog_properties::{Details, Fact, Stamp, Subject};
 use tidelog_protocol::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};

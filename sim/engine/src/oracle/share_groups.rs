@@ -35,7 +35,7 @@ fn applied(broker: &Broker) -> Index {
 
 /// Whether a broker cannot reach the object store, or other reads have filled its cache.
 fn remote_reads_wait(now: u64, host: &Host) -> bool {
-    let (Some(store), Some(process)) = (host.options.store, &host.process) else { return false };
+    let (Some(store), Some(process)) = (host.config.settings.store, &host.process) else { return false };
     now < host.store_cut_until || process.broker.inspect().remote_cache_bytes() > store.cache_bytes
 }
 

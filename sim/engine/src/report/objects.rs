@@ -1,7 +1,7 @@
 //! Parses the names of the objects in the store, and describes them and the brokers' requests.
 
-use tidelog_broker::store::names::{self, COUNTER_FOLDER, Count, Kind, Object};
-use tidelog_broker::store::{StoreCommand, StoreOutput, StoreResult};
+use tidelog_broker::object_store::names::{self, COUNTER_FOLDER, Count, Kind, Object};
+use tidelog_broker::object_store::{StoreCommand, StoreOutput, StoreResult};
 use tidelog_protocol::id::Index;
 
 /// The name of a partition's object.

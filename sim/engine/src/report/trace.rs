@@ -6,8 +6,8 @@ use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_broker::effect::Input;
 use tidelog_broker::event::{BatchOutcome, Event};
 use tidelog_broker::halt::Halt;
-use tidelog_broker::peer::{Envelope, GroupMessage};
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage};
 use tidelog_protocol::kafka::RequestBody;
 
 use crate::report::digest::Digest;

@@ -10,7 +10,7 @@ use tidelog_broker::broker::{Broker, GroupStatus, Status};
 use tidelog_broker::effect::{Effect, Effects, Input};
 use tidelog_broker::event::Event;
 use tidelog_broker::formation::{BootstrapRecord, Message};
-use tidelog_broker::peer::{
+use tidelog_broker::peer_protocol::{
     Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage, SnapshotBody, SnapshotMessage,
 };
 use tidelog_protocol::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};

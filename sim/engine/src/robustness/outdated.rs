@@ -5,7 +5,7 @@
 
 use tidelog_broker::broker::{Boot, Broker};
 use tidelog_broker::effect::{Effect, Effects, Input};
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::time::{Duration, Now};
 
 use super::TestFailure;
@@ -22,7 +22,7 @@ pub(crate) fn check(host: &Host, former: FormerDisk, witness: (&mut Broker, Now)
     let (node, other) = (host.config.node, witness.status().node);
     let mut config = host.config.clone();
     config.directory = directory;
-    let mut broker = Broker::with_options(config, host.options.clone(), Boot { counter: boots + 1, seed: boots });
+    let mut broker = Broker::new(config, Boot { counter: boots + 1, seed: boots });
     let mut offline = Offline::default();
     let mut has_reported = false;
     for millis in 0..STEPS_MAX {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_broker::broker::{Boot, Broker, Config, Options};
+use tidelog_broker::broker::{Boot, Broker, Config, Settings};
 use tidelog_broker::coverage::FORMATION_TORN;
 use tidelog_broker::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_broker::effect::{Effect, Effects, Input};
@@ -42,7 +42,6 @@ struct Machine {
     /// The number of the controller's voters.
     voters: usize,
     config: Config,
-    options: Options,
     boots: u64,
     files: BTreeMap<FileId, Bytes>,
     /// The index of the operation that fails, among those counted in [`StartOutcome::operations`].
@@ -81,13 +80,14 @@ impl StartOutcome {
 /// broker.
 pub(crate) fn check(
     host: &Host,
+    sizes: Settings,
     foreign: Option<&Disk>,
     level: FeatureLevel,
     rng: &mut Rng,
     tally: &mut Tally,
 ) -> Result<(), TestFailure> {
     let files = files_of(&host.disk).collect();
-    let machine = Machine::new(host, files);
+    let machine = Machine::new(host, sizes, files);
     let intact = machine.clone().start();
     if !intact.started {
         return if host.corrupted {
@@ -210,19 +210,13 @@ fn files_of(disk: &Disk) -> impl Iterator<Item = (FileId, Bytes)> {
 }
 
 impl Machine {
-    fn new(host: &Host, files: BTreeMap<FileId, Bytes>) -> Self {
-        let config = host.config.clone();
-        let mut options = Options::default();
-        options.membership.peer_address.clone_from(&host.options.membership.peer_address);
-        Self {
-            voters: voter_count(host),
-            config,
-            options,
-            boots: host.incarnation,
-            files,
-            fails: None,
-            unreadable: None,
-        }
+    fn new(host: &Host, sizes: Settings, files: BTreeMap<FileId, Bytes>) -> Self {
+        // The machine has no object store and no peers, so it takes only these settings from the host.
+        let own = &host.config.settings;
+        let mut settings = Settings { segment_bytes_max: own.segment_bytes_max, topics: own.topics.clone(), ..sizes };
+        settings.membership.peer_address.clone_from(&own.membership.peer_address);
+        let config = Config { settings, ..host.config.clone() };
+        Self { voters: voter_count(host), config, boots: host.incarnation, files, fails: None, unreadable: None }
     }
 
     /// Simulates a power loss during the write of the next formation record. A run never tears such a record, because
@@ -281,7 +275,7 @@ impl Machine {
     fn start(&mut self) -> StartOutcome {
         self.boots += 1;
         let boot = Boot { counter: self.boots, seed: self.boots };
-        let mut broker = Broker::with_options(self.config.clone(), self.options.clone(), boot);
+        let mut broker = Broker::new(self.config.clone(), boot);
         let (mut start, mut inputs, mut out) =
             (StartOutcome::default(), VecDeque::from([Input::Wake]), Effects::default());
         while let Some(input) = inputs.pop_front() {

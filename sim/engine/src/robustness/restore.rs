@@ -12,7 +12,7 @@ use tidelog_protocol::time::{Instant, Now, Timestamp};
 
 use crate::machine::command_host::{request, run_offline};
 use crate::machine::disk::Disk;
-use crate::machine::host::{Host, options};
+use crate::machine::host::Host;
 use crate::machine::offline::Offline;
 use crate::machine::store::ObjectStore;
 use crate::random::streams;
@@ -72,9 +72,10 @@ pub(crate) fn check(
     let mut disk = write(&restore, store, rng).map_err(|error| Error::Damaged(format!("has no files: {error}")))?;
     let directory = restore.directory;
     let newest_level = FeatureLevel::NEWEST;
-    let config = Config { node: NODE, directory, voters: [NODE].into(), newest_level, ..like.config.clone() };
+    let mut config = Config { node: NODE, directory, voters: [NODE].into(), newest_level, ..like.config.clone() };
+    config.settings.membership = Default::default();
     let boot = Boot { counter: Restore::BOOTS + 1, seed: scenario.seed };
-    let mut broker = Broker::with_options(config, scenario.secure(options(scenario), &like.config.host), boot);
+    let mut broker = Broker::new(config, boot);
     let mut offline = Offline::default();
     let mut found = BTreeMap::new();
     for millis in 0..STEPS_MAX {

@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use tidelog_broker::broker::Options;
+use tidelog_broker::broker::Settings;
 use tidelog_broker::security::Endpoint;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::security::{ANONYMOUS, ScramMechanism, Secret};
@@ -62,15 +62,15 @@ impl Scenario {
         }
     }
 
-    /// Adds the listeners and the authorizer to the options of a broker, if the run has security.
-    pub(crate) fn secure(&self, mut options: Options, host: &str) -> Options {
+    /// Adds the listeners and the authorizer to the settings of a broker, if the run has security.
+    pub(crate) fn secure(&self, mut settings: Settings, host: &str) -> Settings {
         if self.variations.security {
-            options.listeners =
+            settings.listeners =
                 vec![Endpoint::new("PLAINTEXT", host, 9092), Endpoint::new(SASL_LISTENER, host, SASL_PORT)];
-            options.security.super_users.insert(ANONYMOUS.to_owned());
-            (options.security.authorizer, options.security.sasl, options.security.audit) = (true, true, true);
+            settings.security.super_users.insert(ANONYMOUS.to_owned());
+            (settings.security.authorizer, settings.security.sasl, settings.security.audit) = (true, true, true);
         }
-        options
+        settings
     }
 }
 

@@ -1,7 +1,7 @@
 //! The runs in which the brokers share an object store, and an operator enables tiered storage on the topics.
 
 use serde::{Deserialize, Serialize};
-use tidelog_broker::store::StoreSettings;
+use tidelog_broker::object_store::StoreSettings;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
@@ -126,7 +126,6 @@ impl TieringSpec {
             purge_delay: Duration(self.purge_delay),
             copy_bytes_per_second: (self.copy_rate > 0).then_some(self.copy_rate),
             fetch_bytes_per_second: (self.fetch_rate > 0).then_some(self.fetch_rate),
-            ..Default::default()
         }
     }
 }

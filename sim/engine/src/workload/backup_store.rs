@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_broker::backup::{BackupId, Done, Error};
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 
 use crate::machine::store::ObjectStore;
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use tidelog_broker::backup::{self, BackupId, CreateOptions, Error, Failure, Op, Output};
-use tidelog_broker::store::StoreCommand;
+use tidelog_broker::object_store::StoreCommand;
 use tidelog_client::{CallId, Config, NodeOperation, Operation, Outcome};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;

@@ -4,7 +4,7 @@
 //! those is encoded and decoded. All other envelopes are.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind};
+use tidelog_broker::peer_protocol::{BadEnvelope, Envelope, GroupMessage, MessageKind};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::limits;
@@ -122,7 +122,7 @@ fn is_routine(envelope: &Envelope) -> bool {
         usual && raft.entries.len() <= ROUTINE_MAX && raft.entries.iter().all(|entry| entry.kind == 0)
     };
     let only_raft = envelope.formation.is_none() && envelope.commands.is_empty() && envelope.copies.is_empty();
-    let only_raft = only_raft && envelope.transactions.is_empty();
+    let only_raft = only_raft && envelope.coordinator_messages.is_empty();
     only_raft && envelope.messages.len() <= ROUTINE_MAX && envelope.messages.iter().all(routine)
 }
 

@@ -36,7 +36,10 @@ pub(super) fn run_robustness_tests(
     if rt.now > host.last_journal_write + SECOND {
         rt.tally.mark("disk_drilled");
         let foreign = other.map(|other| &machines.hosts[other.node.0 as usize - 1].disk);
-        results.push(("misrecovered", recovery::check(host, foreign, machines.level, &mut rng, &mut rt.tally)));
+        results.push((
+            "misrecovered",
+            recovery::check(host, rt.scenario.settings(), foreign, machines.level, &mut rng, &mut rt.tally),
+        ));
     }
     if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
         && let Some(image) = inspection.image()

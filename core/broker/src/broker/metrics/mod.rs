@@ -16,11 +16,11 @@ use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
 use crate::id::{Offset, RaftGroupId, TopicId};
+use crate::object_store::StoreMetrics;
 use crate::requests::fetch::sessions::FetchSessionMetrics;
 use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
 use crate::requests::view::View;
-use crate::store::StoreMetrics;
 use crate::tiering::StoreTraffic;
 use crate::time::Duration;
 use largest::Largest;
@@ -217,7 +217,7 @@ impl Broker {
         let StoreTraffic { puts, gets, lists, deletes, errors, uploaded_bytes, downloaded_bytes, .. } =
             *self.tiering.traffic();
         metrics.store = StoreMetrics {
-            status: self.tiering.status(&self.options, self.now.mono),
+            status: self.tiering.status(&self.config, self.now.mono),
             cache_bytes: self.tiering.cache_bytes(),
             puts,
             gets,

@@ -14,7 +14,7 @@ use crate::controller::loggers::Loggers;
 use crate::level::FeatureLevel;
 
 /// A setting that a broker was started with.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct StartupSetting {
     /// The value, or `None` if it may be a secret.
     pub value: Option<String>,

@@ -2,7 +2,7 @@
 
 /// Settings of the group types that the coordinator assigns partitions for. Start from
 /// [`GroupProtocolSettings::default`] and assign the fields to change.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct GroupProtocolSettings {
     /// Kafka: `group.consumer.*`.
     pub consumer: ConsumerGroupSettings,
@@ -11,7 +11,7 @@ pub struct GroupProtocolSettings {
 }
 
 /// The default of a group config, and the inclusive range that a group's own value must lie in.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Bounded {
     /// The value for groups that do not set the config.
     pub default: u32,
@@ -29,7 +29,7 @@ impl Bounded {
 }
 
 /// The settings that both group types have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct MemberSettings {
     /// How long a member may send no heartbeat before it is removed (Kafka: `session.timeout.ms`).
     pub session_timeout_ms: Bounded,
@@ -53,7 +53,7 @@ impl MemberSettings {
 }
 
 /// Settings of groups that use the consumer protocol.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ConsumerGroupSettings {
     /// Whether consumers may use the protocol (Kafka: `group.coordinator.rebalance.protocols`).
     pub enabled: bool,
@@ -78,7 +78,7 @@ impl Default for ConsumerGroupSettings {
 }
 
 /// An assignor of the consumer protocol.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
 pub enum ServerAssignor {
     /// Spreads all partitions evenly, and moves as few as possible.
     Uniform,
@@ -102,7 +102,7 @@ impl ServerAssignor {
 }
 
 /// The directions in which a group that has members may change between the classic and the consumer protocol.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum MigrationPolicy {
     /// In both directions.
     Bidirectional,
@@ -143,7 +143,7 @@ impl MigrationPolicy {
 }
 
 /// Settings of share groups.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ShareGroupSettings {
     /// The timers and the size of a group.
     pub members: MemberSettings,

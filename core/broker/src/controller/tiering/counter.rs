@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::controller::digest::Digest;
 use crate::controller::origin::Origin;
-use crate::store::names::Count;
+use crate::object_store::names::Count;
 
 /// Tickets accumulate only while brokers keep crashing before they finish a round.
 const TICKETS_MAX: usize = 1_024;

@@ -8,7 +8,7 @@
 use super::RaftGroup;
 use crate::id::{Index, Term};
 use crate::mutants::Mutant;
-use crate::peer::MessageKind;
+use crate::peer_protocol::MessageKind;
 
 /// A replica's progress towards its catch-up goal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

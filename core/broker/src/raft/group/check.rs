@@ -7,7 +7,7 @@ use raft::eraftpb::Entry;
 use super::RaftGroup;
 use crate::id::{Index, ReplicaId, Term};
 use crate::journal::{HardState, Journal, Ticket};
-use crate::peer::{MessageKind, RaftMessage};
+use crate::peer_protocol::{MessageKind, RaftMessage};
 use crate::raft::Change;
 use crate::raft::types::Role;
 

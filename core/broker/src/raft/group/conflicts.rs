@@ -7,7 +7,7 @@
 use super::RaftGroup;
 use super::disk::is_hole;
 use crate::id::{Index, NodeId, Term};
-use crate::peer::{GroupMessage, MessageKind};
+use crate::peer_protocol::{GroupMessage, MessageKind};
 use crate::raft::adapter::{Refused, validate_message};
 use crate::raft::window::entry_digest;
 

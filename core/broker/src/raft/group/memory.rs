@@ -24,7 +24,7 @@ use crate::event::Event;
 use crate::id::{Index, ReplicaId};
 use crate::journal::Journal;
 use crate::mutants::Mutant;
-use crate::peer::RaftMessage;
+use crate::peer_protocol::RaftMessage;
 use crate::raft::types::Output;
 use crate::raft::window::entry_digest;
 

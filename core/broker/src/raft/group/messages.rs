@@ -10,7 +10,7 @@ use super::disk::is_hole;
 use super::{RaftGroup, memory};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::mutants::Mutant;
-use crate::peer::{GroupMessage, MessageKind, RaftMessage};
+use crate::peer_protocol::{GroupMessage, MessageKind, RaftMessage};
 use crate::raft::adapter::{self, Refused};
 use crate::raft::types::{Output, Setup};
 
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::id::Term;
     use crate::mutants::Mutants;
-    use crate::peer::MessageKind;
+    use crate::peer_protocol::MessageKind;
     use crate::raft::types::Recovered;
 
     #[test]

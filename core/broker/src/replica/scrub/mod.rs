@@ -103,7 +103,7 @@ impl Replicas {
     /// Gives one tick's budget to the replica whose turn it is. Returns false if none is queued from the position on.
     fn scrub_next(&mut self, cx: &Cx<'_>) -> bool {
         let per_tick = |rate: u64| (rate.saturating_mul(cx.config.settings.tick.0) / 1_000_000).max(1);
-        let budget = cx.options.scrub_bytes_per_second.map_or(SCRUB_BYTES, per_tick);
+        let budget = cx.config.settings.scrub_bytes_per_second.map_or(SCRUB_BYTES, per_tick);
         let Scrubber { pass, progress, suspect, .. } = &mut self.scrubber;
         while let Some(group) = suspect.or_else(|| self.scrubs.range(progress.group..).next().copied()) {
             if let Some(log) = self.running.get_mut(&group).map(|replica| &mut replica.machine.log)

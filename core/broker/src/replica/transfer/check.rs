@@ -6,7 +6,7 @@ use crate::id::{FileId, Index, Offset, ReplicaId};
 use crate::journal::Ticket;
 use crate::limits::{COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::Progress;
-use crate::peer::{SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{SnapshotBody, SnapshotMessage};
 use crate::replica::Replica;
 
 impl Transfer {

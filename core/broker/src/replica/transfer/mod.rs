@@ -29,7 +29,7 @@ use crate::id::{FileId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Ticket;
 use crate::limits::PINNED_WINDOW_BUDGETS;
 use crate::log::{Progress, SnapshotReceiver};
-use crate::peer::{SnapshotBody, SnapshotMessage};
+use crate::peer_protocol::{SnapshotBody, SnapshotMessage};
 use crate::raft::RaftGroup;
 use backoff::Backoff;
 use receive::{Download, Installing};

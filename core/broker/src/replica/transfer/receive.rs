@@ -17,7 +17,7 @@ use crate::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE
 use crate::log::{Manifest, Progress, Received, SnapshotReceiver};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Loaded;
-use crate::peer::{Offer, SnapshotBody};
+use crate::peer_protocol::{Offer, SnapshotBody};
 use crate::raft::{Admission, Offered, Output};
 
 /// A snapshot being downloaded from the leader.

@@ -15,7 +15,7 @@ use crate::level::FeatureLevel;
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{PinnedSnapshot, SnapshotReadId};
 use crate::mutants::Mutant;
-use crate::peer::{Offer, SnapshotBody};
+use crate::peer_protocol::{Offer, SnapshotBody};
 use crate::raft::Conf;
 use crate::time::Instant;
 

@@ -11,7 +11,7 @@ use super::message;
 use crate::controller::configs::dynamic::{BALANCER_RATE, BALANCER_RATE_DEFAULT, FOLLOWER_RATE, LEADER_RATE};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::limits::{COPIES_IN_MAX, LEASE_ELECTIONS};
-use crate::peer::{Offer, SnapshotBody};
+use crate::peer_protocol::{Offer, SnapshotBody};
 use crate::time::{Duration, Instant};
 
 /// A bucket saves up at most the bytes of this time.

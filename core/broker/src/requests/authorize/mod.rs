@@ -56,7 +56,7 @@ pub(super) fn authorize<'a>(
     body: &'a mut RequestBody,
     mut batches: Batches,
 ) -> Option<Authorized<'a>> {
-    let settings = &cx.options.security;
+    let settings = &cx.config.settings.security;
     if !settings.authorizer {
         return Some(Authorized { body, batches });
     }
@@ -83,7 +83,7 @@ pub(super) fn authorize<'a>(
 /// Checks that the client may read a resource now. The topics of ShareFetch and ShareAcknowledge are checked this way,
 /// because a share session remembers partitions that later requests do not name.
 pub(super) fn check_read(cx: &mut Cx<'_>, caller: &Caller, resource: Resource<'_>) -> Result<(), ErrorCode> {
-    let settings = &cx.options.security;
+    let settings = &cx.config.settings.security;
     let image = cx.view.image().ok_or(ErrorCode::NotLeaderOrFollower)?;
     let Some(authorizer) = Authorizer::new(settings, &image.security().acls, &caller.session, cx.config.mutants) else {
         return Ok(());
@@ -97,7 +97,7 @@ pub(super) fn topic_reads<'a>(
     cx: &'a mut Cx<'_>,
     caller: &'a Caller,
 ) -> impl FnMut(&str) -> Result<(), ErrorCode> + 'a {
-    let settings = &cx.options.security;
+    let settings = &cx.config.settings.security;
     let config = cx.config;
     let audit = settings.audit.then_some(&mut *cx.out);
     // Without an image, no topic can be found.
@@ -110,10 +110,10 @@ pub(super) fn topic_reads<'a>(
 
 /// Completes a response: hides what the client may not see by the current ACLs, and adds the denied items.
 pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
-    if cx.options.security.authorizer
+    if cx.config.settings.security.authorizer
         && let Some(image) = cx.view.image()
         && let Some(authorizer) =
-            Authorizer::new(&cx.options.security, &image.security().acls, &caller.session, cx.config.mutants)
+            Authorizer::new(&cx.config.settings.security, &image.security().acls, &caller.session, cx.config.mutants)
     {
         response::filter(cx, caller, authorizer, body);
     }

@@ -173,13 +173,13 @@ impl Finds {
     /// depends on how many brokers happen to be up.
     pub(in crate::requests) fn create(&mut self, cx: &mut Cx<'_>, kind: TopicKind) {
         let (Some(image), Some(name)) = (cx.view.image(), coordinator::topic(kind)) else { return };
-        let (groups, transactions) = (&cx.config.settings.groups, &cx.options.transactions);
+        let (groups, transactions) = (&cx.config.settings.groups, &cx.config.settings.transactions);
         let (partitions, replicas, segment_bytes) = match kind {
             TopicKind::Transactions => {
                 (transactions.log_partitions, transactions.log_replicas, transactions.log_segment_bytes)
             }
             TopicKind::Offsets | TopicKind::Records => {
-                (groups.offsets_partitions, groups.offsets_replicas, cx.options.offsets_segment_bytes)
+                (groups.offsets_partitions, groups.offsets_replicas, cx.config.settings.offsets_segment_bytes)
             }
         };
         let replicas = replication_factor(replicas, image);

@@ -90,7 +90,7 @@ impl GroupCoordinator {
         let by_age = by_age && !table.has_pending(name) && table.group_type(name) != Some(GroupType::Share);
         let image = cx.view.image();
         let now = if by_age { group_time.or(cx.time.expiry) } else { None };
-        let retention = image.zip(now).map(|(image, now)| OffsetRetention::new(image, cx.config, cx.options, now));
+        let retention = image.zip(now).map(|(image, now)| OffsetRetention::new(image, cx.config, now));
         let has_members = shard.has_members(table, name) || table.members(name) > 0;
         let usage = Usage {
             generation: table.generation(name).map(|generation| &generation.metadata),

@@ -63,8 +63,9 @@ pub(super) fn parse(
     if let Some(message) = flaw(&request, caller.header.api_version) {
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     }
-    let added = || cx.options.added_assignors.all.iter().map(|assignor| assignor.name);
-    let offered = || cx.options.groups.consumer.assignors.iter().map(|assignor| assignor.name()).chain(added());
+    let added = || cx.config.settings.added_assignors.all.iter().map(|assignor| assignor.name);
+    let offered =
+        || cx.config.settings.group_protocols.consumer.assignors.iter().map(|assignor| assignor.name()).chain(added());
     if let Some(name) = request.server_assignor.as_ref().filter(|name| offered().all(|it| it != *name)) {
         let offered = offered().collect::<Vec<_>>().join(", ");
         let message = format!("Unknown assignor {name:.100}. Set group.remote.assignor to one of: {offered}.");

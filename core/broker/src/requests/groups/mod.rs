@@ -288,7 +288,7 @@ impl GroupCoordinator {
         }
         let mut remaining = GROUPS_ENTRY_BYTES_MAX;
         let mut count = 0;
-        let count_max = cx.options.scaled(ENTRY_WRITES_MAX);
+        let count_max = cx.config.settings.scaled(ENTRY_WRITES_MAX);
         let fits = |write: &GroupWrite| {
             count += 1;
             let fits = write.batch.len() <= remaining && count <= count_max;

@@ -72,20 +72,20 @@ impl Jobs {
 
 /// The broker settings and group configs that apply to a group.
 pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config {
-    let settings = &cx.options.groups;
+    let settings = &cx.config.settings.group_protocols;
     let config = cx.group_config(name);
     let (timers, members) = match kind {
         GroupType::Share => (config.share, &settings.share.members),
         GroupType::Classic | GroupType::Consumer => (config.consumer, &settings.consumer.members),
     };
-    let added_assignors = cx.options.added_assignors;
+    let added_assignors = cx.config.settings.added_assignors;
     let assignor = settings.consumer.assignors.first().and_then(|assignor| added_assignors.find(assignor.name()));
     Config {
         session_timeout: timers.session_timeout,
         heartbeat_interval: timers.heartbeat_interval,
         assignment_interval: timers.assignment_interval,
         size_max: members.size_max as usize,
-        inline_work_max: cx.options.scaled(1_000),
+        inline_work_max: cx.config.settings.scaled(1_000),
         assignor: assignor.unwrap_or(NamedAssignor::UNIFORM),
         added_assignors,
         auto_offset_reset: config.auto_offset_reset,
@@ -110,7 +110,8 @@ pub(super) fn not_found(name: &str, kind: GroupType, exists: bool) -> Rejection 
 /// Removes the topics that a client may not describe. A pattern names none, so its request could not be checked for them.
 fn retain_describable(cx: &Cx<'_>, session: &Session, topics: &mut BTreeSet<String>) {
     let Some(image) = cx.view.image() else { return topics.clear() };
-    if let Some(authorizer) = Authorizer::new(&cx.options.security, &image.security().acls, session, cx.config.mutants)
+    if let Some(authorizer) =
+        Authorizer::new(&cx.config.settings.security, &image.security().acls, session, cx.config.mutants)
     {
         topics.retain(|topic| authorizer.allows(AclOperation::Describe, ResourceType::Topic, topic));
     }

@@ -8,7 +8,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::collections::{CollectTree, SharedSort};
-use crate::config::{Config, GroupSettings, Options};
+use crate::config::{Config, GroupSettings};
 use crate::controller::configs::Overrides;
 use crate::controller::image::Image;
 use crate::id::TopicId;
@@ -42,8 +42,8 @@ pub(super) struct OffsetRetention<'a> {
 }
 
 impl<'a> OffsetRetention<'a> {
-    pub(super) fn new(image: &'a Image, config: &'a Config, options: &Options, now: Timestamp) -> Self {
-        let configured_ms = retention_settings::offsets_retention_ms(image, config, options);
+    pub(super) fn new(image: &'a Image, config: &'a Config, now: Timestamp) -> Self {
+        let configured_ms = retention_settings::offsets_retention_ms(image, config);
         Self { image, config, now, configured_ms, topic_defaults: OnceCell::new() }
     }
 

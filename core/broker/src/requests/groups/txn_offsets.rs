@@ -11,7 +11,7 @@ use crate::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
 };
-use crate::peer::TxnMessage;
+use crate::peer_protocol::CoordinatorMessage;
 use crate::requests::coordinator::stale_connections::Admission;
 use crate::requests::transactions::{partition_result, topic_result, validate_id};
 use crate::requests::verification::{Claim, Verified};
@@ -60,7 +60,7 @@ impl GroupCoordinator {
     }
 
     /// Handles a transaction coordinator's response to a verification.
-    pub(in crate::requests) fn verified(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) {
+    pub(in crate::requests) fn verified(&mut self, cx: &mut Cx<'_>, message: &CoordinatorMessage) {
         let verified = self.verifications.receive(cx, message);
         self.commit_verified(cx, verified);
     }

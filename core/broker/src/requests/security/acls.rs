@@ -17,7 +17,7 @@ use crate::security::state::SecurityChange;
 const SCANS_MAX: usize = 100;
 
 fn check_enabled(cx: &Cx<'_>) -> Result<(), Rejection> {
-    if cx.options.security.authorizer {
+    if cx.config.settings.security.authorizer {
         return Ok(());
     }
     let message = "No Authorizer is configured on the broker. Set authorizer.class.name to \

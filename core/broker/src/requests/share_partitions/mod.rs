@@ -39,7 +39,7 @@ use crate::id::{ConnId, NodeId, RaftGroupId};
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::limits::FETCH_SMALL;
 use crate::partition::share::{Changes, OperationKind, OperationResult};
-use crate::peer::{CallId, ShareMessage};
+use crate::peer_protocol::{CallId, ShareMessage};
 use crate::time::{Duration, Instant};
 use dead_letters::DeadLetters;
 use leaders::Leaders;
@@ -90,7 +90,7 @@ impl SharePartitions {
             Request::new(caller.clone(), Arc::clone(&incoming.group), Arc::clone(&incoming.member), wait_until);
         if incoming.epoch == INITIAL_EPOCH && incoming.is_fetch {
             self.end_session(cx, &session_key);
-            if self.sessions.len() >= cx.options.groups.share.sessions_max as usize {
+            if self.sessions.len() >= cx.config.settings.group_protocols.share.sessions_max as usize {
                 // The delay keeps the client from retrying in a loop.
                 request.error = ErrorCode::ShareSessionLimitReached;
                 self.requests.table.insert_reader(key, request, wait_until, caller.conn);

@@ -69,7 +69,7 @@ pub(super) struct Queue {
 
 /// Returns the error if the client has lost the right to read the partition since its request arrived.
 pub(super) fn recheck_access(cx: &mut Cx<'_>, request: &Request, slot: usize) -> Result<(), ErrorCode> {
-    if !cx.options.security.authorizer || cx.planted(Mutant::ShareSessionUnauthorized) {
+    if !cx.config.settings.security.authorizer || cx.planted(Mutant::ShareSessionUnauthorized) {
         return Ok(());
     }
     let view = cx.view;
@@ -205,7 +205,7 @@ impl Queue {
                 Offer::Archived => {}
                 Offer::NeedsRead => {
                     let budget = requests.memory.budget(cx.config.settings.fetch_bytes);
-                    let bytes = budget.min(cx.options.scaled(READ_BYTES) as u64);
+                    let bytes = budget.min(cx.config.settings.scaled(READ_BYTES) as u64);
                     return self.start_read(cx, writer.partition, (readable, config.read_committed), bytes);
                 }
             }

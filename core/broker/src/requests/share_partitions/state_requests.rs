@@ -11,7 +11,7 @@ use crate::controller::command::TopicKind;
 use crate::id::{NodeId, Offset, RaftGroupId};
 use crate::log::{Candidate, Lookup};
 use crate::partition::share::{OperationKind, StateEpoch};
-use crate::peer::{ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
+use crate::peer_protocol::{ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 use crate::requests::Miss;
 use crate::requests::pending::Wait;
 use crate::requests::{Action, Cx, Kind, Outcome, Search, Waiter, coordinator};

@@ -17,7 +17,7 @@ use crate::kafka::ErrorCode;
 use crate::partition::share::{
     Changes, LockId, OffsetRange, Operation, OperationKind, OperationResult, ShareRecords, ShareState,
 };
-use crate::peer::{ShareBody, ShareMessage};
+use crate::peer_protocol::{ShareBody, ShareMessage};
 use crate::requests::coordinator::batcher::ProposalBatcher;
 use crate::requests::pending::Key;
 use crate::requests::view::PartitionView;

@@ -27,7 +27,7 @@ pub(super) struct FakeView {
 }
 
 impl View for FakeView {
-    fn move_reports(&self) -> &crate::peer::moves::MoveReports {
+    fn move_reports(&self) -> &crate::peer_protocol::moves::MoveReports {
         unreachable!()
     }
 
@@ -163,7 +163,7 @@ impl View for FakeView {
         false
     }
 
-    fn store(&self, _: NodeId, _: Instant) -> Option<crate::store::StoreStatus> {
+    fn store(&self, _: NodeId, _: Instant) -> Option<crate::object_store::StoreStatus> {
         None
     }
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use self::fake_view::FakeView;
 use crate::cluster_time::ClusterTime;
-use crate::config::{Config, Options, Settings};
+use crate::config::{Config, Settings};
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::Image;
@@ -43,7 +43,6 @@ const WALL: Timestamp = Timestamp(1_750_000_000_000);
 struct Harness {
     view: FakeView,
     config: Config,
-    options: Options,
     now: Now,
     connections: Connections,
     requests: Requests,
@@ -128,7 +127,6 @@ impl Harness {
                 shares: Default::default(),
             },
             config,
-            options: Options::default(),
             now: Now { mono: Instant(1_000_000), wall: WALL },
             connections,
             requests: Requests::default(),
@@ -154,7 +152,6 @@ impl Harness {
             now: self.now,
             time: ClusterTime { stamp: self.now.wall, expiry: None, is_paused: false },
             config: &self.config,
-            options: &self.options,
             view: &self.view,
             connections: &mut self.connections,
             ids: &mut self.ids,

@@ -100,7 +100,7 @@ impl Fixture {
             .apply(Index(3), Command::RaiseLevel(RaiseLevel { origin, level: FeatureLevel::NEWEST }))
             .unwrap();
         harness.config.settings.fetch_bytes = 1 << 30;
-        harness.options.groups.share.record_locks_max.default = LOCKS_MAX;
+        harness.config.settings.group_protocols.share.record_locks_max.default = LOCKS_MAX;
         harness.partition().next_offset = Offset(10);
         harness.partition().last_stable = Offset(10);
         let mut fixture = Self {

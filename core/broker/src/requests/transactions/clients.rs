@@ -110,7 +110,7 @@ impl TransactionCoordinator {
         request: InitProducerIdRequest,
     ) {
         let InitProducerIdRequest { producer_id, producer_epoch, transaction_timeout_ms: timeout_ms, .. } = request;
-        let timeouts = 1..=cx.options.transactions.timeout_max.as_millis();
+        let timeouts = 1..=cx.config.settings.transactions.timeout_max.as_millis();
         let current = (producer_id != -1).then_some(ProducerIdAndEpoch::new(producer_id, producer_epoch));
         let id = request.transactional_id.unwrap_or_default();
         let operation = if (producer_id == -1) != (producer_epoch == -1) || id.is_empty() {

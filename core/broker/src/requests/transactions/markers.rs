@@ -10,7 +10,7 @@ use crate::coordinator::transactions::metadata::{Metadata, ProducerIdAndEpoch, S
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{Index, RaftGroupId, Term};
-use crate::peer::{TxnBody, TxnMessage};
+use crate::peer_protocol::{CoordinatorBody, CoordinatorMessage};
 use crate::requests::Cx;
 use crate::requests::resend::Resend;
 use crate::requests::view::View;
@@ -19,9 +19,9 @@ use crate::requests::view::View;
 ///
 /// Only a forced recovery leaves such a transaction: the partition has lost the marker, or the coordinator has lost the
 /// transaction. No other marker will come for it, because the coordinator has applied the entry that began it.
-pub(super) fn for_orphan(view: &dyn View, message: &TxnMessage) -> Option<TxnMessage> {
-    let TxnBody::Abort { sequence } = message.body else { return None };
-    let TxnMessage { coordinator, partition, producer, .. } = *message;
+pub(super) fn for_orphan(view: &dyn View, message: &CoordinatorMessage) -> Option<CoordinatorMessage> {
+    let CoordinatorBody::Abort { sequence } = message.body else { return None };
+    let CoordinatorMessage { coordinator, partition, producer, .. } = *message;
     let (image, table) = view.image().zip(view.transactions(coordinator))?;
     let term = view.partition(coordinator).and_then(|replica| replica.serving_term).ok()?;
     let is_open = table.open_of(producer).and_then(|id| table.get(id)).is_some_and(|open| open.sequence == sequence);
@@ -30,7 +30,7 @@ pub(super) fn for_orphan(view: &dyn View, message: &TxnMessage) -> Option<TxnMes
         return None;
     }
     let coordinator_epoch = i32::try_from(term.0).unwrap_or(i32::MAX);
-    Some(message.with(TxnBody::Marker { sequence, epoch: 0, committed: false, coordinator_epoch }))
+    Some(message.with(CoordinatorBody::Marker { sequence, epoch: 0, committed: false, coordinator_epoch }))
 }
 
 /// The markers of one transaction that are not known to be applied.
@@ -69,8 +69,8 @@ impl PendingMarkers {
             cx.out.event(Event::Sometimes(coverage::MARKER_TOPIC_DELETED));
         }
         for (&partition, resend) in &mut self.partitions {
-            let body = TxnBody::Marker { sequence, epoch: producer.epoch, committed, coordinator_epoch };
-            resend.poll(cx, partition, || TxnMessage::new(coordinator, partition, producer.id, body));
+            let body = CoordinatorBody::Marker { sequence, epoch: producer.epoch, committed, coordinator_epoch };
+            resend.poll(cx, partition, || CoordinatorMessage::new(coordinator, partition, producer.id, body));
         }
     }
 

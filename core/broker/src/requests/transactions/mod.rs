@@ -23,7 +23,7 @@ use crate::event::Event;
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::limits::TRANSACTIONAL_ID_BYTES_MAX;
-use crate::peer::{TxnBody, TxnMessage};
+use crate::peer_protocol::{CoordinatorBody, CoordinatorMessage};
 use crate::time::{Duration, Instant, Timestamp};
 use clients::ClientRequest;
 pub(super) use clients::{partition_result, topic_result};
@@ -56,8 +56,8 @@ impl TransactionCoordinator {
             match recipient {
                 Recipient::Client(key, slot) => self.finish(cx, key, slot, result.map(|it| it.producer)),
                 Recipient::Leader { to, call, message } => {
-                    let body = TxnBody::Verified { call, result: result.map(|it| it.sequence) };
-                    cx.actions.push(Action::Send { to, message: TxnMessage { body, ..message } });
+                    let body = CoordinatorBody::Verified { call, result: result.map(|it| it.sequence) };
+                    cx.actions.push(Action::Send { to, message: CoordinatorMessage { body, ..message } });
                 }
             }
         }
@@ -86,13 +86,13 @@ impl TransactionCoordinator {
 
     /// Handles a verification, a marker's response or an abort from a partition's leader. A broker that is not the
     /// coordinator ignores it, and the sender repeats it.
-    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: TxnMessage) {
-        let TxnMessage { coordinator, partition, producer, .. } = message;
+    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: CoordinatorMessage) {
+        let CoordinatorMessage { coordinator, partition, producer, .. } = message;
         if let Some(marker) = markers::for_orphan(cx.view, &message) {
             return cx.actions.push(Action::Send { to: from, message: marker });
         }
         self.with_shard(cx, coordinator, |shard, cx, shared| match message.body {
-            TxnBody::Verify { call, ref transactional_id, epoch, ref add } => {
+            CoordinatorBody::Verify { call, ref transactional_id, epoch, ref add } => {
                 let producer = ProducerIdAndEpoch { id: producer, epoch };
                 let operation = match add {
                     Some(name) => {
@@ -100,17 +100,19 @@ impl TransactionCoordinator {
                     }
                     None => Operation::Verify { producer, partitions: vec![partition] },
                 };
-                let response = message.with(TxnBody::Verified { call, result: Err(ErrorCode::None) });
+                let response = message.with(CoordinatorBody::Verified { call, result: Err(ErrorCode::None) });
                 let recipient = Recipient::Leader { to: from, call, message: response };
                 shard.submit(cx, shared, transactional_id, operation, recipient);
             }
-            TxnBody::MarkerApplied { sequence } => shard.marker_applied(cx, shared, producer, sequence, partition),
-            TxnBody::Abort { sequence } => shard.abort(cx, shared, producer, sequence),
-            TxnBody::Verified { .. }
-            | TxnBody::Marker { .. }
-            | TxnBody::Share { .. }
-            | TxnBody::DeadLetters { .. }
-            | TxnBody::DeadLettersWritten { .. } => {}
+            CoordinatorBody::MarkerApplied { sequence } => {
+                shard.marker_applied(cx, shared, producer, sequence, partition)
+            }
+            CoordinatorBody::Abort { sequence } => shard.abort(cx, shared, producer, sequence),
+            CoordinatorBody::Verified { .. }
+            | CoordinatorBody::Marker { .. }
+            | CoordinatorBody::Share { .. }
+            | CoordinatorBody::DeadLetters { .. }
+            | CoordinatorBody::DeadLettersWritten { .. } => {}
         });
     }
 

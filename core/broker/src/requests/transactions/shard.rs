@@ -24,7 +24,7 @@ use crate::id::{Index, NodeId, ProducerId, RaftGroupId, Term};
 use crate::kafka::ErrorCode;
 use crate::limits::{TRANSACTION_PARTITIONS_MAX, TRANSACTION_REQUESTS_MAX};
 use crate::mutants::Mutant;
-use crate::peer::{CallId, TxnMessage};
+use crate::peer_protocol::{CallId, CoordinatorMessage};
 use crate::requests::coordinator::partition_of;
 use crate::requests::coordinator::stale_connections::NewestConnections;
 use crate::requests::producer_ids::IdBlock;
@@ -76,7 +76,7 @@ pub(super) enum Recipient {
     /// A client request, and the position of the transactional id in it.
     Client(Key, usize),
     /// The partition leader that sent a verification. `message` names the producer and the partition.
-    Leader { to: NodeId, call: CallId, message: TxnMessage },
+    Leader { to: NodeId, call: CallId, message: CoordinatorMessage },
 }
 
 /// The result of a successful operation.
@@ -353,12 +353,12 @@ impl Shard {
     fn schedule_expiries(&mut self, cx: &Cx<'_>) {
         let (Some(now), Some(table)) = (cx.time.expiry, cx.view.transactions(self.partition)) else { return };
         let Some(image) = cx.view.image() else { return };
-        let since = Timestamp(now.0.saturating_sub(retention_settings::id_expiration_ms(image, cx.config, cx.options)));
+        let since = Timestamp(now.0.saturating_sub(retention_settings::id_expiration_ms(image, cx.config)));
         // No producer could use its id between a backup and the restore.
         if since < image.retention.resumed_at {
             return;
         }
-        for id in table.idle_since(since).take(cx.options.scaled(EXPIRIES_PER_POLL)) {
+        for id in table.idle_since(since).take(cx.config.settings.scaled(EXPIRIES_PER_POLL)) {
             let task = table.get(id).map(|stored| Task::Expire(stored.version));
             self.active.entry(id.clone()).or_insert_with(|| Active { task, ..Active::default() });
             self.busy.insert(id.clone());
@@ -453,7 +453,8 @@ impl Shard {
         stored: Option<&Transaction>,
     ) {
         let is_full = cx.view.partition(self.partition).is_ok_and(|replica| replica.full);
-        let (epoch_max, mutants) = (cx.options.transactions.epoch_max.clamp(0, i16::MAX - 1), cx.config.mutants);
+        let (epoch_max, mutants) =
+            (cx.config.settings.transactions.epoch_max.clamp(0, i16::MAX - 1), cx.config.mutants);
         let mut draft = Draft::new(stored, Conditions { now: self.wall(cx), epoch_max, is_full, mutants });
         if active.markers.as_ref().is_some_and(PendingMarkers::is_empty) {
             draft.complete();

@@ -149,6 +149,7 @@ impl RecordFactory {
             },
             headers: Vec::new(),
             timestamp: None,
+            disposition: Default::default(),
         };
         let mut records: Vec<SourceRecord> = lines.ranges.into_iter().map(record).collect();
         if lines.is_too_long {

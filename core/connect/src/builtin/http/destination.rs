@@ -6,9 +6,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use bytes::Bytes;
 use tidelog_spi::contract::{FromConnector, SinkRecord};
 
-use super::client::{HttpClient, Request, Response};
 use super::endpoint::Endpoint;
 use crate::time::Duration;
+use tidelog_rest::{HttpClient, Request, Response};
 
 /// The maximum length of a server's text in a message.
 const MESSAGE_CHARS_MAX: usize = 4_000;

@@ -9,9 +9,10 @@ use tidelog_config::{ConfigError, Reader};
 use tidelog_spi::json::base64;
 use url::Url;
 
-use super::client::{Request, Secret};
 use crate::collections::SharedSort;
 use crate::settings::providers::SECRET_BYTES_MIN;
+use tidelog_config::Secret;
+use tidelog_rest::Request;
 
 /// A path segment of this length may be a token, as in the URL of a webhook.
 const PATH_TOKEN_BYTES_MIN: usize = 8;
@@ -30,9 +31,9 @@ impl Endpoint {
         if urls.is_empty() {
             settings.report(invalid_url(key, "it is empty"));
         }
-        for (nth, (key, (name, Secret(value)))) in headers.iter().enumerate() {
+        for (nth, (key, (name, value))) in headers.iter().enumerate() {
             let is_single = ["Authorization", "Content-Type"].iter().any(|known| known.eq_ignore_ascii_case(name));
-            if !is_valid_header(name, value) {
+            if !is_valid_header(name, &value.expose_text()) {
                 let hint = "use printable ASCII, as defined by RFC 9110";
                 settings.fail(key, format!("an HTTP header contains invalid characters: {hint}"));
             } else if is_single && headers[..nth].iter().any(|(_, (other, _))| other.eq_ignore_ascii_case(name)) {
@@ -62,10 +63,12 @@ impl Endpoint {
 
     /// Hides the parts of the URLs and headers that may be secret, because some servers repeat them in errors.
     pub(super) fn redact(&self, text: &str) -> String {
+        let headers = self.headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("Content-Type"));
+        let values: Vec<_> = headers.map(|(_, value)| value.expose_text()).collect();
         let mut secrets = Vec::new();
-        for (_, Secret(value)) in self.headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("Content-Type")) {
+        for value in &values {
             // The credentials may also appear without their scheme, such as `Bearer`.
-            secrets.extend([value.as_str(), value.split_once(' ').map_or("", |(_, credentials)| credentials)]);
+            secrets.extend([value.as_ref(), value.split_once(' ').map_or("", |(_, credentials)| credentials)]);
         }
         for url in &self.urls {
             secrets.extend(url.path().split('/').filter(|segment| segment.len() >= PATH_TOKEN_BYTES_MIN));
@@ -119,7 +122,7 @@ fn is_valid_header(name: &str, value: &str) -> bool {
 pub(super) type Header = (&'static str, (String, Secret));
 
 pub(super) fn header(name: &str, value: &str) -> (String, Secret) {
-    (name.to_owned(), Secret(value.to_owned()))
+    (name.to_owned(), Secret::new(value.to_owned()))
 }
 
 /// Builds the header for HTTP basic authentication (RFC 7617) from the settings `user` and `password`, if they are set.

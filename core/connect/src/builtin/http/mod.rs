@@ -3,7 +3,6 @@
 //! A record counts as written only after the server has acknowledged it, and is sent again if the response is lost. It
 //! is skipped only for a fault of its own, never for a fault of the URL, the credentials, the index or the server.
 
-mod client;
 mod destination;
 mod elasticsearch;
 mod endpoint;
@@ -11,7 +10,6 @@ mod plain;
 mod retry;
 mod sink;
 
-pub use client::{HttpClient, Request, Response, Secret};
 pub use retry::RetryPolicy;
 
 use tidelog_spi::connector::Descriptor;

@@ -7,12 +7,12 @@ use std::collections::{BTreeSet, VecDeque};
 
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 
-use super::client::HttpClient;
 use super::destination::{Delivery, Destination, Failure, Session, Status};
 use super::retry::{Retries, RetryPolicy};
 use crate::builtin::connector::{ConnectorIo, ConnectorTask, Next};
 use crate::collections::SharedSort;
 use crate::time::Duration;
+use tidelog_rest::HttpClient;
 
 /// How long the sink must be idle before it logs deferred warnings.
 const IDLE: Duration = Duration::from_secs(5);

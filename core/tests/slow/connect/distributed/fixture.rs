@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_client::{Assignment, IsolationLevel, OffsetSpec, Operation, Outcome, Record};
+use tidelog_config::providers::ProviderValues;
 use tidelog_connect::builtin::connector::{Connector, ConnectorTask};
 use tidelog_connect::builtin::{Builtin, ConnectorClass};
 use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, RestResponse, Settings, Task, TaskEffect, TaskId, TaskInput, Worker,
-    WorkerConfig, WorkerEffect, WorkerInput,
+    FromTask, RestRequest, RestResponse, Settings, Task, TaskEffect, TaskId, TaskInput, Worker, WorkerConfig,
+    WorkerEffect, WorkerInput,
 };
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::{Duration, Instant};
@@ -138,7 +139,7 @@ impl Workers {
     /// Starts a broker without workers.
     pub(super) fn new() -> Self {
         let mut cluster = TestCluster::empty(1);
-        (cluster.settings.groups.offsets_partitions, cluster.options.transactions.log_partitions) = (1, 1);
+        (cluster.settings.groups.offsets_partitions, cluster.settings.transactions.log_partitions) = (1, 1);
         cluster.strict = false;
         cluster.start(NodeId(1), MemoryDisk::default(), 1);
         cluster.settle();

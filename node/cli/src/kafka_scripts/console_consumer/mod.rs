@@ -97,7 +97,8 @@ pub(super) fn run(script: &Script<'_>) -> Result<(), CommandError> {
             None => Vec::from_iter(flags.topic.clone()),
         };
         words.extend(topics.iter().map(|topic| format!("--topic={topic}")));
-        let args: ConsumeArgs = tidelog_args(words)?;
+        let mut args: ConsumeArgs = tidelog_args(words)?;
+        args.merge_offsets()?;
         if console.formatter.prints_timestamps() {
             for topic in topics {
                 if has_log_append_time(&mut driver, &topic).await {

@@ -23,13 +23,13 @@ use tidelog_worker::plugins::project;
 
 /// Arguments of `tidelog plugin test`.
 #[derive(Clone, Debug, Args)]
-pub struct TestArgs {
+pub(crate) struct TestArgs {
     /// The plugin's directory, which contains plugin.json
     #[arg(value_name = "DIR", default_value = ".")]
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Wait this long for each record or reply that the plugin owes
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
-    pub timeout: u32,
+    pub(crate) timeout: u32,
     /// Run only these checks, separated by commas
     #[arg(long, value_name = "CHECKS", value_delimiter = ',')]
     only: Vec<Check>,

@@ -28,7 +28,7 @@ use target::{Source, Tally};
 /// Without --from, this lists the topics in the store. With it, this shows a topic's partitions, or writes their
 /// committed records to NEW_TOPIC. Offsets are not kept. Repeat an interrupted command to continue it. The store is
 /// only read, and only a restore needs a cluster.
-#[derive(Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct RestoreArgs {
     /// Name of the topic to create and fill
     #[arg(value_name = "NEW_TOPIC", requires = "from", conflicts_with = "verify")]

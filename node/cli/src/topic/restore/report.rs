@@ -1,7 +1,7 @@
 //! Prints what `tidelog topic restore` has found in one history of a partition.
 
 use serde_json::json;
-use tidelog_broker::remote::restore::{History, Loss};
+use tidelog_broker::remote_segments::restore::{History, Loss};
 
 use super::source::{StoredHistory, StoredTopic};
 use super::target::{Reader, Source, Tally};

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_broker::remote::restore::{Cause, Histories, History, Loss};
-use tidelog_broker::store::StoreError;
-use tidelog_broker::store::names::{self, Folder, Kind, Object};
+use tidelog_broker::object_store::StoreError;
+use tidelog_broker::object_store::names::{self, Folder, Kind, Object};
+use tidelog_broker::remote_segments::restore::{Cause, Histories, History, Loss};
 use tidelog_protocol::id::{Index, Offset};
 use tidelog_store::{Error, Store};
 

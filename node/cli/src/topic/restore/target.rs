@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use tidelog_broker::remote::restore::{Committed, Loss};
+use tidelog_broker::remote_segments::restore::{Committed, Loss};
 use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record, call};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;

@@ -13,7 +13,7 @@ use super::connection::{Connection, Event, unexpected};
 use super::failure::Failure;
 use super::log::clip;
 use super::sink::Delivery;
-use super::source::{Batch, BatchHeader, Credit, marked};
+use super::source::{Batch, BatchHeader, Credit};
 
 /// The most positions in one `produced` message. With the longest topic names they still fit into a frame.
 const POSITIONS_MAX: usize = 10_000;
@@ -33,7 +33,7 @@ pub(in crate::connect) async fn run(
             tokio::select! {
                 biased;
                 Some(message) = inbox.recv() => attempt.send(message),
-                reply = attempt.next_with_items() => {
+                reply = attempt.next() => {
                     let reply = reply?;
                     let is_last = matches!(reply, FromConnector::Closed);
                     if replies.send(vec![reply]).await.is_err() || is_last {
@@ -181,21 +181,11 @@ impl Attempt {
     ///
     /// Returns the same failure from then on.
     pub async fn next(&mut self) -> Result<FromConnector, Failure> {
-        Ok(match self.next_with_items().await? {
-            FromConnector::Items { first, items } => {
-                FromConnector::Batch { first, records: items.into_iter().map(marked).collect() }
-            }
-            message => message,
-        })
-    }
-
-    /// Like [`Self::next`], but returns records as [`FromConnector::Items`], which older callers do not know.
-    async fn next_with_items(&mut self) -> Result<FromConnector, Failure> {
         loop {
             if let Some(batch) = self.held.take_if(|_| self.credit.may_deliver()) {
                 self.credit.on_delivered(&batch);
                 self.update_credit();
-                return Ok(FromConnector::Items { first: batch.first, items: batch.records });
+                return Ok(FromConnector::Batch { first: batch.first, records: batch.records });
             }
             if let Some(reply) = self.connection.pending_line().or_else(|| self.replies.pop_front()) {
                 return Ok(reply);

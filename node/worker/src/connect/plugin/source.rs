@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_sdk::protocol::{Object, RawDatum, Rows, SourceRow, ToPlugin};
+use tidelog_sdk::protocol::{OFFSET_ONLY_SCHEMA, Object, REJECTED_SCHEMA, RawDatum, Rows, SourceRow, ToPlugin};
 use tidelog_spi::Schema;
-use tidelog_spi::contract::{Class, Disposition, SourceItem, SourceOffset, SourcePartition, SourceRecord};
+use tidelog_spi::contract::{Class, Disposition, SourceOffset, SourcePartition, SourceRecord};
 use tidelog_spi::size::Budget;
 
 use super::datum;
@@ -66,7 +66,7 @@ impl Credit {
     }
 
     pub(super) fn on_delivered(&mut self, batch: &Batch) {
-        self.delivered_bytes += batch.records.iter().map(|item| item.record.bytes()).sum::<u64>();
+        self.delivered_bytes += batch.records.iter().map(|item| item.bytes()).sum::<u64>();
         self.bytes_since_grant += batch.memory;
     }
 
@@ -83,7 +83,7 @@ impl Credit {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) first: u64,
-    pub(super) records: Vec<SourceItem>,
+    pub(super) records: Vec<SourceRecord>,
     /// An estimate of the memory that they hold.
     memory: u64,
 }
@@ -137,13 +137,13 @@ impl<'a> Decoder<'a> {
         &mut self,
         schemas: &[Json],
         (first, count): (u64, u32),
-        records: &mut Vec<SourceItem>,
+        records: &mut Vec<SourceRecord>,
     ) -> Result<(), Failure> {
         let schemas = schemas.iter().map(|schema| datum::read_schema(schema, &mut self.budget));
         self.schemas = schemas.collect::<Result<_, _>>().map_err(|why| {
             Failure::new(Class::Data, format!("the plugin sent a record with an invalid schema: {why}"))
         })?;
-        self.dispositions = self.schemas.iter().map(|schema| Disposition::marked_by(schema)).collect();
+        self.dispositions = self.schemas.iter().map(|schema| marked_by(schema)).collect();
         let mut rows = Rows::new(self.body);
         for number in (first..).take(count as usize) {
             records.push(self.read(rows.read_source()?, number)?);
@@ -151,7 +151,7 @@ impl<'a> Decoder<'a> {
         Ok(rows.finish()?)
     }
 
-    fn read(&mut self, row: SourceRow<'a>, number: u64) -> Result<SourceItem, Failure> {
+    fn read(&mut self, row: SourceRow<'a>, number: u64) -> Result<SourceRecord, Failure> {
         let (body, topic) = (self.body, Arc::clone(entry(&self.topics, row.topic, "topics")?));
         let mut budget = Budget::record();
         let mut read = |raw: RawDatum<'_>, part: &str| {
@@ -171,7 +171,7 @@ impl<'a> Decoder<'a> {
             }
         };
         let headers = row.headers.iter().map(|(name, value)| ((*name).to_owned(), value.map(|it| body.slice_ref(it))));
-        let record = SourceRecord {
+        Ok(SourceRecord {
             source: Arc::clone(entry(&self.sources, row.source, "sources")?),
             offset: row.offset.map(|text| self.offset(text)).transpose()?,
             topic,
@@ -180,8 +180,8 @@ impl<'a> Decoder<'a> {
             value,
             headers: headers.collect(),
             timestamp: row.timestamp,
-        };
-        Ok(SourceItem::new(record, disposition))
+            disposition,
+        })
     }
 
     fn offset(&mut self, text: &'a [u8]) -> Result<Arc<SourceOffset>, Failure> {
@@ -194,12 +194,14 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Returns a decoded record as a [`FromConnector::Batch`](tidelog_spi::FromConnector::Batch) holds it. One that the
-/// plugin has marked still has that schema.
-pub(super) fn marked(item: SourceItem) -> SourceRecord {
-    match item.disposition {
-        Disposition::Rejected(why) if item.record.rejection().is_none() => item.record.rejected(&*why),
-        _ => item.record,
+/// In the plugin protocol, the schema of its value marks a record that is not produced.
+fn marked_by(schema: &Schema) -> Disposition {
+    match schema.name.as_deref() {
+        Some(OFFSET_ONLY_SCHEMA) => Disposition::OffsetOnly,
+        Some(REJECTED_SCHEMA) => {
+            Disposition::Rejected(schema.doc.as_deref().unwrap_or("the connector has rejected it").into())
+        }
+        _ => Disposition::Produce,
     }
 }
 
@@ -218,7 +220,7 @@ mod tests {
 
     fn batch(value_bytes: usize, memory: u64) -> Batch {
         let value = Datum { schema: None, value: Value::Bytes(vec![0; value_bytes].into()) };
-        Batch { first: 0, records: vec![SourceRecord { value, ..SourceRecord::default() }.into()], memory }
+        Batch { first: 0, records: vec![SourceRecord { value, ..SourceRecord::default() }], memory }
     }
 
     fn granted(credit: &mut Credit) -> Option<(u64, u64)> {
@@ -269,9 +271,6 @@ mod tests {
         let (batch, _) = Batch::decode(header, &body.into());
         let dispositions: Vec<_> = batch.records.iter().map(|item| item.disposition.clone()).collect();
         assert_eq!(dispositions, [Disposition::Produce, Disposition::OffsetOnly, Disposition::Rejected("why".into())]);
-        for item in batch.records {
-            assert_eq!(SourceItem::from(marked(item.clone())), item);
-        }
     }
 
     #[test]
@@ -292,7 +291,7 @@ mod tests {
             let (topics, sources) = (vec!["t".to_owned()], vec![Object::new()]);
             let header = BatchHeader { first: 7, count: 2, topics, sources, schemas: schemas.clone() };
             let (batch, result) = Batch::decode(header, &body.into());
-            let records: Vec<_> = batch.records.into_iter().map(marked).collect();
+            let records = batch.records;
             assert_eq!(records[0].value.value, Value::Int32(7));
             let rejection = records.get(1).and_then(SourceRecord::rejection);
             assert_eq!(rejection.is_some(), result.is_ok());

@@ -157,7 +157,7 @@ impl<'a> Truth<'a> {
         }
         let is_listed = |node: NodeId| metadata.brokers.iter().any(|listed| listed.node_id == node.0.cast_signed());
         let listed = self.down.iter().filter(|node| is_listed(**node)).map(|node| (*node, Mistake::Listed));
-        let is_broker = |node: NodeId| self.hosts[node.0 as usize - 1].options.membership.role.is_broker();
+        let is_broker = |node: NodeId| self.hosts[node.0 as usize - 1].config.settings.membership.role.is_broker();
         let omitted = self.running.values().filter(|it| it.ready && is_broker(it.node) && !is_listed(it.node));
         listed.chain(omitted.map(|status| (status.node, Mistake::Omitted))).collect()
     }

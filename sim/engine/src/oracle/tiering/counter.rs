@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_broker::store::names::Count;
-use tidelog_broker::store::{StoreCommand, StoreHealth};
+use tidelog_broker::object_store::names::Count;
+use tidelog_broker::object_store::{StoreCommand, StoreHealth};
 use tidelog_properties::{Details, Stamp};
 use tidelog_protocol::id::NodeId;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_broker::store::StoreCommand;
-use tidelog_broker::store::names::Kind;
+use tidelog_broker::object_store::StoreCommand;
+use tidelog_broker::object_store::names::Kind;
 use tidelog_properties::Details;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::time::Instant;

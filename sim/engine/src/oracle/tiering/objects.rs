@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_broker::remote::summary::Summary;
-use tidelog_broker::store::names::{Kind, Object};
+use tidelog_broker::object_store::names::{Kind, Object};
+use tidelog_broker::remote_segments::summary::Summary;
 use tidelog_properties::Stamp;
 use tidelog_protocol::kafka::batch::{Check, StoredView, views};
 

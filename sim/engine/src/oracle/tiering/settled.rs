@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use tidelog_broker::broker::{Inspection, Tiers};
-use tidelog_broker::remote::restore::Histories;
-use tidelog_broker::store::names::{Kind, Object};
-use tidelog_broker::store::{StoreError, StoreHealth};
+use tidelog_broker::object_store::names::{Kind, Object};
+use tidelog_broker::object_store::{StoreError, StoreHealth};
+use tidelog_broker::remote_segments::restore::Histories;
 use tidelog_properties::{DetailedViolation, Details, Fact};
 use tidelog_protocol::id::{NodeId, Offset, RaftGroupId};
 use tidelog_protocol::kafka::batch::Record;

@@ -1,6 +1,6 @@
 //! Describes the messages between brokers.
 
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
 use tidelog_protocol::id::RaftGroupId;
 
 use super::{Describer, span};
@@ -11,7 +11,7 @@ impl Describer<'_> {
     pub(crate) fn envelope(&self, envelope: &Envelope) -> Description {
         let raft = envelope.messages.iter().map(|message| self.raft_message(message));
         let snapshots = envelope.copies.iter().map(|message| self.snapshot_message(message));
-        let transactions = envelope.transactions.iter().map(|message| {
+        let transactions = envelope.coordinator_messages.iter().map(|message| {
             let kind = if message.is_marker_request() { "a request for a marker" } else { "a transaction message" };
             let kind = if message.is_about_share_group() { "a share state message" } else { kind };
             let text = format!("{kind} for {}", self.group(message.partition()));

@@ -9,7 +9,7 @@ mod steps;
 
 use std::collections::BTreeMap;
 
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_properties::Details;
 
 use super::describe::Describer;

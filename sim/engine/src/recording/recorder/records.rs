@@ -6,8 +6,8 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use tidelog_broker::broker::{Broker, Cleanup};
-use tidelog_broker::store::StoreCommand;
-use tidelog_broker::store::names::Kind as ObjectKind;
+use tidelog_broker::object_store::StoreCommand;
+use tidelog_broker::object_store::names::Kind as ObjectKind;
 use tidelog_properties::Subject;
 use tidelog_protocol::id::{Index, Offset, RaftGroupId};
 use tidelog_protocol::kafka::batch::{Check, Record, StoredView, views};

@@ -1,11 +1,10 @@
 //! The tables `[cluster]` and `[topic.NAME]`.
 
 use tidelog_broker::broker::{
-    Bounded, GroupProtocolSettings, GroupSettings, MemberSettings, MigrationPolicy, Options, Settings,
-    TransactionSettings,
+    Bounded, GroupProtocolSettings, GroupSettings, MemberSettings, MigrationPolicy, Settings, TransactionSettings,
 };
 use tidelog_broker::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
-use tidelog_broker::store::StoreSettings;
+use tidelog_broker::object_store::StoreSettings;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -50,7 +49,6 @@ pub(crate) struct Cluster {
     store_latency: (u64, u64),
     pub(crate) auto_create: bool,
     pub(crate) settings: Settings,
-    pub(crate) options: Options,
 }
 
 /// A topic that exists before time starts.
@@ -97,16 +95,15 @@ impl Cluster {
             store_latency: section.or("store_latency", "20ms..60ms", |text| values::range(text, 10 * SECOND))?,
             auto_create: true,
             settings,
-            options: Options::default(),
         };
-        cluster.options.placer = section.or("placement", "default", policies::placement)?;
+        cluster.settings.placer = section.or("placement", "default", policies::placement)?;
         section.table("config", |config| cluster.read_config(config))?;
         Ok(cluster)
     }
 
     /// Returns the object store, if the brokers have one. It has no faults of its own.
     pub(super) fn tiering(&self) -> Option<TieringSpec> {
-        let settings = self.options.store?;
+        let settings = self.settings.store?;
         Some(TieringSpec {
             block_bytes: settings.block_bytes,
             chunk_blocks: settings.chunk_blocks,
@@ -121,23 +118,23 @@ impl Cluster {
 
     /// Reads the broker settings that have an effect in a simulation.
     fn read_config(&mut self, config: &mut Section<'_>) -> Result<(), LabError> {
-        let Self { brokers, settings, options, .. } = self;
-        config.millis("broker.session.timeout.ms", &mut options.broker_session_timeout, 1)?;
-        config.millis("replica.lag.time.max.ms", &mut options.replica_lag_time_max, 1)?;
-        let bulk_bytes = options.bulk_batch_bytes_min.insert(BULK_BATCH_BYTES_MIN);
+        let Self { brokers, settings, .. } = self;
+        config.millis("broker.session.timeout.ms", &mut settings.broker_session_timeout, 1)?;
+        config.millis("replica.lag.time.max.ms", &mut settings.replica_lag_time_max, 1)?;
+        let bulk_bytes = settings.bulk_batch_bytes_min.insert(BULK_BATCH_BYTES_MIN);
         config.number("journal.bulk.min.batch.bytes", bulk_bytes, 0, INT_MAX)?;
-        let busy_bytes = options.bulk_busy_batch_bytes_min.insert(Options::BULK_BUSY_BATCH_BYTES_MIN);
+        let busy_bytes = settings.bulk_busy_batch_bytes_min.insert(Settings::BULK_BUSY_BATCH_BYTES_MIN);
         config.number("journal.bulk.min.busy.batch.bytes", busy_bytes, 0, INT_MAX)?;
-        options.defers_commit_notices = true;
+        settings.defers_commit_notices = true;
         self.auto_create = config.or("auto.create.topics.enable", true, values::flag)?;
         config.number("num.partitions", &mut settings.defaults.partitions, 1, PARTITIONS_MAX.into())?;
         config.number("default.replication.factor", &mut settings.defaults.replication_factor, 1, i16::MAX.into())?;
         config.millis("log.retention.check.interval.ms", &mut settings.retention_look_every, 1)?;
-        options.store = read_store(config)?;
+        settings.store = read_store(config)?;
         read_groups(config, &mut settings.groups, *brokers)?;
-        read_group_protocols(config, &mut options.groups)?;
-        config.number("offsets.topic.segment.bytes", &mut options.offsets_segment_bytes, 1, INT_MAX)?;
-        read_transactions(config, &mut options.transactions, *brokers)?;
+        read_group_protocols(config, &mut settings.group_protocols)?;
+        config.number("offsets.topic.segment.bytes", &mut settings.offsets_segment_bytes, 1, INT_MAX)?;
+        read_transactions(config, &mut settings.transactions, *brokers)?;
         for definition in DEFINITIONS {
             let Some(key) = definition.broker_name else { continue };
             if let Some(value) = config.optional(key, |text| topic_config(definition.name, text))? {
@@ -256,7 +253,7 @@ impl Topic {
             Ok(overrides)
         })?;
         let is_tiered = overrides.get("remote.storage.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        if is_tiered && cluster.options.store.is_none() {
+        if is_tiered && cluster.settings.store.is_none() {
             return Err(section.error("config", NEEDS_STORE));
         }
         let config = TopicConfig::of(&overrides, &cluster.settings.topics);

@@ -106,7 +106,7 @@ impl LabSpec {
         let consumers = root.named("consumer", |name, section| Consumer::read(name, section, context))?;
         check_clients(&root, &producers, &consumers, duration)?;
         let processes = root.named("process", |name, section| ProcessSpec::read(name, section, context))?;
-        let has_store = cluster.options.store.is_some();
+        let has_store = cluster.settings.store.is_some();
         let faults =
             faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, has_store, topics: &topics })?;
         let expectations =
@@ -264,8 +264,8 @@ impl LabSpec {
     /// Refuses more wipes than the smallest Raft group survives. Whether a disk is refilled between two wipes depends
     /// on the seed, so all of them count.
     fn check_wipes(&self) -> Result<(), LabError> {
-        let Cluster { settings, options, .. } = &self.cluster;
-        let internal = [settings.groups.offsets_replicas, options.transactions.log_replicas].map(u32::from);
+        let settings = &self.cluster.settings;
+        let internal = [settings.groups.offsets_replicas, settings.transactions.log_replicas].map(u32::from);
         let replicas = self.topics.iter().map(|topic| self.fewest_replicas(topic)).chain(internal).min().unwrap_or(1);
         let survived = (replicas as usize - 1) / 2;
         let mut wiped = 0;

@@ -7,7 +7,7 @@ use tidelog_broker::broker::Broker;
 use tidelog_broker::disk::DiskCommand;
 use tidelog_broker::effect::{Effect, Effects, Input, PreparedInput};
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, SnapshotBody};
 use tidelog_protocol::time::Now;
 
 /// The number of hash bits that identify a kind of step.

@@ -207,7 +207,7 @@ pub(crate) fn empty_disk(
     // The manual requires the address that the cluster knows.
     let node = NodeId(broker_index + 1);
     let known = network.transport.as_ref().and_then(|links| links.registered(node));
-    let address = &mut machines[broker_index].options.membership.peer_address;
+    let address = &mut machines[broker_index].config.settings.membership.peer_address;
     *address = known.or(address.take());
     oracles.notify(rt.now, node, |oracle, cx| oracle.on_wipe(cx));
     network.delayed.redeliver_from_old_disk(rt, broker_index);

@@ -95,9 +95,9 @@ fn report_failed_recovery(rt: &Runtime, oracles: &mut Oracles, node: NodeId) {
 
 /// Runs the command on a stopped node, whose machine loses power after `steps`. Returns the report if it succeeded.
 fn run_command(host: &mut Host, now: u64, step: ControllerRecovery, steps: u64) -> Option<Metadata> {
-    host.options.membership.recovery = Some(step);
+    host.config.settings.membership.recovery = Some(step);
     host.boot(now);
-    host.options.membership.recovery = None;
+    host.config.settings.membership.recovery = None;
     let mut process = host.process.take()?;
     let mut offline = Offline::default();
     let mut commands = Vec::new();

@@ -3,7 +3,7 @@
 use tidelog_broker::broker::LeaderMemory;
 use tidelog_broker::effect::{Effect, Effects};
 use tidelog_broker::event::Event;
-use tidelog_broker::peer::{Envelope, GroupMessage};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage};
 use tidelog_properties::Details;
 use tidelog_protocol::id::{Index, RaftGroupId};
 use tidelog_protocol::level::FeatureLevel;

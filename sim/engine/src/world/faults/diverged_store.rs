@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_broker::store::names::{self, Count, Kind, ObjectHash};
+use tidelog_broker::object_store::names::{self, Count, Kind, ObjectHash};
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::rng::Rng;
 

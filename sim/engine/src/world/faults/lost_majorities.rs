@@ -115,7 +115,7 @@ impl LostMajorities {
                 clients.shared.scaling.given_up = lost.into_iter().map(|it| it.name).collect();
                 clients.shared.scaling.given_up_at = Some(now);
                 self.has_given_up = true;
-                let session_timeout = machines[0].options.broker_session_timeout.0;
+                let session_timeout = machines[0].config.settings.broker_session_timeout.0;
                 // The operator needs time to abort the orphaned transactions.
                 let extra = if rt.scenario.recovers_coordinators() { SECOND } else { 0 };
                 let down = session_timeout + extra + rng.below(3 * SECOND);
@@ -273,7 +273,7 @@ fn lose_controllers(
         rt.add_lasting_fault(broker_index, text, u64::MAX);
         let incarnation = end_process(rt, machines, network, oracles, broker_index, true);
         empty_disk(rt, machines, network, oracles, broker_index);
-        machines[broker_index].options.membership.joins = true;
+        machines[broker_index].config.settings.membership.joins = true;
         rt.queue.push(rt.now + rng.below(2 * SECOND), SimEvent::Boot { broker_index, incarnation });
     }
     true

@@ -10,7 +10,7 @@ use std::fmt;
 
 use tidelog_broker::event::{Event, PlacementEvent};
 use tidelog_broker::membership::MembershipChange;
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, RaftEntry};
+use tidelog_broker::peer_protocol::{Envelope, GroupMessage, MessageKind, RaftEntry};
 use tidelog_protocol::id::RaftGroupId;
 use tidelog_protocol::kafka::ApiKey;
 use tidelog_protocol::rng::Rng;
@@ -178,7 +178,7 @@ impl Perturbations {
             let site = Site::Message("a controller command");
             self.reach(rt, machines, network, site, broker_index, Aim::Traffic(Traffic::Commands));
         }
-        if !envelope.transactions.is_empty() {
+        if !envelope.coordinator_messages.is_empty() {
             let site = Site::Message("a marker, a verification or a share state request");
             self.reach(rt, machines, network, site, broker_index, Aim::Traffic(Traffic::Coordination));
         }

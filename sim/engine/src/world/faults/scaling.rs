@@ -74,7 +74,7 @@ impl ScalingRun {
 
     /// Returns how long after the founders a node first starts, in microseconds.
     pub(crate) fn start_delay(&mut self, host: &Host) -> u64 {
-        if host.options.membership.joins { self.rng.below(self.spec.joins_within + 1) } else { 0 }
+        if host.config.settings.membership.joins { self.rng.below(self.spec.joins_within + 1) } else { 0 }
     }
 
     pub(crate) fn on_membership_change(&mut self, change: &MembershipChange) {
@@ -167,7 +167,7 @@ impl ScalingRun {
                     let is_leaving = newest_image(&machines.hosts).is_some_and(|image| image.is_draining(node));
                     let host = &mut machines[broker_index];
                     host.lost = false;
-                    host.options.membership.joins = is_leaving;
+                    host.config.settings.membership.joins = is_leaving;
                     if !is_leaving {
                         rt.tally.mark("wiped_founder_started");
                     }
@@ -181,7 +181,7 @@ impl ScalingRun {
                     }
                     let host = &mut machines[broker_index];
                     host.lost = false;
-                    host.options.membership.joins = true;
+                    host.config.settings.membership.joins = true;
                     host.config.newest_level = FeatureLevel::NEWEST;
                     self.absent.remove(&broker_index);
                     starts.push(broker_index);
@@ -229,7 +229,7 @@ impl ScalingRun {
 
     /// Whether the host is a sole founder that this run wipes, and that still has its first flags.
     fn is_wipeable_founder(&self, scenario: &Scenario, host: &Host) -> bool {
-        self.spec.wipes_founder && scenario.founders() == [host.config.node] && !host.options.membership.joins
+        self.spec.wipes_founder && scenario.founders() == [host.config.node] && !host.config.settings.membership.joins
     }
 
     fn inject_faults(&mut self, cluster: &mut Cluster) {
@@ -259,7 +259,7 @@ impl ScalingRun {
             let text = format!("fault: broker {} restarts with another peer address", broker_index + 1);
             rt.add_lasting_fault(broker_index, text, down);
             let incarnation = end_process(rt, machines, network, oracles, broker_index, false);
-            let address = &mut machines[broker_index].options.membership.peer_address;
+            let address = &mut machines[broker_index].config.settings.membership.peer_address;
             address.iter_mut().for_each(|address| address.port += 1);
             rt.queue.push(rt.now + down, SimEvent::Boot { broker_index, incarnation });
         } else if is_founders_turn || self.is_due(self.spec.losses) {
@@ -304,7 +304,7 @@ impl ScalingRun {
             return;
         }
         // A sole founder that a fault cuts off would otherwise create a second cluster.
-        machines[broker_index].options.membership.joins |= rt.scenario.voters == 1;
+        machines[broker_index].config.settings.membership.joins |= rt.scenario.voters == 1;
         if is_permanent {
             machines[broker_index].lost = true;
             self.absent.insert(broker_index, Absence::Dead(directory));

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use tidelog_broker::broker::Inspection;
 use tidelog_broker::effect::Input;
-use tidelog_broker::store::names::Kind;
-use tidelog_broker::store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
+use tidelog_broker::object_store::names::Kind;
+use tidelog_broker::object_store::{StoreCommand, StoreError, StoreHealth, StoreOutput, StoreResult};
 use tidelog_protocol::id::{NodeId, OpId};
 use tidelog_protocol::rng::Rng;
 

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::RequestId;
 use tidelog_protocol::kafka::{FrameReader, Request, RequestBody};
 use tidelog_protocol::rng::Rng;
@@ -304,19 +304,26 @@ impl TransactionFaults {
             let lost = Envelope { from: envelope.from, to: envelope.to, messages, ..Envelope::default() };
             record_loss(&network.net, rt, &lost, "as a transaction ends");
         }
-        if envelope.transactions.is_empty() || rt.phase != Phase::Faults {
+        if envelope.coordinator_messages.is_empty() || rt.phase != Phase::Faults {
             return;
         }
         if self.spec.stale_markers > 0 {
             let Envelope { cluster, from: sender, to: receiver, level, newest, .. } = *envelope;
-            let transactions = envelope.transactions.clone();
-            let copy =
-                Envelope { cluster, from: sender, to: receiver, level, newest, transactions, ..Envelope::default() };
+            let coordinator_messages = envelope.coordinator_messages.clone();
+            let copy = Envelope {
+                cluster,
+                from: sender,
+                to: receiver,
+                level,
+                newest,
+                coordinator_messages,
+                ..Envelope::default()
+            };
             let kept = self.kept.entry(to).or_default();
             kept.push_back((from, rt.now, copy));
             kept.drain(..kept.len().saturating_sub(KEPT_MAX));
         }
-        if envelope.transactions.iter().any(|it| it.is_marker_request()) && self.takes_crash(MARKER_ODDS) {
+        if envelope.coordinator_messages.iter().any(|it| it.is_marker_request()) && self.takes_crash(MARKER_ODDS) {
             let broker_index = if self.rng.per_mille(500) { from } else { to };
             self.crash_soon(rt, machines, broker_index);
         }

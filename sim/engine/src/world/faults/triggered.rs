@@ -1,7 +1,7 @@
 //! Faults that are triggered by a broker's events and messages.
 
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::{Envelope, SnapshotBody};
+use tidelog_broker::peer_protocol::{Envelope, SnapshotBody};
 use tidelog_protocol::kafka::{Request, RequestBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Now;

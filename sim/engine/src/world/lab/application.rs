@@ -131,7 +131,7 @@ impl LabRun {
                     application.observer_index = Some(clients.add(rt, network, observer, 1) as usize);
                 }
                 // A transaction that the application has left open holds up the read until it times out.
-                self.deadline += self.spec.cluster.options.transactions.timeout_max.0;
+                self.deadline += self.spec.cluster.settings.transactions.timeout_max.0;
             }
             _ => {}
         }

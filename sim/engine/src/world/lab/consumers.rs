@@ -33,7 +33,7 @@ pub(crate) fn observe_lab_response(
 impl LabRun {
     /// Returns the longest intervals between two assignments and between two heartbeats that the brokers set.
     pub(super) fn group_intervals(&self) -> [u64; 2] {
-        let groups = &self.spec.cluster.options.groups;
+        let groups = &self.spec.cluster.settings.group_protocols;
         let types = [&groups.consumer.members, &groups.share.members];
         let assignment = types.map(|members| members.assignment_interval_ms.default);
         let heartbeat = types.map(|members| members.heartbeat_interval_ms.default);

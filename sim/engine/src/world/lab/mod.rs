@@ -357,8 +357,7 @@ impl World {
         limit_bandwidth(&mut world.cluster.network, &world.cluster.rt.scenario, spec);
         world.cluster.rt.digest.word(seed);
         for host in &mut world.cluster.machines.hosts {
-            host.config.settings = cluster.settings.clone();
-            host.options = broker_options(spec, seed);
+            host.config.settings = broker_settings(spec, seed);
             host.sync_latency = cluster.disk_sync;
             host.config.rack = spec.racks.name_of(host.index + 1).map(str::to_owned);
             for peer in 0..host.index {
@@ -400,13 +399,13 @@ impl World {
     }
 }
 
-/// Returns the file's options, with the policies of this program and their seeds.
-fn broker_options(spec: &LabSpec, seed: u64) -> broker::Options {
-    let mut options = spec.cluster.options.clone();
-    options.placer.seed = Rng::stream(seed, &[streams::POLICIES, 0]).next_u64();
-    options.added_assignors.all = Policies::current().added_assignors();
-    options.added_assignors.seed = Rng::stream(seed, &[streams::POLICIES, 1]).next_u64();
-    options
+/// Returns the file's settings, with the policies of this program and their seeds.
+fn broker_settings(spec: &LabSpec, seed: u64) -> broker::Settings {
+    let mut settings = spec.cluster.settings.clone();
+    settings.placer.seed = Rng::stream(seed, &[streams::POLICIES, 0]).next_u64();
+    settings.added_assignors.all = Policies::current().added_assignors();
+    settings.added_assignors.seed = Rng::stream(seed, &[streams::POLICIES, 1]).next_u64();
+    settings
 }
 
 fn limit_bandwidth(network: &mut Network, scenario: &Scenario, spec: &LabSpec) {

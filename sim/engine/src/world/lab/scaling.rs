@@ -30,7 +30,7 @@ pub(super) fn start_change(
             let members = machines.hosts.iter().filter(|host| host.member).map(|host| host.config.node).collect();
             let host = &mut machines.hosts[*node as usize - 1];
             host.lost = false;
-            host.options.membership.joins = true;
+            host.config.settings.membership.joins = true;
             host.config.voters = members;
             boot(rt, machines, network, oracles, node - 1, 0);
             orders.push(configure_balancer(Some(balance_after / 1_000)));
@@ -49,7 +49,7 @@ pub(super) fn start_change(
 
 /// Adds a note if a broker has joined, and the placement policy keeps the balancer from filling it.
 pub(super) fn note_unbalanced_join(spec: &LabSpec, clients: &mut Clients) {
-    let placer = spec.cluster.options.placer;
+    let placer = spec.cluster.settings.placer;
     if spec.brokers() > spec.cluster.brokers && !placer.policy.allows_balancing() {
         let name = placer.name;
         let note = format!("The balancer moves nothing to a new broker, because the policy {name} does not allow it.");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tidelog_broker::broker::GroupStatus;
 use tidelog_broker::membership::PeerAddress;
-use tidelog_broker::transport::AddressBook;
+use tidelog_broker::peer_links::AddressBook;
 use tidelog_protocol::id::{Index, NodeId, RaftGroupId};
 
 use crate::machine::host::{Host, PEER_PORT};
@@ -26,7 +26,7 @@ fn first_address(node: NodeId) -> PeerAddress {
 }
 
 pub(crate) fn address_of(host: &Host) -> PeerAddress {
-    host.options.membership.peer_address.clone().unwrap_or_else(|| first_address(host.config.node))
+    host.config.settings.membership.peer_address.clone().unwrap_or_else(|| first_address(host.config.node))
 }
 
 fn controller_status(host: &Host) -> Option<GroupStatus> {
@@ -36,7 +36,9 @@ fn controller_status(host: &Host) -> Option<GroupStatus> {
 /// Returns the member that the `--join` of a node names, if it has that flag.
 pub(crate) fn contact_of(host: &Host, hosts: &[Host]) -> Option<NodeId> {
     let mut others = hosts.iter().cycle().skip(host.index as usize + 1).take(hosts.len() - 1);
-    others.find(|other| host.options.membership.joins && other.member && !other.lost).map(|other| other.config.node)
+    others
+        .find(|other| host.config.settings.membership.joins && other.member && !other.lost)
+        .map(|other| other.config.node)
 }
 
 impl Addresses {
@@ -53,7 +55,7 @@ impl Addresses {
     /// Returns what a node that starts knows. Its flags have the current addresses of all nodes if its disk is new.
     /// Otherwise `--join` has that of one member, and `--cluster` the first ones of the founders.
     pub(super) fn book_of(&self, host: &Host, hosts: &[Host]) -> AddressBook {
-        let knows_all = !host.member || host.is_corrupt() || host.options.membership.peer_address.is_none();
+        let knows_all = !host.member || host.is_corrupt() || host.config.settings.membership.peer_address.is_none();
         let mut book = AddressBook::default();
         book.discovered = self.joins.get(&host.config.node).cloned().unwrap_or_default();
         for other in hosts.iter().filter(|other| other.index != host.index) {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use tidelog_broker::controller::command::Origin;
 use tidelog_broker::event::CommandOutcome;
-use tidelog_broker::peer::{Envelope, MessageKind};
+use tidelog_broker::peer_protocol::{Envelope, MessageKind};
 use tidelog_protocol::id::RaftGroupId;
 use tidelog_protocol::rng::Rng;
 

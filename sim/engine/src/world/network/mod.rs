@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use tidelog_broker::effect::Input;
-use tidelog_broker::peer::Envelope;
+use tidelog_broker::peer_protocol::Envelope;
 use tidelog_protocol::id::NodeId;
 use tidelog_protocol::rng::Rng;
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use tidelog_broker::peer::{Envelope, GroupMessage, MessageKind, TxnMessage};
+use tidelog_broker::peer_protocol::{CoordinatorMessage, Envelope, GroupMessage, MessageKind};
 use tidelog_protocol::id::RaftGroupId;
 
 use super::Network;
@@ -43,7 +43,7 @@ impl Traffic {
             copies: Vec::new(),
             quiescent: None,
             status: None,
-            transactions: Vec::new(),
+            coordinator_messages: Vec::new(),
             ..*envelope
         };
         let is_selected = |message: &mut GroupMessage| match self {
@@ -57,10 +57,10 @@ impl Traffic {
         match self {
             Self::Entries(group) => part.copies.extend(envelope.copies.extract_if(.., |it| it.group == group)),
             Self::Commands => part.commands = std::mem::take(&mut envelope.commands),
-            Self::Coordination => part.transactions = std::mem::take(&mut envelope.transactions),
+            Self::Coordination => part.coordinator_messages = std::mem::take(&mut envelope.coordinator_messages),
             Self::Verifications(group) => {
-                let is_verification = |it: &mut TxnMessage| it.partition() == group && !it.is_marker_request();
-                part.transactions.extend(envelope.transactions.extract_if(.., is_verification));
+                let is_verification = |it: &mut CoordinatorMessage| it.partition() == group && !it.is_marker_request();
+                part.coordinator_messages.extend(envelope.coordinator_messages.extract_if(.., is_verification));
             }
             Self::Gossip | Self::Leadership => {
                 part.leading = std::mem::take(&mut envelope.leading);

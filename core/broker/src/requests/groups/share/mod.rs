@@ -25,7 +25,7 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ApiKey, ErrorCode};
 use crate::partition::share::GROUPS_MAX;
-use crate::peer::ShareMessage;
+use crate::peer_protocol::ShareMessage;
 
 impl GroupCoordinator {
     pub(super) fn share_heartbeat(

@@ -12,7 +12,7 @@ use crate::coordinator::groups::share_topics::{ShareChange, ShareTopics};
 use crate::coordinator::groups::write::WriteId;
 use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
-use crate::peer::{ShareBody, ShareMessage};
+use crate::peer_protocol::{ShareBody, ShareMessage};
 use crate::requests::Cx;
 use crate::requests::resend::Resend;
 use crate::time::{Duration, Instant};
@@ -92,7 +92,7 @@ impl Deliveries {
     /// Sends the requests that are due.
     pub(in crate::requests::groups) fn send(&mut self, cx: &mut Cx<'_>, coordinator: RaftGroupId, group: &str) {
         let Some(image) = cx.view.image() else { return };
-        let limit = cx.actions.len() + cx.options.scaled(REQUESTS_PER_STEP);
+        let limit = cx.actions.len() + cx.config.settings.scaled(REQUESTS_PER_STEP);
         for ((topic, index), Delivery { change, epoch, stage, resend, .. }) in &mut self.partitions {
             if cx.actions.len() >= limit {
                 return;

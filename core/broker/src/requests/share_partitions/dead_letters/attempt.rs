@@ -16,7 +16,7 @@ use crate::kafka::ErrorCode;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log::{Read, ReadError, ReadId};
 use crate::partition::share::{Cause, Failure, OffsetRange};
-use crate::peer::{CallId, TxnBody, TxnMessage};
+use crate::peer_protocol::{CallId, CoordinatorBody, CoordinatorMessage};
 use crate::requests::pending::Wait;
 use crate::requests::share_partitions::writer::new_waiter;
 use crate::requests::{Action, Cx, Kind, Miss, Outcome, Waiter, metadata};
@@ -106,20 +106,21 @@ impl Attempt {
         let (source_topic, partition, _) = image.partition_of(source).ok_or(Obstacle::Loading)?;
         let log_start = cx.view.partition(source).map_err(|_| Obstacle::Loading)?.log_start;
         let waiter = new_waiter(cx, Kind::DeadLetters, source);
-        let topic = match dead_letters::topic(image, config.topic, cx.config.node, &cx.options.groups.share) {
-            Ok(topic) => topic,
-            Err(Unusable::Missing { may_create: true }) => {
-                let configs = [
-                    (DEAD_LETTER_ENABLE, "true"),
-                    ("cleanup.policy", "delete"),
-                    ("message.timestamp.type", "CreateTime"),
-                ];
-                let configs = BTreeMap::from(configs.map(|(name, value)| (name.to_owned(), value.to_owned())));
-                metadata::create_topic(cx, waiter, config.topic.to_owned(), configs);
-                return Ok(Self { waiter, source, target: source, letters, stage: Stage::Creating });
-            }
-            Err(reason) => return Err(Obstacle::Topic(format!("the topic {} {reason}", config.topic))),
-        };
+        let topic =
+            match dead_letters::topic(image, config.topic, cx.config.node, &cx.config.settings.group_protocols.share) {
+                Ok(topic) => topic,
+                Err(Unusable::Missing { may_create: true }) => {
+                    let configs = [
+                        (DEAD_LETTER_ENABLE, "true"),
+                        ("cleanup.policy", "delete"),
+                        ("message.timestamp.type", "CreateTime"),
+                    ];
+                    let configs = BTreeMap::from(configs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                    metadata::create_topic(cx, waiter, config.topic.to_owned(), configs);
+                    return Ok(Self { waiter, source, target: source, letters, stage: Stage::Creating });
+                }
+                Err(reason) => return Err(Obstacle::Topic(format!("the topic {} {reason}", config.topic))),
+            };
         let target = topic.partitions[partition.unsigned_abs() as usize % topic.partitions.len()].group;
         cx.view.leader(target).ok_or(Obstacle::Write(ErrorCode::LeaderNotAvailable))?;
 
@@ -138,7 +139,7 @@ impl Attempt {
             failed: letters.iter().map(failed_records).collect(),
             source: config.copies_records.then(Vec::new),
             timestamp: cx.now.wall,
-            bytes_wanted: cx.options.scaled(BATCH_BYTES),
+            bytes_wanted: cx.config.settings.scaled(BATCH_BYTES),
             bytes_max: bytes_max.min(topic_max).min(ENVELOPE_PAYLOAD_BYTES_MAX),
         });
         if !config.copies_records || is_deleted {
@@ -218,7 +219,7 @@ fn build(cx: &mut Cx<'_>, waiter: Waiter, draft: Box<Draft>) -> Stage {
 fn send(cx: &mut Cx<'_>, source: RaftGroupId, target: RaftGroupId, batch: Bytes) -> Result<CallId, Obstacle> {
     let leader = cx.view.leader(target).ok_or(Obstacle::Write(ErrorCode::LeaderNotAvailable))?;
     let call = cx.ids.next_call_id();
-    let message = TxnMessage::new(source, target, ProducerId(0), TxnBody::DeadLetters { call, batch });
+    let message = CoordinatorMessage::new(source, target, ProducerId(0), CoordinatorBody::DeadLetters { call, batch });
     cx.actions.push(Action::Send { to: leader.node, message });
     Ok(call)
 }

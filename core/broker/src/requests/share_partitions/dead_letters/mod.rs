@@ -20,7 +20,7 @@ use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
 use crate::partition::share::{OffsetRange, OperationKind};
-use crate::peer::CallId;
+use crate::peer_protocol::CallId;
 use crate::requests::pending::Wait;
 use crate::requests::{Cx, Outcome, Waiter};
 use crate::time::{Duration, Instant};

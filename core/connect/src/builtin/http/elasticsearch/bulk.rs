@@ -17,10 +17,10 @@ use super::error::{Fault, ServerError};
 use super::indexes::{Index, Indexes};
 use super::naming::Timestamp;
 use super::suitability::Suitability;
-use crate::builtin::http::client::Response;
 use crate::builtin::http::destination::{Destination, Failure, OnError, Session, Status, with_cause};
 use crate::builtin::http::endpoint::header;
 use crate::collections::sorted_distinct;
+use tidelog_rest::Response;
 
 /// The state of one task attempt.
 #[derive(Debug)]

@@ -5,8 +5,8 @@
 
 use serde_json::Value as Json;
 
-use crate::builtin::http::client::Response;
 use crate::builtin::http::destination::{Failure, with_cause};
+use tidelog_rest::Response;
 
 /// Error types that end without any change to the connector, the documents or the credentials.
 const TEMPORARY: [&str; 2] = ["cluster_block_exception", "index_closed_exception"];

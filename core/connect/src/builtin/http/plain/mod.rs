@@ -9,8 +9,8 @@ pub(super) use keys::KEYS;
 use tidelog_spi::contract::SinkRecord;
 use tidelog_spi::data::{Datum, Value};
 
-use super::client::Response;
 use super::destination::{Destination, Failure, OnError, Session, Status, with_cause};
+use tidelog_rest::Response;
 
 /// A batch ends once it has this size, which bounds its memory.
 const BATCH_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidelog_client::{Effect, Input};
+use tidelog_config::providers::ProviderValues;
 use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, RestResponse, State, TaskEffect, TaskId, TaskInput, ToTask, Worker,
-    WorkerEffect, WorkerInput,
+    FromTask, RestRequest, RestResponse, State, TaskEffect, TaskId, TaskInput, ToTask, Worker, WorkerEffect,
+    WorkerInput,
 };
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Instant;

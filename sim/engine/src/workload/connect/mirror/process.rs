@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use tidelog_client::Input;
+use tidelog_config::providers::ProviderValues;
 use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, State, Task, TaskEffect, TaskInput, TaskSpec, Worker, WorkerEffect,
-    WorkerInput,
+    FromTask, RestRequest, State, Task, TaskEffect, TaskInput, TaskSpec, Worker, WorkerEffect, WorkerInput,
 };
 use tidelog_mirror::{Input as ConnectorInput, MirrorTask};
 use tidelog_protocol::rng::Rng;

@@ -21,14 +21,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next};
+use tidelog_config::providers::ProviderValues;
+use tidelog_connect::builtin::{Builtin, Connector, ConnectorIo, File, Next};
 use tidelog_connect::{
-    FromTask, ProviderValues, RestRequest, State, Task, TaskEffect, TaskId, TaskInput, ToTask, Worker as Machine,
-    WorkerEffect, WorkerInput,
+    FromTask, RestRequest, State, Task, TaskEffect, TaskId, TaskInput, ToTask, Worker as Machine, WorkerEffect,
+    WorkerInput,
 };
 use tidelog_properties::Subject;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::HttpClient;
 use tidelog_spi::contract::ToConnector;
 
 use super::converters::{self, Requests};

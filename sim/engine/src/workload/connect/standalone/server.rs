@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_connect::builtin::{HttpClient, Request, Response, Secret};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
+use tidelog_rest::{HttpClient, Request, Response};
 
 /// The credential that the HTTP sink must send.
 pub(super) const SECRET: &str = "geheimnis";
@@ -53,7 +53,7 @@ impl Server {
         let body = request.body.strip_suffix(b"\n").unwrap_or(&request.body);
         let mut lines = body.split(|byte| *byte == b'\n');
         if !request.url.ends_with("/_bulk") {
-            if !request.headers.iter().any(|(_, Secret(value))| value == SECRET) {
+            if !request.headers.iter().any(|(_, value)| value.expose() == SECRET.as_bytes()) {
                 return response(401, Json::Null);
             }
             if lines.clone().any(rejects) {

@@ -1,6 +1,7 @@
 //! The configs of the worker and of its connectors.
 
-use tidelog_connect::{ConnectorConfig, Providers, Settings, TargetState, WorkerConfig};
+use tidelog_connect::{ConnectorConfig, Settings, TargetState, WorkerConfig};
+use tidelog_providers::Providers;
 
 use super::server::SECRET;
 use super::shared_sink::{self, SharedSink};

@@ -248,7 +248,7 @@ impl LastingCheck {
             let lasts = ReportLimits::new(&rt.scenario).of(kind) + OBSERVATION;
             self.start_probe(rt, network, clients, true, |probe| probe.writing(&writable, lasts));
         } else if has_quorum {
-            let session = host::options(&rt.scenario).broker_session_timeout.0;
+            let session = host::settings(&rt.scenario).broker_session_timeout.0;
             let node = victim as i32 + 1;
             let strict_partition = strict_partition.map(|it| it as i32);
             self.start_probe(rt, network, clients, !kind.ends_process(), |probe| {

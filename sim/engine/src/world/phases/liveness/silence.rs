@@ -162,7 +162,7 @@ fn idle_delay(rt: &Runtime) -> u64 {
     let variations = &rt.scenario.variations;
     let sessions = [variations.consumer_protocol.map(|it| it.session), variations.share_group.map(|it| it.session)];
     // The last write is followed by a mark of each broker's progress.
-    let mark_interval = 2 * crate::machine::host::options(&rt.scenario).broker_session_timeout.0;
+    let mark_interval = 2 * crate::machine::host::settings(&rt.scenario).broker_session_timeout.0;
     IDLE_DELAY + mark_interval + missed.into_iter().chain(sessions.into_iter().flatten()).max().unwrap_or(0)
 }
 

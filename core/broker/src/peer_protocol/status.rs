@@ -1,0 +1,238 @@
+//! The status that each broker sends to all others. It also serves as the broker's heartbeat for fencing.
+
+use std::collections::BTreeMap;
+
+use super::members::{self, MembersStatus};
+use super::moves::{self, MovesStatus};
+use super::reachability::{self, ReachabilityStatus};
+use crate::collections::CollectTree;
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::level::FeatureLevel;
+use crate::object_store::{AuditState, StoreHealth, StoreStatus, Verdict};
+use crate::time::{Duration, Timestamp};
+
+/// The state of the broker that sends an [`Envelope`](super::Envelope).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BrokerStatus {
+    /// Whether the broker has no disk space for more records.
+    pub disk_full: bool,
+    /// The broker's boot counter, if it is shutting down.
+    pub stopping: Option<u64>,
+    /// Whether the same envelope lists every Raft group that the broker leads in `leading`.
+    pub lists_all_leaders: bool,
+    /// The replicas that are not in the ISR, for the Raft groups that the same envelope lists in `leading`.
+    pub out_of_sync: Vec<(RaftGroupId, NodeId)>,
+    /// The high watermark of each nonempty partition that the sender leads and of which the receiver has no in-sync
+    /// replica, in ascending order of Raft group. Coordinators need them for consumer lag. From feature level 14 on,
+    /// it also has those of the leaders that the sender relays. `None` leaves the previous list in effect.
+    pub high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
+    /// The log end of each controller replica in ascending order of id, if the sender is the controller leader. Any
+    /// broker may have to respond to DescribeQuorum.
+    pub controller_log_ends: Vec<(ReplicaId, Index)>,
+    /// If the receiver's disk is full: the offset below which the sender has deleted all segments, for the partitions
+    /// that it leads and in which the receiver is not in sync, in ascending order of Raft group.
+    pub deleted_below: Vec<(RaftGroupId, Offset)>,
+    /// The state of the sender's object store. Requires feature level 13.
+    pub store: StoreStatus,
+    /// The sender's wall clock. Requires feature level 17.
+    pub(crate) clock: Option<Timestamp>,
+    pub(crate) members: MembersStatus,
+    pub(crate) moves: MovesStatus,
+    pub(crate) reachability: Option<ReachabilityStatus>,
+}
+
+/// Release 0.2.0 rejects unknown fields, but ignores unknown ids in `controller_log_ends`. Below feature level 9,
+/// that map therefore also carries [`BrokerStatus::deleted_below`], with this bit set in the keys.
+const DELETED_BELOW: u64 = 1 << 63;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Wire {
+    #[prost(bool, tag = "1")]
+    disk_full: bool,
+    #[prost(uint64, optional, tag = "2")]
+    stopping: Option<u64>,
+    #[prost(message, repeated, tag = "3")]
+    out_of_sync: Vec<WireReplica>,
+    #[prost(bool, tag = "4")]
+    lists_all_leaders: bool,
+    #[prost(message, optional, tag = "5")]
+    high_watermarks: Option<WireOffsets>,
+    #[prost(btree_map = "uint64, uint64", tag = "6")]
+    controller_log_ends: BTreeMap<u64, u64>,
+    /// This field and the following ones exist since envelope version 11.
+    #[prost(btree_map = "uint64, int64", tag = "7")]
+    deleted_below: BTreeMap<u64, i64>,
+    /// Since envelope version 14.
+    #[prost(message, optional, tag = "8")]
+    members: Option<members::Wire>,
+    #[prost(message, optional, tag = "9")]
+    moves: Option<moves::Wire>,
+    /// Since envelope version 15.
+    #[prost(message, optional, tag = "10")]
+    store: Option<WireStore>,
+    /// Since envelope version 16.
+    #[prost(message, optional, tag = "11")]
+    reachability: Option<reachability::Wire>,
+    /// Since envelope version 19.
+    #[prost(int64, optional, tag = "40")]
+    clock: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireStore {
+    /// The position in [`HEALTHS`].
+    #[prost(uint32, tag = "1")]
+    health: u32,
+    #[prost(string, optional, tag = "2")]
+    error: Option<String>,
+    #[prost(uint64, tag = "3")]
+    error_age_micros: u64,
+    /// The positions in [`VERDICTS`] and [`AUDITS`], which like the last field exist since envelope version 17.
+    #[prost(uint32, tag = "4")]
+    verdict: u32,
+    #[prost(uint32, tag = "5")]
+    audit: u32,
+    #[prost(bool, tag = "6")]
+    is_harmless: bool,
+}
+
+/// A version that lacks a state takes it for `Unchecked`.
+const HEALTHS: [StoreHealth; 8] = {
+    use StoreHealth::*;
+    [Absent, Unchecked, Unreachable, MarkerMissing, Usable, Failing, Outdated, Ahead]
+};
+const VERDICTS: [Verdict; 4] = [Verdict::Unknown, Verdict::Current, Verdict::Behind, Verdict::Ahead];
+const AUDITS: [AuditState; 5] = {
+    use AuditState::*;
+    [Idle, Lacking, Running, Leaderless, Complete]
+};
+
+fn position<T: PartialEq>(all: &[T], value: &T) -> u32 {
+    all.iter().take_while(|it| *it != value).count() as u32
+}
+
+impl WireStore {
+    fn new(status: &StoreStatus, level: FeatureLevel) -> Self {
+        let (age, error) = status.last_error.clone().unzip();
+        let health = position(&HEALTHS, &status.health);
+        let mut wire = Self { health, error, error_age_micros: age.unwrap_or_default().0, ..Self::default() };
+        if level >= FeatureLevel::STORE_COUNTER {
+            wire.verdict = position(&VERDICTS, &status.verdict);
+            wire.audit = position(&AUDITS, &status.audit);
+            wire.is_harmless = status.is_harmless;
+        }
+        wire
+    }
+
+    fn parse(self) -> StoreStatus {
+        StoreStatus {
+            health: HEALTHS.get(self.health as usize).copied().unwrap_or(StoreHealth::Unchecked),
+            last_error: self.error.map(|error| (Duration(self.error_age_micros), error)),
+            verdict: VERDICTS.get(self.verdict as usize).copied().unwrap_or_default(),
+            is_harmless: self.is_harmless,
+            audit: AUDITS.get(self.audit as usize).copied().unwrap_or_default(),
+        }
+    }
+}
+
+impl Wire {
+    /// Returns the lowest feature level whose envelopes can carry this status.
+    pub(super) fn level(&self) -> FeatureLevel {
+        if self.clock.is_some() {
+            FeatureLevel::LAST_COPY
+        } else if self.store.as_ref().is_some_and(|store| store.verdict != 0 || store.audit != 0 || store.is_harmless) {
+            FeatureLevel::STORE_COUNTER
+        } else if self.reachability.is_some() {
+            FeatureLevel::LINKS
+        } else if self.store.is_some() {
+            FeatureLevel::TIERED_STORAGE
+        } else if self.members.is_some() {
+            FeatureLevel::MEMBER_GOSSIP
+        } else if self.deleted_below.is_empty() && self.moves.is_none() {
+            FeatureLevel::BROKER_STATE
+        } else {
+            FeatureLevel::SCALING
+        }
+    }
+}
+
+/// Two lists of equal length.
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireOffsets {
+    #[prost(uint64, repeated, tag = "1")]
+    groups: Vec<u64>,
+    #[prost(int64, repeated, tag = "2")]
+    offsets: Vec<i64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireReplica {
+    #[prost(uint64, tag = "1")]
+    group: u64,
+    #[prost(uint32, tag = "2")]
+    node: u32,
+}
+
+impl BrokerStatus {
+    pub(super) fn to_wire(&self, level: FeatureLevel) -> Wire {
+        let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
+        let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
+        let high_watermarks = self.high_watermarks.as_ref().map(|list| {
+            let (groups, offsets) = list.iter().map(|(group, offset)| (group.0, offset.0)).unzip();
+            WireOffsets { groups, offsets }
+        });
+        let log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0));
+        let mut wire = Wire {
+            disk_full,
+            stopping,
+            lists_all_leaders,
+            out_of_sync: out_of_sync.collect(),
+            high_watermarks,
+            controller_log_ends: log_ends.collect_map(),
+            reachability: self.reachability.as_ref().map(ReachabilityStatus::to_wire),
+            ..Wire::default()
+        };
+        let deleted = self.deleted_below.iter().map(|(group, end)| (group.0, end.0));
+        if level < FeatureLevel::SCALING {
+            wire.controller_log_ends.extend(deleted.map(|(group, end)| (group | DELETED_BELOW, end.cast_unsigned())));
+        } else {
+            wire.deleted_below = deleted.collect_map();
+            wire.members = self.members.to_wire();
+            wire.moves = self.moves.to_wire();
+        }
+        if level >= FeatureLevel::LAST_COPY {
+            wire.clock = self.clock.map(|clock| clock.0);
+        }
+        if level >= FeatureLevel::TIERED_STORAGE && self.store != StoreStatus::default() {
+            wire.store = Some(WireStore::new(&self.store, level));
+        }
+        wire
+    }
+
+    pub(super) fn from_wire(mut wire: Wire) -> Self {
+        let deleted = wire.controller_log_ends.split_off(&DELETED_BELOW).into_iter();
+        let deleted = deleted.map(|(key, end)| (key ^ DELETED_BELOW, end.cast_signed())).chain(wire.deleted_below);
+        let deleted_below = deleted.map(|(group, end)| (RaftGroupId(group), Offset(end))).collect();
+        let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
+        let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
+        let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
+            groups.into_iter().map(RaftGroupId).zip(offsets.into_iter().map(Offset)).collect()
+        });
+        let log_ends = wire.controller_log_ends.into_iter().map(|(replica, end)| (ReplicaId(replica), Index(end)));
+        let (out_of_sync, controller_log_ends) = (out_of_sync.collect(), log_ends.collect());
+        Self {
+            disk_full,
+            stopping,
+            lists_all_leaders,
+            out_of_sync,
+            high_watermarks,
+            controller_log_ends,
+            deleted_below,
+            clock: wire.clock.map(Timestamp),
+            store: wire.store.map(WireStore::parse).unwrap_or_default(),
+            members: wire.members.map(MembersStatus::from_wire).unwrap_or_default(),
+            moves: wire.moves.map(MovesStatus::from_wire).unwrap_or_default(),
+            reachability: wire.reachability.as_ref().map(ReachabilityStatus::from_wire),
+        }
+    }
+}
