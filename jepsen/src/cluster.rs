@@ -84,7 +84,7 @@ impl Node {
 
 /// The brokers under test and the network links between them.
 #[derive(Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     binary: PathBuf,
     nodes: BTreeMap<NodeId, Node>,
     /// Empty if the nodes are in `network`.
@@ -97,14 +97,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Allocates ports, proxies and subdirectories of `directory` for `count` nodes, without starting them.
-    pub fn prepare(binary: &Path, count: u32, directory: &Path) -> io::Result<Self> {
-        Self::prepare_with_spares(binary, count, 0, directory, None)
-    }
-
-    /// Like [`Self::prepare`], with `spares` vacant ids after those of the founders. A `network` takes the place of the
-    /// loopback ports and the proxies.
-    pub(crate) fn prepare_with_spares(
+    /// Allocates ports, proxies and subdirectories of `directory` for the founders, and for `spares` vacant ids after
+    /// theirs. Starts no node. A `network` takes the place of the loopback ports and the proxies.
+    pub(crate) fn prepare(
         binary: &Path,
         founders: u32,
         spares: u32,
@@ -145,7 +140,7 @@ impl Cluster {
     }
 
     /// Returns the ids of all nodes, except for those that have not joined, were removed or are lost.
-    pub fn ids(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn ids(&self) -> BTreeSet<NodeId> {
         self.ids_of(Presence::Present).collect()
     }
 
@@ -216,7 +211,7 @@ impl Cluster {
     }
 
     /// Returns the links between the nodes.
-    pub fn links(&self) -> &Links {
+    pub(crate) fn links(&self) -> &Links {
         &self.links
     }
 
@@ -226,12 +221,12 @@ impl Cluster {
     }
 
     /// Returns the value of `bootstrap.servers` for clients.
-    pub fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         self.nodes.values().map(|node| node.listen.to_string()).collect::<Vec<_>>().join(",")
     }
 
     /// Returns a node's data directory.
-    pub fn data(&self, id: NodeId) -> Option<&Path> {
+    pub(crate) fn data(&self, id: NodeId) -> Option<&Path> {
         self.nodes.get(&id).map(|node| node.data.as_path())
     }
 
@@ -259,7 +254,7 @@ impl Cluster {
     }
 
     /// Starts a node, unless it is already running.
-    pub fn start(&mut self, id: NodeId) -> io::Result<()> {
+    pub(crate) fn start(&mut self, id: NodeId) -> io::Result<()> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         if node.child.is_some() || node.presence != Presence::Present {
             return Ok(());
@@ -290,7 +285,7 @@ impl Cluster {
     }
 
     /// Kills a node with SIGKILL and waits for it to exit. Returns whether it was running.
-    pub fn kill(&mut self, id: NodeId) -> bool {
+    pub(crate) fn kill(&mut self, id: NodeId) -> bool {
         self.collect_exits();
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let Some(mut child) = node.child.take() else { return false };
@@ -301,14 +296,14 @@ impl Cluster {
     }
 
     /// Sends SIGKILL to all nodes and returns how many were running. Call [`Cluster::reap`] afterwards.
-    pub fn kill_all(&mut self) -> usize {
+    pub(crate) fn kill_all(&mut self) -> usize {
         self.collect_exits();
         let running = self.nodes.values_mut().filter_map(|node| node.child.as_mut());
         running.filter_map(|child| child.kill().ok()).count()
     }
 
     /// Waits for the nodes killed by [`Cluster::kill_all`] to exit.
-    pub fn reap(&mut self) {
+    pub(crate) fn reap(&mut self) {
         for child in self.nodes.values_mut().filter_map(|node| node.child.take()) {
             let mut child = child;
             // Fails only if the process was already reaped.
@@ -343,12 +338,12 @@ impl Cluster {
     }
 
     /// Sends SIGSTOP to a node. Returns whether it was running.
-    pub fn pause(&mut self, id: NodeId) -> bool {
+    pub(crate) fn pause(&mut self, id: NodeId) -> bool {
         self.signal(id, Signal::STOP, true)
     }
 
     /// Sends SIGCONT to a node. Returns whether it was running.
-    pub fn resume(&mut self, id: NodeId) -> bool {
+    pub(crate) fn resume(&mut self, id: NodeId) -> bool {
         self.signal(id, Signal::CONT, false)
     }
 
@@ -361,7 +356,7 @@ impl Cluster {
     }
 
     /// Returns a message for each node that has exited unexpectedly. Any such exit fails the run.
-    pub fn deaths(&mut self) -> &[String] {
+    pub(crate) fn deaths(&mut self) -> &[String] {
         self.collect_exits();
         &self.deaths
     }
@@ -388,7 +383,7 @@ impl Cluster {
     }
 
     /// Queries a node's `/readyz` and returns the reason if it is not ready.
-    pub fn unready(&self, id: NodeId) -> Option<String> {
+    pub(crate) fn unready(&self, id: NodeId) -> Option<String> {
         let node = self.nodes.get(&id)?;
         match http_get(node.admin, "/readyz") {
             Ok(text) if text.starts_with("HTTP/1.1 200") => None,
@@ -398,7 +393,7 @@ impl Cluster {
     }
 
     /// Returns the lines of the nodes' logs that report a panic.
-    pub fn panics(&self) -> Vec<String> {
+    pub(crate) fn panics(&self) -> Vec<String> {
         let of_node = |(id, node): (&NodeId, &Node)| {
             let text = fs::read(node.directory.join("log")).unwrap_or_default();
             let text = String::from_utf8_lossy(&text).into_owned();

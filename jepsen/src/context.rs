@@ -10,7 +10,7 @@ use crate::record::Recorder;
 
 /// The settings, history and stop flags of a run.
 #[derive(Debug)]
-pub struct Context {
+pub(crate) struct Context {
     /// Records the history of client operations.
     pub recorder: Recorder,
     /// Starts librdkafka clients.
@@ -54,27 +54,27 @@ pub struct Notes {
 
 impl Context {
     /// Returns a record value that is unique within the run.
-    pub fn next_value(&self) -> u64 {
+    pub(crate) fn next_value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Returns whether the producers should stop.
-    pub fn stopping(&self) -> bool {
+    pub(crate) fn stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
     /// Returns whether all clients should stop.
-    pub fn quieting(&self) -> bool {
+    pub(crate) fn quieting(&self) -> bool {
         self.quiet.load(Ordering::Relaxed)
     }
 
     /// Updates the notes under their lock.
-    pub fn note(&self, update: impl FnOnce(&mut Notes)) {
+    pub(crate) fn note(&self, update: impl FnOnce(&mut Notes)) {
         update(&mut self.notes.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Records a fatal producer error. `sequence` marks it as a sequence error.
-    pub fn fatal(&self, producer: u64, error: &str, sequence: bool) {
+    pub(crate) fn fatal(&self, producer: u64, error: &str, sequence: bool) {
         let message = format!("Producer {producer} failed with a fatal error: {error}");
         self.note(|notes| if sequence { &mut notes.broken_sequences } else { &mut notes.fatal }.push(message));
     }

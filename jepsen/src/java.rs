@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 /// A launcher for the compiled Java client.
 #[derive(Clone, Debug)]
-pub struct Java {
+pub(crate) struct Java {
     classpath: String,
 }
 
@@ -17,7 +17,7 @@ impl Java {
     ///
     /// # Errors
     /// Returns a message with a hint if the jars or `javac` are missing, or if compilation fails.
-    pub fn find(jars: &Path, directory: &Path) -> Result<Self, String> {
+    pub(crate) fn find(jars: &Path, directory: &Path) -> Result<Self, String> {
         let hint = "copy kafka-clients and its dependencies there (`mvn dependency:copy-dependencies`)";
         let entries =
             fs::read_dir(jars).map_err(|error| format!("cannot read --java {}: {error}; {hint}", jars.display()))?;
@@ -43,7 +43,7 @@ impl Java {
     }
 
     /// Returns the command that starts a client process.
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new("java");
         command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &self.classpath, "Client"]);
         command

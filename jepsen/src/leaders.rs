@@ -16,19 +16,19 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client that looks up partition and controller leaders.
 #[derive(Debug)]
-pub struct LeaderFinder {
+pub(crate) struct LeaderFinder {
     context: Arc<Context>,
     client: RpcClient,
 }
 
 impl LeaderFinder {
     /// Starts the client process.
-    pub fn start(context: &Arc<Context>) -> Result<Self, String> {
+    pub(crate) fn start(context: &Arc<Context>) -> Result<Self, String> {
         Ok(Self { context: Arc::clone(context), client: crate::read::query_client(context, "scout")? })
     }
 
     /// Returns the current leader, or `None` if there is none or the lookup fails.
-    pub fn leader(&mut self, leads: Leads) -> Option<NodeId> {
+    pub(crate) fn leader(&mut self, leads: Leads) -> Option<NodeId> {
         // A failed lookup only makes one fault ineffective, so errors are ignored.
         parse_leader(&self.client.request(&json!({"leaders": self.context.topic}), TIMEOUT).ok()?.ok()?, leads)
     }

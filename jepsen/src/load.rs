@@ -35,7 +35,7 @@ const SEQUENCE_ERRORS: [&str; 3] = ["OUT_OF_ORDER_SEQUENCE_NUMBER", "DUPLICATE_S
 
 /// How a producer is configured and whether it is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProducerKind {
+pub(crate) enum ProducerKind {
     /// Idempotent, with one process for the whole run.
     Idempotent,
     /// Idempotent, with a process that is killed and restarted periodically.
@@ -124,7 +124,7 @@ struct Session {
 }
 
 /// Produces until the run stops, then flushes. Returns the number of records that still have no outcome.
-pub fn produce(context: &Arc<Context>, producer: u64, kind: ProducerKind) -> Result<u64, String> {
+pub(crate) fn produce(context: &Arc<Context>, producer: u64, kind: ProducerKind) -> Result<u64, String> {
     let mut rng = Rng::new(context.seed, &format!("producer {producer}"));
     let mut session = start(context, producer, kind, 0, &mut rng)?;
     let per_tick = context.rate * TICK.as_micros() as u64;

@@ -29,9 +29,9 @@ use crate::rng::Rng;
 
 const GROUP: &str = "jepsen-members";
 /// The size of the group when all members are running.
-pub const MEMBERS: u64 = 6;
+pub(crate) const MEMBERS: u64 = 6;
 /// The members' session timeout.
-pub const SESSION: Duration = Duration::from_secs(3);
+pub(crate) const SESSION: Duration = Duration::from_secs(3);
 /// The minimum counts for a 30-minute run not to be vacuous. Shorter runs need proportionally less.
 const MINIMUMS: [(&str, u64); 3] = [("members killed", 100), ("rebalances", 200), ("records processed", 100_000)];
 
@@ -55,7 +55,7 @@ struct State {
 
 /// A shared handle to the consumer group workload.
 #[derive(Clone, Debug, Default)]
-pub struct Members(Arc<Mutex<State>>);
+pub(crate) struct Members(Arc<Mutex<State>>);
 
 /// The results of the consumer group workload.
 #[derive(Clone, Debug, Default)]
@@ -108,7 +108,7 @@ impl Members {
     }
 
     /// Runs the commit-regress check and returns the results so far.
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         let mut state = self.lock().clone();
         for committed in state.committed.values_mut() {
             committed.sort_unstable();
@@ -139,7 +139,7 @@ impl Members {
     ///
     /// # Errors
     /// Fails if a member cannot be started.
-    pub fn run_slot(&self, context: &Arc<Context>, slot: u64) -> Result<(), String> {
+    pub(crate) fn run_slot(&self, context: &Arc<Context>, slot: u64) -> Result<(), String> {
         let mut rng = Rng::new(context.seed, &format!("member {slot}"));
         let mut incarnation = 0;
         while !context.quieting() {
@@ -178,7 +178,7 @@ impl Members {
     ///
     /// # Errors
     /// Fails if a client process cannot be started or stops responding.
-    pub fn finish(&self, context: &Arc<Context>) -> Result<Option<String>, String> {
+    pub(crate) fn finish(&self, context: &Arc<Context>) -> Result<Option<String>, String> {
         let acked = acknowledged(context);
         let _last = self.start(context, "member-last")?;
         let mut client = query_client(context, "members-ends")?;

@@ -22,7 +22,7 @@ struct Transition {
 
 /// Executes a fault plan.
 #[derive(Debug)]
-pub struct Nemesis {
+pub(crate) struct Nemesis {
     transitions: Vec<Transition>,
     counts: BTreeMap<Kind, (u64, u64)>,
     strikes_before: BTreeMap<Kind, u64>,
@@ -31,11 +31,11 @@ pub struct Nemesis {
 }
 
 /// A callback that returns the current leader of a partition or of the controller, if known.
-pub type Aim<'a> = dyn FnMut(Leads) -> Option<NodeId> + 'a;
+pub(crate) type Aim<'a> = dyn FnMut(Leads) -> Option<NodeId> + 'a;
 
 impl Nemesis {
     /// Creates a nemesis that will execute `plan`.
-    pub fn new(plan: &[Step]) -> Self {
+    pub(crate) fn new(plan: &[Step]) -> Self {
         let mut transitions: Vec<Transition> = plan
             .iter()
             .flat_map(|step| {
@@ -58,12 +58,12 @@ impl Nemesis {
     }
 
     /// Returns when the next fault starts or ends, or `None` if the plan is complete.
-    pub fn next(&self) -> Option<Duration> {
+    pub(crate) fn next(&self) -> Option<Duration> {
         self.transitions.last().map(|transition| transition.at)
     }
 
     /// Starts or ends the next fault, and returns a description for the log.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         cluster: &mut Cluster,
         disks: &mut Disks,
@@ -90,7 +90,7 @@ impl Nemesis {
     }
 
     /// Ends all faults, discards the rest of the plan, and restarts every stopped node.
-    pub fn heal(&mut self, cluster: &mut Cluster) -> io::Result<()> {
+    pub(crate) fn heal(&mut self, cluster: &mut Cluster) -> io::Result<()> {
         while let Some(transition) = self.transitions.pop() {
             if transition.starts {
                 continue;
@@ -106,7 +106,7 @@ impl Nemesis {
     }
 
     /// Returns, for each kind of fault, how many were started and how many were effective.
-    pub fn counts(&self) -> &BTreeMap<Kind, (u64, u64)> {
+    pub(crate) fn counts(&self) -> &BTreeMap<Kind, (u64, u64)> {
         &self.counts
     }
 

@@ -6,7 +6,7 @@ use crate::rng::Rng;
 
 /// The parts of a record that a consumer must receive unchanged. Strings encode bytes as the characters 0 to 255.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Payload {
+pub(crate) struct Payload {
     /// The record key.
     pub key: Option<String>,
     /// The record value: the unique number, a space and padding.
@@ -19,7 +19,7 @@ pub struct Payload {
 
 impl Payload {
     /// Generates a record for `value` with a random size, key and headers.
-    pub fn draw(value: u64, timestamp: i64, rng: &mut Rng) -> Self {
+    pub(crate) fn draw(value: u64, timestamp: i64, rng: &mut Rng) -> Self {
         let padding = padding(rng);
         let key = rng.one_in(2).then(|| format!("key-{}", rng.below(1000)));
         let header = |n: u64| (format!("h{n}"), (n > 0).then(|| format!("{value}\u{0}\u{ff}")));
@@ -28,12 +28,12 @@ impl Payload {
     }
 
     /// Parses the unique number from the value.
-    pub fn number(&self) -> Option<u64> {
+    pub(crate) fn number(&self) -> Option<u64> {
         self.value.as_deref()?.split(' ').next()?.parse().ok()
     }
 
     /// Returns an FNV-1a hash of all fields.
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let mut hash = 0xcbf2_9ce4_8422_2325;
         let mut take = |bytes: &[u8]| {
             for byte in bytes {

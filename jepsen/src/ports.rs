@@ -18,7 +18,7 @@ const TRIES: u32 = 10_000;
 static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Binds a loopback listener to a random free port in the range. No port is allocated twice.
-pub fn listen() -> io::Result<TcpListener> {
+pub(crate) fn listen() -> io::Result<TcpListener> {
     for _ in 0..TRIES {
         let port = FIRST + (RandomState::new().hash_one(0) % u64::from(END - FIRST)) as u16;
         if ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner).insert(port)
@@ -31,7 +31,7 @@ pub fn listen() -> io::Result<TcpListener> {
 }
 
 /// Returns `count` distinct loopback addresses that were free at the time of the call.
-pub fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
     let held: Vec<TcpListener> = (0..count).map(|_| listen()).collect::<io::Result<_>>()?;
     held.iter().map(TcpListener::local_addr).collect()
 }

@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends random queries until the run stops. Offset queries are recorded in the history under `process`.
-pub fn probe(context: &Arc<Context>, process: u64) -> Result<(), String> {
+pub(crate) fn probe(context: &Arc<Context>, process: u64) -> Result<(), String> {
     let mut client = crate::read::query_client(context, "probe")?;
     let mut rng = Rng::new(context.seed, "probe");
     let started = now();

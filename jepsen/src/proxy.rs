@@ -63,7 +63,7 @@ impl FaultHits {
 
 /// All links of a cluster.
 #[derive(Debug)]
-pub struct Links {
+pub(crate) struct Links {
     runtime: Option<Runtime>,
     states: BTreeMap<Link, watch::Sender<State>>,
     addresses: BTreeMap<Link, SocketAddr>,
@@ -72,7 +72,7 @@ pub struct Links {
 
 impl Links {
     /// Starts a proxy for each ordered pair of `nodes`, which maps node ids to their peer listener addresses.
-    pub fn open(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<Self> {
+    pub(crate) fn open(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<Self> {
         let (mut links, runtime) = Self::without_proxies(nodes)?;
         for &(from, to) in links.states.keys() {
             let target = nodes[&to];
@@ -116,12 +116,12 @@ impl Links {
     }
 
     /// Returns the proxy address through which the link's sender reaches its receiver.
-    pub fn address(&self, link: Link) -> Option<SocketAddr> {
+    pub(crate) fn address(&self, link: Link) -> Option<SocketAddr> {
         self.addresses.get(&link).copied()
     }
 
     /// Blocks all traffic on these links.
-    pub fn cut(&self, links: &BTreeSet<Link>, how: Cut) {
+    pub(crate) fn cut(&self, links: &BTreeSet<Link>, how: Cut) {
         self.change(links, |state| {
             state.mode = Mode::Cut(how);
             state.resets += u64::from(how == Cut::Reset);
@@ -129,12 +129,12 @@ impl Links {
     }
 
     /// Adds latency to these links.
-    pub fn slow(&self, links: &BTreeSet<Link>, by: Duration) {
+    pub(crate) fn slow(&self, links: &BTreeSet<Link>, by: Duration) {
         self.change(links, |state| state.mode = Mode::Slow(by));
     }
 
     /// Ends any fault on these links.
-    pub fn restore(&self, links: &BTreeSet<Link>) {
+    pub(crate) fn restore(&self, links: &BTreeSet<Link>) {
         self.change(links, |state| {
             state.resets += u64::from(state.mode == Mode::Cut(Cut::HangThenReset));
             state.mode = Mode::Open;
@@ -142,7 +142,7 @@ impl Links {
     }
 
     /// Returns how often a fault blocked, delayed or reset traffic.
-    pub fn strikes(&self) -> u64 {
+    pub(crate) fn strikes(&self) -> u64 {
         self.strikes.total.load(Ordering::Relaxed)
     }
 

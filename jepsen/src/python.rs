@@ -19,7 +19,7 @@ const SCRIPT: &str = include_str!("client.py");
 
 /// A launcher for Python clients.
 #[derive(Clone, Debug)]
-pub struct Python {
+pub(crate) struct Python {
     interpreter: PathBuf,
     script: PathBuf,
     logs: PathBuf,
@@ -27,7 +27,7 @@ pub struct Python {
 
 impl Python {
     /// Checks that `interpreter` can import `confluent_kafka`, and writes the client script into `directory`.
-    pub fn find(interpreter: &Path, directory: &Path) -> Result<Self, String> {
+    pub(crate) fn find(interpreter: &Path, directory: &Path) -> Result<Self, String> {
         let hint =
             "install Python 3 and run `pip install confluent-kafka`, or select another interpreter with --python";
         let name = interpreter.display();
@@ -43,7 +43,7 @@ impl Python {
     }
 
     /// Starts a client that logs to `{name}.log`.
-    pub fn start(&self, name: &str, role: &str, config: &Value) -> io::Result<Client> {
+    pub(crate) fn start(&self, name: &str, role: &str, config: &Value) -> io::Result<Client> {
         let mut command = Command::new(&self.interpreter);
         command.arg(&self.script);
         Client::start(command, &self.logs, name, &json!({"role": role, "config": config}))
@@ -57,14 +57,14 @@ impl Python {
     }
 
     /// Returns the directory of the client logs.
-    pub fn logs(&self) -> &Path {
+    pub(crate) fn logs(&self) -> &Path {
         &self.logs
     }
 }
 
 /// A running client process.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     child: Child,
     stdin: ChildStdin,
     stdout: Option<ChildStdout>,
@@ -72,7 +72,7 @@ pub struct Client {
 
 impl Client {
     /// Spawns `command` with stderr in `{logs}/{name}.log`, and sends it `first` as the first line.
-    pub fn start(mut command: Command, logs: &Path, name: &str, first: &Value) -> io::Result<Self> {
+    pub(crate) fn start(mut command: Command, logs: &Path, name: &str, first: &Value) -> io::Result<Self> {
         let log = OpenOptions::new().create(true).append(true).open(logs.join(format!("{name}.log")))?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).process_group(0);
         let mut child = command.spawn()?;
@@ -85,14 +85,14 @@ impl Client {
     }
 
     /// Writes one JSON line to the client's stdin.
-    pub fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+    pub(crate) fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
         self.stdin.write_all(&line)
     }
 
     /// Takes the client's output as an iterator of JSON lines. Later calls return `None`.
-    pub fn lines(&mut self) -> Option<impl Iterator<Item = Value> + Send + 'static> {
+    pub(crate) fn lines(&mut self) -> Option<impl Iterator<Item = Value> + Send + 'static> {
         let stdout = self.stdout.take()?;
         // A truncated line means that the process has exited.
         let lines = BufReader::new(stdout).lines().map_while(Result::ok);
@@ -100,12 +100,12 @@ impl Client {
     }
 
     /// Sends the process a signal, ignoring errors because it may have exited.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let _ = kill_process(Pid::from_child(&self.child), signal);
     }
 
     /// Waits up to `time` for the process to exit, and returns whether it did.
-    pub fn ends_within(&mut self, time: Duration) -> bool {
+    pub(crate) fn ends_within(&mut self, time: Duration) -> bool {
         let until = Instant::now() + time;
         while Instant::now() < until {
             if let Ok(Some(_)) = self.child.try_wait() {
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         // These fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -132,7 +132,7 @@ impl Drop for Client {
 
 /// A client process that sends one response to each request.
 #[derive(Debug)]
-pub struct RpcClient {
+pub(crate) struct RpcClient {
     client: Client,
     responses: Receiver<Value>,
 }
@@ -142,7 +142,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 impl RpcClient {
     /// Starts a client in the consumer role.
-    pub fn start(python: &Python, name: &str, config: &Value) -> io::Result<Self> {
+    pub(crate) fn start(python: &Python, name: &str, config: &Value) -> io::Result<Self> {
         let mut client = python.start(name, "consumer", config)?;
         let (sender, responses) = mpsc::channel();
         if let Some(lines) = client.lines() {
@@ -159,7 +159,7 @@ impl RpcClient {
 
     /// Sends a request and waits for the response. The outer error means that the client process failed and cannot be
     /// used again. The inner error is a Kafka error.
-    pub fn request(&mut self, message: &Value, timeout: Duration) -> Result<Result<Value, String>, String> {
+    pub(crate) fn request(&mut self, message: &Value, timeout: Duration) -> Result<Result<Value, String>, String> {
         let mut message = message.clone();
         message["timeout"] = json!(timeout.as_secs_f64());
         self.client.send(&message).map_err(|error| format!("cannot write to a client process: {error}"))?;

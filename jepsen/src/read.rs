@@ -136,7 +136,7 @@ fn config(bootstrap: &str, consumer: u64) -> Value {
 }
 
 /// Starts a client for metadata, offset and admin requests, which logs to `{name}.log`.
-pub fn query_client(context: &Context, name: &str) -> Result<RpcClient, String> {
+pub(crate) fn query_client(context: &Context, name: &str) -> Result<RpcClient, String> {
     isolated_client(context, name, "read_committed")
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn create_topic(context: &Context, request: &Value) -> Result<(), Str
 }
 
 /// Consumes all partitions from the beginning until the run stops.
-pub fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
+pub(crate) fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     let mut reader = Reader::start(context, consumer, false)?;
     reader.assign(true)?;
     while !context.quieting() {
@@ -171,7 +171,7 @@ pub fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
 
 /// Consumes all partitions until the run stops, periodically going back to an earlier offset by seeking or by
 /// reassigning.
-pub fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
+pub(crate) fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     let mut reader = Reader::start(context, consumer, false)?;
     let mut rng = Rng::new(context.seed, &format!("consumer {consumer}"));
     reader.assign(true)?;
@@ -193,7 +193,7 @@ pub fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
 
 /// Reads every partition from beginning to end. Stops early if there is no progress for [`Context::patience`], and
 /// returns the partitions that were not read completely.
-pub fn read_all(context: &Context, consumer: u64) -> Result<Vec<i32>, String> {
+pub(crate) fn read_all(context: &Context, consumer: u64) -> Result<Vec<i32>, String> {
     let mut deadline = Instant::now() + context.patience;
     let mut client = query_client(context, "final-ends")?;
     let mut ends: BTreeMap<i32, i64> = BTreeMap::new();

@@ -15,7 +15,7 @@ use tidelog_properties::history::{Op, OpId, Outcome, Process};
 
 /// A cloneable, thread-safe handle to a history.
 #[derive(Clone, Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     started: Instant,
     inner: Arc<Mutex<Inner>>,
 }
@@ -35,24 +35,24 @@ impl Default for Recorder {
 
 impl Recorder {
     /// Returns the time since the recorder was created.
-    pub fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Records that `process` starts `op`.
-    pub fn invoke(&self, process: Process, op: Op) -> OpId {
+    pub(crate) fn invoke(&self, process: Process, op: Op) -> OpId {
         let mut inner = self.lock();
         inner.history.invoke(process, self.micros(), op)
     }
 
     /// Records that the client may have retried operation `id`.
-    pub fn retry(&self, id: OpId) {
+    pub(crate) fn retry(&self, id: OpId) {
         let mut inner = self.lock();
         inner.history.retry(id, self.micros());
     }
 
     /// Records the outcome of operation `id`.
-    pub fn complete(&self, id: OpId, outcome: Outcome) {
+    pub(crate) fn complete(&self, id: OpId, outcome: Outcome) {
         let mut inner = self.lock();
         let now = self.now();
         if let (Outcome::Sent { .. }, Some(Op::Send(send))) = (&outcome, inner.history.record(id).map(|it| &it.op)) {
@@ -63,18 +63,18 @@ impl Recorder {
     }
 
     /// Records an operation that completes immediately.
-    pub fn instant(&self, process: Process, op: Op) {
+    pub(crate) fn instant(&self, process: Process, op: Op) {
         let id = self.invoke(process, op);
         self.complete(id, Outcome::Done);
     }
 
     /// Returns when each partition last acknowledged a write.
-    pub fn acknowledged(&self) -> BTreeMap<i32, Duration> {
+    pub(crate) fn acknowledged(&self) -> BTreeMap<i32, Duration> {
         self.lock().acknowledged.clone()
     }
 
     /// Returns a copy of the history so far.
-    pub fn history(&self) -> History {
+    pub(crate) fn history(&self) -> History {
         self.lock().history.clone()
     }
 

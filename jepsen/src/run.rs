@@ -145,7 +145,7 @@ fn prepare_cluster(options: &Options, binary: &Path, directory: &Path, seed: u64
     let ids = options.nodes + spares(options);
     let network = options.namespaces.then(|| Network::create(ids, options.bandwidth_mbit, seed));
     let network = network.transpose().map_err(failed("cannot create the network"))?;
-    let mut cluster = Cluster::prepare_with_spares(binary, options.nodes, spares(options), directory, network)
+    let mut cluster = Cluster::prepare(binary, options.nodes, spares(options), directory, network)
         .map_err(failed("cannot prepare the cluster"))?;
     if options.membership {
         operator::SETTINGS.into_iter().for_each(|setting| cluster.add_setting(setting));

@@ -48,7 +48,7 @@ struct State {
 
 /// A shared handle to the compacted topic workload.
 #[derive(Clone, Debug, Default)]
-pub struct Table(Arc<Mutex<State>>);
+pub(crate) struct Table(Arc<Mutex<State>>);
 
 /// The results of the compacted topic workload.
 #[derive(Clone, Debug, Default)]
@@ -93,7 +93,7 @@ impl Table {
     }
 
     /// Returns the results so far.
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         Tally { state: self.lock().clone() }
     }
 
@@ -101,7 +101,7 @@ impl Table {
     ///
     /// # Errors
     /// Fails if the topic cannot be created within [`Context::patience`].
-    pub fn create(&self, context: &Context, replicas: u32) -> Result<(), String> {
+    pub(crate) fn create(&self, context: &Context, replicas: u32) -> Result<(), String> {
         self.lock().names = vec![0; KEYS as usize];
         let configs = json!({
             "cleanup.policy": "compact",
@@ -116,7 +116,7 @@ impl Table {
     ///
     /// # Errors
     /// Fails if the client process cannot be started or exits unexpectedly.
-    pub fn write(&self, context: &Arc<Context>) -> Result<(), String> {
+    pub(crate) fn write(&self, context: &Arc<Context>) -> Result<(), String> {
         let failed = |error| format!("the producer process for {TOPIC} failed: {error}");
         let mut rng = Rng::new(context.seed, "table");
         let mut client = ProducerKind::Idempotent.client(context, "table-producer").map_err(failed)?;
@@ -180,7 +180,7 @@ impl Table {
     ///
     /// # Errors
     /// Fails if the client process cannot be started or exits unexpectedly.
-    pub fn read(&self, context: &Arc<Context>) -> Result<(), String> {
+    pub(crate) fn read(&self, context: &Arc<Context>) -> Result<(), String> {
         let mut client = query_client(context, "table-reader")?;
         while !context.quieting() {
             self.read_once(&mut client, &|| context.quieting())?;
@@ -193,7 +193,7 @@ impl Table {
     ///
     /// # Errors
     /// Fails if the client process cannot be started or exits unexpectedly.
-    pub fn finish(&self, context: &Context) -> Result<Option<String>, String> {
+    pub(crate) fn finish(&self, context: &Context) -> Result<Option<String>, String> {
         let deadline = Instant::now() + context.patience;
         let whole = self.read_once(&mut query_client(context, "table-last")?, &|| deadline <= Instant::now())?;
         Ok((!whole).then(|| "the compacted topic could not be read to its end".to_owned()))

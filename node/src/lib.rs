@@ -42,10 +42,12 @@
 //!
 //! The default feature `cli` builds the program. The library does not need it.
 
+#[doc(inline)]
+pub use tidelog_server::error;
+#[doc(inline)]
+pub use tidelog_server::options::{self, cluster};
 #[cfg(not(madsim))]
 #[doc(inline)]
 pub use tidelog_server::server;
-#[doc(inline)]
-pub use tidelog_server::{cluster, error, options};
 #[doc(inline)]
 pub use tidelog_service::{advertise, client};

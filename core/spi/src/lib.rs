@@ -34,7 +34,7 @@ pub mod header;
 pub mod json;
 pub mod mapping;
 pub mod numbers;
-pub mod outbox;
+mod outbox;
 pub mod size;
 mod text;
 pub mod time_format;

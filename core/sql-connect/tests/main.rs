@@ -1,7 +1,7 @@
 //! Runs persistent queries in a real Connect worker against an in-memory broker, in virtual time. The simulator covers
 //! crashes and the results of all kinds of query.
 
-#[allow(dead_code, reason = "the tests of tidelog-core use the rest")]
+#[allow(dead_code, reason = "the tests in core/tests use the rest")]
 #[path = "../../tests/support"]
 mod support {
     pub(crate) mod disk;

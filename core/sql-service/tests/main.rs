@@ -1,7 +1,7 @@
 //! Runs the service against an in-memory broker, in virtual time. A map takes the place of the worker, so that tests
 //! can fail its writes. Persistent queries therefore do not run here.
 
-#[allow(dead_code, reason = "the tests of tidelog-core use the rest")]
+#[allow(dead_code, reason = "the tests in core/tests use the rest")]
 #[path = "../../tests/support"]
 mod support {
     pub(crate) mod disk;

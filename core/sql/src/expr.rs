@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::cast;
 use crate::error::list;
 use crate::functions::FunctionRef;
-pub use crate::operators::{Arithmetic, Comparison};
+pub(crate) use crate::operators::{Arithmetic, Comparison};
 use crate::types::SqlType;
 use crate::value::Value;
 

@@ -18,7 +18,7 @@ mod decimal;
 pub mod engine;
 mod error;
 mod evaluate;
-pub mod expr;
+mod expr;
 pub mod flink;
 mod flink_job;
 mod foreign_settings;

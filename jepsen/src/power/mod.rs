@@ -24,7 +24,7 @@ use mount::Disk;
 
 /// The disks of all nodes.
 #[derive(Debug)]
-pub struct Disks {
+pub(crate) struct Disks {
     disks: Vec<Disk>,
     rng: Rng,
     at_stake: u64,
@@ -32,45 +32,45 @@ pub struct Disks {
 
 impl Disks {
     /// Mounts nothing, so the nodes use the host's file system.
-    pub fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self { disks: Vec::new(), rng: Rng::new(0, "disks"), at_stake: 0 }
     }
 
     /// Mounts an empty disk on each directory. With `lies`, the disks acknowledge durable writes too early.
-    pub fn mount<'a>(directories: impl Iterator<Item = &'a Path>, seed: u64, lies: bool) -> io::Result<Self> {
+    pub(crate) fn mount<'a>(directories: impl Iterator<Item = &'a Path>, seed: u64, lies: bool) -> io::Result<Self> {
         let disks = directories.map(|directory| Disk::mount(directory, lies)).collect::<io::Result<_>>()?;
         Ok(Self { disks, rng: Rng::new(seed, "disks"), at_stake: 0 })
     }
 
     /// Returns whether simulated disks are mounted, so that a power loss can lose data.
-    pub fn real(&self) -> bool {
+    pub(crate) fn real(&self) -> bool {
         !self.disks.is_empty()
     }
 
     /// Returns the number of unsynced sectors and metadata changes, summed over all power losses.
-    pub fn at_stake(&self) -> u64 {
+    pub(crate) fn at_stake(&self) -> u64 {
         self.at_stake
     }
 
     /// Blocks all requests to the disks.
-    pub fn hold(&self) {
+    pub(crate) fn hold(&self) {
         self.disks.iter().for_each(Disk::hold);
     }
 
     /// Fails blocked and new requests, so that killed processes can exit.
-    pub fn off(&self) {
+    pub(crate) fn off(&self) {
         self.disks.iter().for_each(Disk::off);
     }
 
     /// Drops or tears unsynced writes, then resumes serving requests.
-    pub fn lose_power(&mut self) {
+    pub(crate) fn lose_power(&mut self) {
         for disk in &self.disks {
             self.at_stake += disk.lose_power(&mut self.rng);
         }
     }
 
     /// Unmounts the disks and copies their files into the directories where they were mounted.
-    pub fn keep(mut self) -> io::Result<()> {
+    pub(crate) fn keep(mut self) -> io::Result<()> {
         self.disks.drain(..).try_for_each(Disk::keep)
     }
 }

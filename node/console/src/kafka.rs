@@ -12,7 +12,7 @@ use tidelog_client::{
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
-use tidelog_server::local_broker::LocalBroker;
+use tidelog_server::local::broker::LocalBroker;
 use tidelog_service::availability::missing_coordinators;
 use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 use tokio::sync::{Semaphore, SemaphorePermit};

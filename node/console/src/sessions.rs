@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
 
-use tidelog_server::local_broker::LocalBroker;
+use tidelog_server::local::broker::LocalBroker;
 use tidelog_service::caller::{self, Access, Identity, LoginError};
 use tokio::task::spawn_local;
 

@@ -45,9 +45,12 @@ def test_damage_is_shown_until_the_suggested_command_is_run(harm: str) -> None:
             assert "orders-0 is damaged on broker 1" in page and "Healthy" not in page
             stop_all([broker])
         broker.start()
-        broker.cli(*shlex.split(damaged["command"])[1:])
+        command = shlex.split(damaged["command"])[1:]
         if harm == "lost state":
-            broker.create_topic("orders")
+            with pytest.raises(AssertionError, match="--empty"):
+                broker.cli(*command)
+            command += ["--empty", "--accept-data-loss"]
+        broker.cli(*command)
         broker.produce("orders", ["after"])
         assert broker.consume("orders", lambda messages: messages[-1].value() == b"after")
         wait_until(lambda: not broker.gauge("tidelog_damaged_partitions"), "the gauge to fall")

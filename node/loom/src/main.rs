@@ -1,6 +1,6 @@
 //! Explores with loom how threads hand the driver to each other.
 //!
-//! It compiles the server's own `host/queue.rs` and `thread.rs`, with loom's locks, a virtual clock and a stub for the
+//! It compiles the server's own `host/queue.rs` and `server/driver_thread.rs`, with loom's locks, a virtual clock and a stub for the
 //! driver. In every schedule:
 //!
 //! - Each message is handled once, in the order of its sender, and each alarm fires. The stub stops only after all of
@@ -18,7 +18,7 @@ mod driver;
 mod host;
 mod sync;
 mod task;
-#[path = "../../server/src/thread.rs"]
+#[path = "../../server/src/server/driver_thread.rs"]
 mod thread;
 mod time;
 

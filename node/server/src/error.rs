@@ -12,6 +12,7 @@ use tidelog_protocol::id::NodeId;
 
 /// The reason a node could not start.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum StartError {
     /// A security setting cannot be honoured. The message names the setting and the next step.
     Security(String),

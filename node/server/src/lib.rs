@@ -8,14 +8,13 @@
 #![cfg_attr(madsim, allow(dead_code, unused_imports, unreachable_pub, reason = "simulated nodes use only a part"))]
 
 pub mod admin;
-pub mod cluster;
 pub mod data_dir;
 pub mod disk;
 pub mod driver;
 pub mod error;
 pub mod kafka_settings;
 pub mod listeners;
-pub mod local_broker;
+pub mod local;
 pub mod metrics;
 pub mod options;
 pub mod peer;
@@ -24,7 +23,6 @@ pub mod record;
 mod audit;
 mod buffer_pool;
 mod inbox;
-mod link;
 mod net;
 mod node_keys;
 mod peer_settings;
@@ -32,30 +30,18 @@ mod platform;
 mod sasl;
 mod tasks;
 
-#[cfg(not(madsim))]
-mod access;
 #[cfg_attr(madsim, path = "simulated/compute.rs")]
 mod compute;
 #[cfg(not(madsim))]
 mod disk_full;
 #[cfg(not(madsim))]
-pub mod disk_monitor;
-#[cfg(not(madsim))]
-mod fd_budget;
-#[cfg(not(madsim))]
 mod host;
 #[cfg(not(madsim))]
-mod local_listener;
-#[cfg(not(madsim))]
 pub mod server;
-#[cfg(not(madsim))]
-mod services;
 #[cfg(madsim)]
 pub mod simulated;
 #[cfg(not(madsim))]
 mod store;
-#[cfg(not(madsim))]
-mod thread;
 
 #[cfg(madsim)]
 use simulated as host;

@@ -175,7 +175,7 @@ pub(crate) fn default_listen(client: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Cluster;
+    use crate::options::cluster::Cluster;
 
     #[test]
     fn peer_port_follows_from_the_other_addresses() {

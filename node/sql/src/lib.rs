@@ -17,7 +17,7 @@ mod neighbors;
 mod port;
 mod server;
 pub mod store;
-pub mod task;
+mod task;
 mod worker;
 
 pub use config::{Config, DEFAULT_ADDRESS};

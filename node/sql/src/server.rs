@@ -103,7 +103,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     let id = config.advertised.unwrap_or(worker_id(endpoint.listener.local_addr()?));
     let (catalog, catalogs) = watch::channel(Arc::default());
     let log = settings.processing_log.clone();
-    let launcher = crate::task::launcher_with_log(state_dir.clone(), neighbors.registry.clone(), log, catalogs);
+    let launcher = crate::task::launcher(state_dir.clone(), neighbors.registry.clone(), log, catalogs);
     let (prepared, shared) =
         Prepared::for_service(worker_config, security.clone(), &id, launcher).map_err(io::Error::other)?;
     let is_beside_broker = endpoint.node.is_some();

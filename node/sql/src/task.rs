@@ -24,12 +24,7 @@ use crate::store::{DiskStore, StateDir};
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// Returns what a worker needs to run persistent queries.
-pub fn launcher(dir: StateDir, registry: Option<Arc<RegistryHttp>>) -> Launcher {
-    launcher_with_log(dir, registry, None, watch::channel(Arc::default()).1)
-}
-
-/// Like [`launcher`], for queries that also write to the processing log.
-pub(crate) fn launcher_with_log(
+pub(crate) fn launcher(
     dir: StateDir,
     registry: Option<Arc<RegistryHttp>>,
     log: Option<LogSettings>,

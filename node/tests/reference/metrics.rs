@@ -7,7 +7,7 @@ use tidelog_worker::metrics as connect;
 
 use super::{Page, code, escape};
 use tidelog_server::admin::ROUTES;
-use tidelog_server::disk_monitor::DISK_SPACE_INTERVAL;
+use tidelog_server::server::disk_monitor::DISK_SPACE_INTERVAL;
 use tidelog_service::limits::{HEALTH_WAIT_MAX, METRICS_SCAN_MAX};
 use tidelog_service::metrics::histogram::{BOUNDS_MICROS, seconds};
 

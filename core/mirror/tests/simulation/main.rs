@@ -1,6 +1,6 @@
 //! Runs the connectors in a real Connect worker between two in-memory clusters, in virtual time.
 
-#[allow(dead_code, reason = "the tests of tidelog-core use the rest")]
+#[allow(dead_code, reason = "the tests in core/tests use the rest")]
 #[path = "../../../tests/support"]
 mod support {
     pub(crate) mod disk;

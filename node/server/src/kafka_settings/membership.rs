@@ -8,8 +8,8 @@ use super::listeners::host_name;
 use super::quorum::{BOOTSTRAP_SERVERS, JOIN, ROLES, VOTERS};
 use super::values::{KafkaSettings, integer, items};
 use crate::advertise::Advertise;
-use crate::cluster::{Cluster, VOTERS_MAX};
 use crate::options::Options;
+use crate::options::cluster::{Cluster, VOTERS_MAX};
 use crate::peer_settings::{PeerSettings, default_listen};
 
 const LISTEN: &str = "tidelog.peer.listen";

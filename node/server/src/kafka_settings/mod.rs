@@ -35,8 +35,8 @@ use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 pub use self::unused::add_misspelled;
 pub use self::values::KafkaSettings;
 use self::values::integer;
-use crate::cluster::Cluster;
 use crate::options::Options;
+use crate::options::cluster::Cluster;
 
 /// The result of validating [`KafkaSettings`].
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -17,8 +17,8 @@ use super::timing::request_timer;
 use super::transport::{Transport, linger};
 use super::writer;
 use crate::inbox::Inbox;
+use crate::inbox::link::{Link, Outgoing};
 use crate::limits::DRAIN_TIMEOUT;
-use crate::link::{Link, Outgoing};
 use crate::metrics::ClientCounters;
 
 /// The state shared by the connections of all listeners.

@@ -7,7 +7,7 @@
 //! - On a listener with TLS or SASL, both tasks start only after the handshake and the login.
 //! - Partly read requests, and requests queued for the driver, count against a shared budget ([`RequestMemory`]).
 //! - Reading pauses while the broker has muted the connection, many of its requests are queued for the driver, or the
-//!   client is not reading its responses ([`Gate`](crate::link::Gate)).
+//!   client is not reading its responses ([`Gate`](crate::inbox::link::Gate)).
 //! - For each connection, the driver receives `Opened` first and exactly one `Closed` last, even if a task panics.
 
 mod authenticator;

@@ -29,8 +29,8 @@ use super::timing::Arrivals;
 use super::transport::ReadHalf;
 use crate::buffer_pool::LargeFrame;
 use crate::host::run_blocking;
+use crate::inbox::link::{Gate, Outgoing};
 use crate::limits::{CONNECTION_IDLE_MAX, FRAME_BYTES_FREE, FRAME_STALLED_MAX, READ_BYTES, READ_BYTES_MIN};
-use crate::link::{Gate, Outgoing};
 
 /// The reason why the reader stopped.
 #[derive(Debug)]

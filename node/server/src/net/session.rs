@@ -8,8 +8,8 @@ use tidelog_protocol::kafka::RequestHeader;
 use tidelog_service::log_levels::REQUESTS;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::inbox::link::Link;
 use crate::inbox::{Inbox, Message};
-use crate::link::Link;
 
 /// A guard that sends `Opened` to the driver when it is created, and `Closed` when it is dropped.
 #[derive(Debug)]

@@ -19,8 +19,8 @@ use super::timing::Completions;
 use super::transport::WriteHalf;
 use crate::buffer_pool::BufferPool;
 use crate::host::run_blocking;
+use crate::inbox::link::{DirectWrite, Gate, Outgoing};
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
-use crate::link::{DirectWrite, Gate, Outgoing};
 
 /// After a response up to this size, its buffer is kept for the next one.
 const SMALL_RESPONSE_BYTES: usize = 256;
@@ -169,7 +169,7 @@ mod tests {
     async fn writer_reports_each_of_several_queued_flushes() {
         let (socket, _client) = tokio::io::duplex(64);
         let output = output_to(socket);
-        let (link, gate, queue) = crate::link::Link::new();
+        let (link, gate, queue) = crate::inbox::link::Link::new();
         link.flush();
         link.flush();
         link.close();
@@ -186,7 +186,7 @@ mod tests {
 
         let (socket, mut client) = tokio::io::duplex(4_096);
         let output = output_to(socket);
-        let (link, gate, queue) = crate::link::Link::new();
+        let (link, gate, queue) = crate::inbox::link::Link::new();
         let mut expected = Vec::new();
         for (correlation_id, groups) in [(1, 1), (2, 6_000), (3, 1)] {
             let header = RequestHeader { api_key: ApiKey::ListGroups, api_version: 4, correlation_id, client_id: None };
@@ -217,7 +217,7 @@ mod tests {
         // The socket accepts the first response and a part of the second.
         let (socket, mut client) = tokio::io::duplex(expected.len() / 3);
         let output = output_to(socket);
-        let (link, gate, queue) = crate::link::Link::new();
+        let (link, gate, queue) = crate::inbox::link::Link::new();
         let link = link.with_socket(&output);
         for id in 1..=4 {
             link.respond_directly(vec![(RequestId(id as u64), response(id))]);

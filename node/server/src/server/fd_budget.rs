@@ -116,7 +116,7 @@ mod tests {
     use tidelog_broker::membership::MEMBERS_MAX;
 
     use super::*;
-    use crate::cluster::VOTERS_MAX;
+    use crate::options::cluster::VOTERS_MAX;
 
     #[test]
     fn budget_never_exceeds_the_limit() {

@@ -7,6 +7,11 @@
 //!
 //! These functions block and own a tokio runtime. Do not call them from async code.
 
+mod access;
+pub mod disk_monitor;
+mod driver_thread;
+mod fd_budget;
+
 use std::fmt;
 use std::io;
 use std::net::{self, SocketAddr};
@@ -28,31 +33,31 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::access::{ClientAccess, endpoints};
 use crate::advertise::Advertise;
 use crate::audit::AuditFile;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
 use crate::disk_full;
-use crate::disk_monitor::{SpaceMonitor, TimedReport};
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
-use crate::fd_budget::FdBudget;
 use crate::host::{Disk, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::kafka_settings::describe_node;
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::listeners::{BoundListener, ListenerOptions, NetworkOptions};
-use crate::local_broker::LocalBroker;
+use crate::local::broker::LocalBroker;
+use crate::local::services::ServiceHost;
 use crate::metrics::Counters;
 use crate::net::{ClientSocket, Port};
 use crate::options::{Options, resolve};
 use crate::peer;
 use crate::peer_settings::{Contacts, PeerSettings};
-use crate::services::ServiceHost;
+use crate::server::access::{ClientAccess, endpoints};
+use crate::server::disk_monitor::{SpaceMonitor, TimedReport};
+use crate::server::driver_thread::drive;
+use crate::server::fd_budget::FdBudget;
 use crate::store::{self, StoreThreads};
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
-use crate::thread::drive;
 use crate::tls::ServerTls;
 
 pub use crate::driver::Ended;

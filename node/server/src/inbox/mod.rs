@@ -3,6 +3,8 @@
 //! A thread with short work for an idle driver runs the driver itself, which saves two thread switches per request. A
 //! network thread first reads the other connections that are ready, so that their requests share a step.
 
+pub(crate) mod link;
+
 use bytes::Bytes;
 use tidelog_broker::broker::{MetricsScan, Status};
 use tidelog_broker::disk::DiskResult;
@@ -13,8 +15,8 @@ use tokio::time::timeout;
 
 use crate::disk::Report;
 use crate::host::{Receiver, Sender, channel};
+use crate::inbox::link::Link;
 use crate::limits::HEALTH_WAIT_MAX;
-use crate::link::Link;
 
 /// The largest frame that its network thread passes to the broker itself. While the driver's thread handles a larger
 /// one, the network thread can read and validate the next.

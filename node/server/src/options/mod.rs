@@ -1,5 +1,7 @@
 //! The startup options of a node, and the broker configuration derived from them.
 
+pub mod cluster;
+
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
@@ -12,8 +14,8 @@ use tidelog_protocol::time::Duration;
 use tidelog_service::warn;
 
 use crate::advertise::Advertise;
-use crate::cluster::Cluster;
 use crate::error::StartError;
+use crate::options::cluster::Cluster;
 use crate::record::Recorder;
 
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
