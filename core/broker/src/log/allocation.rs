@@ -66,6 +66,7 @@ impl Log {
                 continue;
             };
             let segment = &mut self.segments[at];
+            // A pending write still needs the space, and an allocation in flight could extend the file again.
             if segment.written < segment.len || self.allocating == Some(base) {
                 return;
             }

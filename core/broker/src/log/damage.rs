@@ -117,6 +117,7 @@ impl Log {
     /// Prepares for damage that will not be repaired: it must be possible to delete it, and to find it after a restart.
     pub(crate) fn isolate_damage(&mut self) {
         self.roll_if_damaged();
+        // A marker only directs the scrub, which does not read state blobs.
         for file in self.damaged.keys().filter(|file| file.kind() != FileKind::State) {
             if self.markers.marked.insert(*file) {
                 self.markers.pending.push(*file);
@@ -136,6 +137,7 @@ impl Log {
         assert!(self.is_usable(), "cannot check the files of a log that is restoring or has failed");
         let companions = self.segments.iter().flat_map(Segment::companion_lengths);
         let segments = self.segments.iter().filter_map(|segment| Some((segment.file?, segment.file_written())));
+        // A longer file is intact. It has allocated space, or batches that were written after the checkpoint.
         let missing = segments.chain(companions).filter_map(|(file, len)| match listed.get(&file) {
             None => Some((file, "the file is missing".to_owned())),
             Some(actual) if *actual < len => Some((file, format!("the file has {actual} bytes, expected {len}"))),
@@ -159,6 +161,7 @@ impl Log {
     /// Records `file` as damaged if `error` is a failed or corrupt read.
     pub(crate) fn record_damage(&mut self, file: FileId, error: &ReadError) {
         let what = match error {
+            // Retention or tiering has overtaken the read, which says nothing about the file.
             ReadError::OutOfRange => {
                 self.reached.insert(coverage::READ_OVERTAKEN);
                 return;
@@ -234,7 +237,9 @@ impl Log {
 
     /// Makes the scrub skip the segments before an earlier [`Log::scrub_position`], apart from marked files.
     pub(crate) fn resume_scrub(&mut self, position: Offset) {
+        // The caller of an urgent scrub takes its result for the whole log, so it may skip nothing.
         let Some(scrub) = self.scrub.as_mut().filter(|scrub| !scrub.is_urgent) else { return };
+        // `at` and `running_crc` belong to the first file. Applied to another one, they would report false damage.
         let started = scrub.remaining.front().copied().filter(|_| scrub.out || scrub.at > 0);
         scrub
             .remaining
@@ -288,6 +293,7 @@ impl Log {
             Ok(bytes) => {
                 scrub.running_crc = crc32c::crc32c_append(scrub.running_crc, &bytes);
                 scrub.at += bytes.len() as u64;
+                // Only the whole file has a known CRC. A short read ends the file, or the scrub would stall.
                 if bytes.len() as u64 == len && scrub.at < target.len {
                     return;
                 }

@@ -203,6 +203,7 @@ impl MappedRead {
     pub(super) fn finish(&self, result: DiskResult) -> DiskResult {
         let mut bytes = match (result, self.extents.first()) {
             (Ok(DiskOutput::Read(bytes)), Some(_)) => BytesMut::from(bytes),
+            // `Missing` would be reported as the loss of the segment's own file, which may well exist.
             (Err(DiskError::Missing), Some(first)) => {
                 let file = first.source.file;
                 return Err(DiskError::Io(format!("{file} or another file with batches of this segment is missing")));
@@ -278,6 +279,7 @@ impl ExtentMap {
         assert_eq!(source.len, batch.len(), "an extent is one whole batch");
         let (file, content) = (source.file, MapContent::Memory(Extents::default()));
         let map = map.get_or_insert(Self { bytes: 0, files: file..=file, content });
+        // The stored form and the search by bulk file both need the files in ascending order.
         if file < *map.files.end() {
             return;
         }

@@ -141,6 +141,7 @@ impl Log {
 
     /// Searches an interval that was read from disk.
     pub(super) fn scan(&self, search: &mut Search, need: &Need, range: BatchRange, bytes: Bytes) -> Outcome {
+        // The log start offset may have advanced during the read, and a deleted batch must not be the result.
         search.from = search.from.max(self.first_readable());
         let BatchRange { expect, gaps, .. } = range;
         let mut next = expect;
@@ -151,6 +152,7 @@ impl Log {
                 Ok(view) => view,
                 Err(damage) => return need.damaged(damage),
             };
+            // The batch's CRC does not cover its base offset, from which the client's result is computed.
             if !(BatchRange { expect: next, ..range }).fits(view.base_offset()) {
                 return need.damaged(format_args!("found offset {}, expected {next}", view.base_offset()));
             }
@@ -163,6 +165,7 @@ impl Log {
                 largest = largest.max(view.max_timestamp());
             }
         }
+        // The index's timestamp for this interval may be that of a deleted record, which no search would ever find.
         if let Some(bounds) = search.bounds.as_mut().filter(|_| expect < search.start) {
             bounds.inside = largest;
             bounds.inside_is_exact = true;
@@ -178,6 +181,7 @@ impl Log {
         let known = later.map(|segment| segment.max_timestamp).chain([bounds.inside, bounds.after]);
         let tail = self.tail.from(search.start.max(self.tail_start())).map(|batch| batch.max_timestamp);
         let lower = known.chain(tail).max().unwrap_or(MIN_TIMESTAMP);
+        // A candidate that is not lower would repeat the search forever. A negative one stands for no timestamp.
         if lower >= search.at_least || lower < Timestamp(0) {
             return false;
         }

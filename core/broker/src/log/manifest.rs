@@ -354,6 +354,8 @@ impl State {
 
     /// Returns the manifest for `blob`, which is this state's encoding, in `file`.
     pub(super) fn manifest(&self, file: FileId, blob: &[u8]) -> Manifest {
+        // Tiering, and a follower with a full disk, drop segments above the log start offset. A restart rejects such a
+        // list as incomplete unless `removed_below` explains it.
         let first_base = self.segments.front().map_or(self.next_offset, |first| first.base);
         Manifest {
             state: file,
@@ -376,6 +378,7 @@ impl State {
         if !(1..=STATE_VERSION).contains(&record.version) || record.encoded_len() < len {
             return Err("the state blob has an unknown version");
         }
+        // The log takes its offsets from the manifest and its segments from the blob, so both must describe one state.
         if (record.log_start, record.next_offset) != (manifest.log_start.0, manifest.next_offset.0) {
             return Err("the state blob's offsets do not match the manifest");
         }
@@ -414,9 +417,11 @@ impl State {
         if (state.version < 2 && has_sparse) || (state.version < 3 && state.compacted != Compacted::default()) {
             return Err("the state blob has a field that its version does not support");
         }
+        // Reads rely on every offset of the log being in a segment.
         if !state.is_contiguous(manifest.removed_below) {
             return Err("the segments are not contiguous");
         }
+        // The files of removed segments may be gone, and the check at startup would report them as damaged.
         state.segments.retain(|segment| segment.next > manifest.removed_below);
         Ok(state)
     }

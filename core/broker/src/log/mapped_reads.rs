@@ -93,6 +93,7 @@ impl Log {
             Some(Stage::Batches(read)) => return Some(read.finish(result)),
             Some(Stage::Map { stored, wanted }) => (stored, wanted),
         };
+        // The segment file lacks the mapped batches, so a read without the map would return bytes of other positions.
         let Some(extents) = self.decode_map(stored, result) else {
             return Some(Err(DiskError::Io(format!("the extent map in {} is damaged", stored.range.file))));
         };

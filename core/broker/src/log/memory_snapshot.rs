@@ -37,6 +37,7 @@ impl PinnedSnapshot {
     /// Returns up to `len` bytes at position `at` of a file, given those of them that were `read` from disk.
     pub(crate) fn complete_read(&self, file: FileId, at: u64, len: u64, read: Bytes) -> Bytes {
         let Some(unwritten) = self.unwritten.get(&file) else { return read };
+        // After a short read, the bytes from memory would appear at the wrong position.
         if (read.len() as u64) < self.len_on_disk(file, at, len) {
             return read;
         }

@@ -496,6 +496,7 @@ impl Log {
     /// If `to` is beyond the log end offset.
     pub fn set_log_start(&mut self, to: Offset) {
         assert!(to <= self.next_offset, "the log start offset cannot exceed the log end offset");
+        // An entry with a lower offset can commit after a higher one, and must not bring deleted records back.
         self.log_start = self.log_start.max(to);
         self.epochs.cut_below(self.log_start);
         self.remote.trim(self.log_start);
@@ -505,6 +506,7 @@ impl Log {
     /// Drops the segments that end at or below `offset`, which a committed entry has released. A
     /// follower whose disk is full may need their space before it can receive that entry.
     pub(crate) fn delete_ahead(&mut self, offset: Offset) {
+        // Only sealed segments are dropped, so the active one would otherwise keep its space.
         if self.next_offset <= offset {
             self.roll();
         }
@@ -516,6 +518,7 @@ impl Log {
     pub fn epoch_end(&self, epoch: i32) -> Option<(i32, Offset)> {
         let (epoch, end) = self.epochs.end_of(epoch, self.next_offset)?;
         test_assert!(self.checks, end <= self.next_offset, "an epoch starts at the log end offset, which never falls");
+        // The oldest epoch can start below the log start offset, where a consumer could not resume.
         Some((epoch, end.max(self.log_start)))
     }
 

@@ -29,6 +29,7 @@ pub(crate) struct PortableLog(State);
 impl PortableLog {
     pub(crate) fn decode(blob: Bytes, manifest: &Manifest) -> Result<Self, &'static str> {
         let mut state = State::decode(blob, manifest)?;
+        // A backup has no bulk files, so a restored map would point to batches that do not exist.
         if state.segments.iter().any(|segment| segment.map.is_some()) {
             return Err("the state blob refers to bulk files");
         }

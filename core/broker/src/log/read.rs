@@ -248,6 +248,7 @@ impl Log {
 
     fn advance(&mut self, goal: &mut Goal, need: &Need, bytes: Bytes, verified_bytes: usize) -> Outcome {
         let verified_bytes = if self.mutants.planted(Mutant::DamageServed) { usize::MAX } else { verified_bytes };
+        // A read requests only bytes that were written, so a short result is never just the end of the data.
         if (bytes.len() as u64) < need.len {
             return need.damaged("the file is truncated");
         }
@@ -306,6 +307,7 @@ impl Log {
                 self.plan_fetch(fetch)
             }
             Outcome::Batches(mut batches) => {
+                // The tail may follow only if it continues these batches, or the consumer would skip offsets.
                 if let Some(from) = end_offset(&batches).filter(|end| *end >= self.tail_start()) {
                     let left = fetch.max_bytes.saturating_sub(batches[0].len() as u64);
                     batches.extend(self.tail.read(&Fetch { from, at_least_one: false, ..*fetch }, left));
@@ -326,6 +328,7 @@ impl Log {
     }
 
     pub(super) fn plan_fetch(&self, fetch: &Fetch) -> Outcome {
+        // Retention or tiering may have dropped the segment while the read waited for the disk.
         if fetch.from < self.first_readable() {
             return Outcome::Failed(ReadError::OutOfRange);
         }
@@ -339,6 +342,7 @@ impl Log {
         let file = segment.file.expect("batches below the tail are in a file");
         let end = segment.written;
         let (offset, position, skipped_max) = match self.reads.cursor {
+            // Compaction moves batches to other positions, so the cursor is valid only for the same file.
             Some(cursor) if (cursor.file, cursor.offset) == (file, fetch.from) && cursor.position < end => {
                 (cursor.offset, cursor.position, 0)
             }
@@ -379,6 +383,7 @@ impl Fetch {
     /// Requests at least `min_bytes` more from the same file, starting at position `at`.
     fn more(&self, need: &Need, at: u64, range: BatchRange, min_bytes: u64) -> Outcome {
         match (range.end.checked_sub(at), range.gaps) {
+            // Only a compacted segment may end before the offset. Skipping ahead in any other would hide lost records.
             (Some(0), Some(next)) => Outcome::Missing(next),
             (Some(left), _) if left >= min_bytes => {
                 let len = min_bytes.max(self.chunk_bytes()).min(left);
@@ -422,6 +427,7 @@ fn collect(
             // Return the valid batches. If this is damage, the next read reports it.
             Err(_) => break,
         };
+        // The batch's CRC does not cover its base offset, and a misdirected write has a valid CRC too.
         if !range.fits(Offset(header.base_offset)) {
             if start.is_some() {
                 break;
@@ -437,6 +443,7 @@ fn collect(
         if wanted {
             match left.checked_sub(total as u64) {
                 Some(rest) => left = rest,
+                // A consumer would otherwise stall at a batch that is larger than its limit (KIP-74).
                 None if fetch.at_least_one && start.is_none() => left = 0,
                 None => break,
             }
@@ -450,6 +457,7 @@ fn collect(
                 return fetch.more(need, need.at + at, range, total as u64);
             };
             let is_verified = at as usize + total <= verified_bytes;
+            // Not every consumer verifies CRCs, and none could make this replica repair the file.
             if !is_verified && let Some(Err(damage)) = views(bytes.slice_ref(batch), Check::Crc).next() {
                 if start.is_some() {
                     break;

@@ -146,12 +146,15 @@ impl Rebuilder {
         if let Step::Request { peer, id, ticks } = rebuild.step {
             let ticks = ticks + 1;
             rebuild.step = Step::Request { peer, id, ticks };
+            // A peer that is down would otherwise stall the rebuild, although another one may have the batch.
             if ticks >= RESPONSE_TICKS << rebuild.attempt.number.min(3) {
                 rebuild.sources.remove(rebuild.current);
+                // That peer may have the only intact copy, so a failure of this attempt does not prove a loss.
                 rebuild.is_partial = true;
                 rebuild.exact_len = None;
                 rebuild.read_next(log);
             } else if ticks.is_multiple_of(COPY_RETRY_TICKS) {
+                // The request or its response may have been lost.
                 let range = rebuild.range(log);
                 log.rebuilder.requests.push((peer, id, range));
             }
@@ -216,6 +219,7 @@ impl Rebuilder {
         // Retention, compaction or a snapshot may have removed the segment.
         let position = log.position_of(rebuild.old.base).filter(|at| log.segments[*at].file == Some(rebuild.file));
         let Some(position) = position else { return log.removable.extend(rebuild.output.file) };
+        // An allocation or a truncation in flight belongs to the old file, and must not count for the new one.
         let is_resized = [log.allocating, log.trimming].contains(&Some(rebuild.old.base));
         match &rebuild.step {
             Step::Read => rebuild.read_local(log, out),
@@ -247,6 +251,7 @@ impl Rebuilder {
                 log.reads.release(file);
                 rebuild.take(&result.map(bytes_of).unwrap_or_default(), log);
             }
+            // Only the copy lacks space, so the log stays usable and a later attempt can succeed.
             (_, Err(DiskError::Full)) => rebuild.step = Step::Failed(Obstacle::DiskFull),
             (_, Err(error)) => return vec![log.failed(error)],
             (RebuildOp::Allocate, Ok(_)) => {
@@ -288,6 +293,8 @@ impl Rebuild {
         let Cursor { position, offset } = self.cursor();
         let mut starts = vec![(self.old.base, position)];
         let mut distance = position;
+        // After an early seal, a peer has other segment boundaries, and needs the distance from one that both share.
+        // Compaction moves the batches, so no distance spans a compacted segment.
         let earlier = log.segments.iter().rev().skip_while(|segment| segment.base >= self.old.base);
         for segment in earlier.take_while(|segment| !segment.sparse && !self.old.sparse).take(STARTS_MAX - 1) {
             distance += segment.len;
@@ -344,6 +351,7 @@ impl Rebuild {
         let intact = self.intact_len(bytes, log);
         let source = self.sources[self.current];
         if intact == 0 {
+            // A peer that has not applied the batch knows no offset for it, and finds its Raft entry by this header.
             if let (Source::Local, Some(header)) = (source, bytes.get(..HEADER_BYTES)) {
                 self.header = Bytes::copy_from_slice(header);
             }
@@ -435,8 +443,10 @@ impl Rebuild {
         if self.output.len < self.old.len {
             self.read_next(log);
         } else if self.output.crc != self.old.crc {
+            // Each batch can be valid and still be the wrong one, such as that of another partition's unclaimed file.
             self.step = Step::Failed(Obstacle::Checksum);
         } else if self.old.aborts.count > 0 {
+            // The batches do not show where an aborted transaction began if that was in an earlier segment.
             self.read_next(log);
         } else {
             self.step = Step::Complete;
@@ -448,6 +458,7 @@ impl Rebuild {
         let Self { old, output, copied, .. } = self;
         assert!(output.len == old.len && output.crc == old.crc, "a rebuilt segment has the bytes of the old one");
         let Segment { file, allocated, index, aborts, .. } = output;
+        // The new file counts as unsynced, so that the checkpoint which releases the old one syncs it.
         let new = Segment { file, allocated, index, aborts, synced: 0, map: None, ..old };
         log.unindexed.insert(log.unindexed.partition_point(|base| *base < new.base), new.base);
         let old = std::mem::replace(&mut log.segments[position], new);

@@ -256,6 +256,7 @@ impl SnapshotReceiver {
     fn begin(&mut self) {
         self.total = self.manifest.state_len;
         self.copied = 0;
+        // The length comes from another broker, and the whole blob is held in memory.
         if self.manifest.state_len == 0 || self.manifest.state_len > COPIED_STATE_BYTES_MAX {
             self.stage = Stage::Failed("the state blob is empty or too large");
         }
@@ -327,6 +328,7 @@ impl SnapshotReceiver {
     pub fn progress(&self) -> Progress {
         match &self.stage {
             Stage::Blob | Stage::Files | Stage::Sync | Stage::Store { .. } => Progress::Going,
+            // `take` consumes the receiver, after which nothing would handle the result or remove the discarded files.
             Stage::Ready { .. } if self.op.is_some() || !self.discards.is_empty() => Progress::Going,
             Stage::Ready { .. } => Progress::Ready,
             Stage::Failed(reason) => Progress::Failed(reason),
@@ -390,6 +392,7 @@ impl SnapshotReceiver {
     /// Like [`Self::chunk_requests`], but requests a new chunk only if `admit` accepts its length.
     pub(crate) fn chunk_requests_within(&mut self, mut admit: impl FnMut(u32) -> bool) -> Vec<ChunkRequest> {
         self.throttled = false;
+        // Received chunks wait in memory, so the requests pause while the disk is slower than the network.
         while self.requested.len() < COPY_PULLS_MAX && self.chunks.len() < COPY_PULLS_MAX {
             let (item, file, at, end) = match &self.stage {
                 Stage::Blob if self.blob_requested_to < self.manifest.state_len => {
@@ -451,6 +454,7 @@ impl SnapshotReceiver {
             let ChunkRequest { file: wanted, at: from, len } = requested.request;
             (wanted, from, len as usize) == (file, at, bytes.len()) && requested.bytes.is_none()
         };
+        // A repeated request can get two responses. Writing both, or a short one, would shift all later bytes.
         let requested = self.requested.iter_mut().find(fits).ok_or(UnexpectedChunk)?;
         self.copied += bytes.len() as u64;
         requested.bytes = Some(bytes);
@@ -461,6 +465,7 @@ impl SnapshotReceiver {
     /// Moves received chunks to the write queue, in file order.
     fn queue_ready_chunks(&mut self, local: &mut Log, ids: &mut FileIds) {
         while let Some(requested) = self.requested.front() {
+            // The running CRC needs the bytes in order, so a fetched chunk also waits for the local prefix before it.
             let next = requested.item.is_none_or(|index| self.items[index].queued == requested.request.at);
             if !next || requested.bytes.is_none() {
                 return;
@@ -540,6 +545,7 @@ impl SnapshotReceiver {
         }
         match &self.stage {
             Stage::Sync => {
+                // The installation discards the journal's entries, so the reused segments must be durable too.
                 let files = self.items.iter().map(|item| item.file).chain(self.reused_files()).collect_set();
                 if files.is_empty() {
                     self.store(ids);
@@ -593,6 +599,7 @@ impl SnapshotReceiver {
                 self.full = true;
             }
             (Op::WriteState, Err(DiskError::Full)) => self.full = true,
+            // The sender has these bytes too, so only this attempt fails, and the next one fetches them.
             (Op::ReadLocal { .. }, Err(_)) => self.fail("cannot read a local segment for reuse", local),
             (_, Err(error)) => return Err(error),
             (Op::Allocate(index), Ok(_)) => {
@@ -619,6 +626,7 @@ impl SnapshotReceiver {
                 item.at += bytes.len() as u64;
                 item.running_crc = crc32c::crc32c_append(item.running_crc, &bytes);
                 let unchecked = self.mutants.planted(Mutant::CopyUnchecked);
+                // The sender does not verify what it reads, so its damage would otherwise spread to this replica.
                 if item.at == item.len && item.running_crc != item.crc && !unchecked {
                     self.fail("a received file does not match the sender's checksum", local);
                 }
@@ -634,6 +642,7 @@ impl SnapshotReceiver {
     }
 
     fn fail(&mut self, reason: &'static str, local: &mut Log) {
+        // A CRC does not show whose bytes are wrong. If they are the local ones, every attempt that reuses them fails.
         self.distrust = self.reused;
         self.abort(reason, local);
         self.found_damage = true;

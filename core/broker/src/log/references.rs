@@ -41,6 +41,7 @@ impl References {
     pub(super) fn drop_segment(&mut self, segment: Segment) {
         match (segment.file, segment.map) {
             (Some(file), Some(map)) => drop(self.dropped.insert(file, map)),
+            // Checkpoints, pins and reads refer to a segment by its file, so nothing can need these extents.
             (None, Some(map)) => self.freed.push(map.files),
             (_, None) => {}
         }

@@ -85,6 +85,7 @@ impl RemoteLog {
 
     /// Returns whether uploads can use `generation`.
     pub(crate) fn accepts(&self, generation: Index) -> bool {
+        // The objects of an ended generation are purged, and the list locates all its objects by a single generation.
         self.generation().map_or(generation > self.generation, |current| current == generation)
     }
 
@@ -116,6 +117,7 @@ impl RemoteLog {
     fn kept_before(&self, base: Offset, log_start: Offset) -> usize {
         let first_served = |at: usize| at.checked_sub(1).map_or(log_start, |before| self.segments[before].end);
         let mut kept = self.segments.len();
+        // An entry at or below the local start is the only copy of its records, so no upload replaces it.
         while kept > 0 && self.segments[kept - 1].end > self.local_start && first_served(kept - 1) >= base {
             kept -= 1;
         }
@@ -131,6 +133,8 @@ impl RemoteLog {
     pub(crate) fn add(&mut self, generation: Index, segment: RemoteSegment, log_start: Offset) {
         let kept = self.kept_before(segment.base, log_start);
         let end = self.segments.range(..kept).next_back().map_or(log_start, |last| last.end);
+        // The list can change between an upload and its entry. If the segment then left a gap, replicas would drop
+        // records that the store lacks.
         if self.accepts(generation) && segment.base <= end && segment.end > end.max(self.local_start) {
             self.generation = generation;
             self.has_ended = false;
@@ -145,8 +149,10 @@ impl RemoteLog {
 
     /// Moves the local start to the last end of a listed segment that is at or below `offset`.
     pub(crate) fn advance_local_start(&mut self, generation: Index, offset: Offset, mutants: Mutants) {
+        // Replicas drop their segments below the local start, so it must not pass what the store is known to have.
         let listed = self.below(offset).next_back().map(|segment| segment.end);
         let to = if mutants.planted(Mutant::LocalStartAboveTieredEnd) { Some(offset) } else { listed };
+        // A verification of another generation says nothing about the objects that are listed now.
         if self.generation() == Some(generation) {
             self.local_start = self.local_start.max(to.unwrap_or_default());
         }
@@ -168,6 +174,7 @@ impl RemoteLog {
     /// Applies [`TierChange::Unlist`].
     pub(crate) fn unlist(&mut self, generation: Index, end: Offset, log_start: Offset) {
         let Some(at) = self.position(generation, end) else { return };
+        // Records without a local copy cannot be uploaded again, so unlisting them would leave a gap.
         if self.only_remote(&self.segments[at], log_start).is_empty() {
             self.segments.truncate(at);
         }
@@ -177,6 +184,7 @@ impl RemoteLog {
     pub(crate) fn lose(&mut self, generation: Index, end: Offset, log_start: Offset) {
         let Some(at) = self.position(generation, end) else { return };
         let lost = self.only_remote(&self.segments[at], log_start);
+        // The replicas still have these records, so consumers must not skip them.
         if lost.is_empty() {
             return;
         }
@@ -191,6 +199,7 @@ impl RemoteLog {
     /// Ends `generation`, and returns whether it was the current one. The log start offset must then move to the local
     /// start.
     pub(crate) fn end_generation(&mut self, generation: Index) -> bool {
+        // A delayed or repeated entry for an earlier generation would delete the remote records of the current one.
         let is_current = self.generation() == Some(generation);
         if is_current {
             self.has_ended = true;
@@ -213,6 +222,7 @@ impl RemoteLog {
             // It expires together with the segment before it.
             self.add(generation, RemoteSegment { appended: Some(Timestamp(0)), ..lost }, log_start);
         }
+        // The survivor cannot upload again what it has dropped, so these entries must never be replaced or unlisted.
         self.local_start = self.local_start.max(first_base);
         (base < first_base).then_some(base)
     }

@@ -258,6 +258,7 @@ impl IndexFile {
             INDEX_VERSION_ABORTS => take_aborted(&mut bytes).ok_or("the index has malformed aborted transactions")?,
             _ => return Err(UNKNOWN_FORMAT),
         };
+        // No segment is empty, and a read relies on finding an entry to start from.
         if bytes.is_empty() || !bytes.len().is_multiple_of(ENTRY_BYTES) {
             return Err("the index is empty or ends with a partial entry");
         }

@@ -40,6 +40,7 @@ impl Tail {
     }
 
     pub(super) fn evict(&mut self, keep_bytes: u64, written: Offset) {
+        // Reads and the segment's next write find an unwritten batch only here, so it stays whatever the budget is.
         while self.bytes > keep_bytes && self.start().is_some_and(|start| start < written) {
             let batch = self.batches.pop_front().expect("the tail is not empty");
             self.bytes -= batch.len();
@@ -64,6 +65,7 @@ impl Tail {
         for batch in self.from(fetch.from).take_while(|batch| batch.base_offset < fetch.below) {
             match left.checked_sub(batch.len()) {
                 Some(rest) => left = rest,
+                // A consumer would otherwise stall at a batch that is larger than its limit (KIP-74).
                 None if fetch.at_least_one && slices.is_empty() => left = 0,
                 None => break,
             }

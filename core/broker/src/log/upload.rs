@@ -56,6 +56,7 @@ impl Log {
     }
 
     pub(super) fn plan_remote_index(&self, read: &mut RemoteIndex) -> Outcome {
+        // The segment may have been dropped or replaced meanwhile, and another index would not fit its chunks.
         let Some(segment) = self.segment_of(read.base).filter(|it| it.file == Some(read.file)) else {
             return Outcome::Failed(super::ReadError::OutOfRange);
         };
@@ -65,6 +66,7 @@ impl Log {
                 Err(need) => return Outcome::Need(need),
             }
         }
+        // A remote read sees only this summary, so it also needs the aborted transactions whose markers come later.
         match self.scan_aborted(&mut read.scan) {
             Ok(mut aborted) => {
                 test_check!(self.checks, super::check::check_aborted(self, segment.base, segment.next, &aborted));

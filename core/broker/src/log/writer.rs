@@ -104,9 +104,11 @@ impl Log {
     pub(crate) fn done_verified(&mut self, tag: u64, result: DiskResult, verified_bytes: usize) -> Vec<Done> {
         let Some(result) = self.translate_result(tag, result) else { return Vec::new() };
         let op = self.ops.remove(&tag).expect("a command with this tag is in flight");
+        // A sync can succeed although an earlier write has failed, and must not complete a checkpoint then.
         if self.condition == Condition::Failed {
             return Vec::new();
         }
+        // A snapshot has replaced the segments of this command, so its result must not count for the new ones.
         if self.stale.remove(&tag) {
             self.reached.insert(coverage::OPERATION_OUTLIVED_LOG);
             return self.stale_done(op, result);
@@ -135,6 +137,7 @@ impl Log {
             }
             Op::ReadState => vec![match result {
                 Ok(output) => self.restored(bytes_of(output)),
+                // A snapshot can replace a lost state blob, so this is damage and not a failed disk.
                 Err(DiskError::Missing) => {
                     self.condition = Condition::Failed;
                     Done::Corrupt("the state blob is missing".into())
@@ -166,6 +169,7 @@ impl Log {
             Op::WriteSegment { .. } | Op::WriteIndex | Op::Sync { .. } | Op::WriteState => match result {
                 Ok(_) => self.stored(op).into_iter().collect(),
                 Err(DiskError::Full) => vec![self.on_write_refused(&op)],
+                // The file's content is unknown. A checkpoint of it would let the journal drop the only good copy.
                 Err(error) => vec![self.failed(error)],
             },
         }
@@ -212,6 +216,7 @@ impl Log {
     /// Counts the next batches as written if they are in bulk files. The segment's file must exist even if it stays
     /// empty.
     fn skip_mapped_batches(&mut self) {
+        // A write in flight advances `written` when it completes, so its batches would be counted twice.
         while !self.writing && self.unwritten_bytes > 0 {
             let at = self.position_of(self.written).expect("unwritten batches belong to a segment");
             let segment = &mut self.segments[at];
@@ -225,6 +230,8 @@ impl Log {
                     == Some(segment.written..segment.written + batch.len()),
                 "a batch needs no write only if an extent holds all of it"
             );
+            // The batch is durable in its bulk file, but `synced` stands for a prefix. Raising it past unsynced batches
+            // would make the next checkpoint skip their sync.
             if segment.synced == segment.written || self.mutants.planted(Mutant::MappedBatchSkipsSync) {
                 segment.synced = segment.written + batch.len();
             }
@@ -272,12 +279,14 @@ impl Log {
         }
         let growth = allocated.min(self.settings.allocate_step).min(self.allocate_ahead_max);
         let needs_space = end > allocated || (may_grow && allocated - end < growth / GROWTH_HEADROOM_DIVISOR);
+        // Commands run in any order, so a truncation in flight could take back the new space.
         let busy = self.allocating.is_some() || self.trimming == Some(base);
         if needs_space && !busy && self.condition != Condition::Full {
             self.allocating = Some(base);
             let steps = self.mutants.planted(Mutant::RoomInSteps);
             let min_len = if steps { self.settings.allocate_step } else { 0 };
             let min_len = end.max(allocated + 1).max(min_len);
+            // On a nearly full disk, the usual step can fail again and again although the waiting write would fit.
             let len = if self.refused > 0 {
                 self.settings.minimal_allocation(min_len)
             } else {
@@ -290,6 +299,7 @@ impl Log {
 
     fn poll_index(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         if self.index_job.is_none() {
+            // The extent map leaves memory with the index, and the remaining writes still need it.
             let ready = self.unindexed.front().filter(|base| {
                 let segment = self.segment_of(**base).expect("segments queued for indexing exist");
                 segment.written == segment.len
@@ -330,6 +340,7 @@ impl Log {
     }
 
     fn poll_removals(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        // A dropped segment's map holds its index file. Releasing the maps first lets both files be removed below.
         for file in &self.removable {
             if !self.is_held(*file) {
                 self.references.remove_file(*file);

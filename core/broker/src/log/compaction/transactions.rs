@@ -47,6 +47,7 @@ impl TransactionFilter {
     /// Ends the input, and returns the index entries of its surviving abort markers in order. `end` is its end offset.
     pub(super) fn end_input(&mut self, end: Offset) -> Vec<AbortedTxn> {
         let entries = self.aborted.take().unwrap_or_default().into_values();
+        // An entry belongs to the segment with its marker. Keeping a later one here would list its transaction twice.
         let mut entries: Vec<AbortedTxn> = entries.filter(|txn| txn.marker_offset < end).collect();
         entries.shared_sort_by_key(|txn| txn.marker_offset);
         entries
@@ -56,6 +57,7 @@ impl TransactionFilter {
         let (Some(producer), Some(aborted)) = (transactional_producer(batch), &self.aborted) else { return false };
         let offset = batch.base_offset();
         let next_abort = aborted.range((producer, offset)..=(producer, Offset(i64::MAX))).next();
+        // The producer may have committed this batch and aborted only a later transaction. Markers have their own rule.
         !batch.header().is_control() && next_abort.is_some_and(|(_, txn)| txn.first_offset <= offset)
     }
 
@@ -99,6 +101,7 @@ fn transactional_producer(batch: &StoredView) -> Option<ProducerId> {
 
 /// Returns whether the batch is the last one of the pass, or lies beyond the pass.
 fn is_protected(batch: &StoredView, goal: Compacted) -> bool {
+    // The goal can equal the last stable offset. A `read_committed` consumer in a gap that ends there would stall.
     batch.last_offset().0 >= goal.to.0 - 1
 }
 

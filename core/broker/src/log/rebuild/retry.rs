@@ -119,6 +119,7 @@ impl Retries {
         let before = self.0.get(&file);
         let is_new = before.is_none_or(|before| before.obstacle != obstacle);
         let pauses = before.map_or(0, |before| before.pauses);
+        // The count selects the source that a complete attempt trusts first. A probe or a full disk must not skip one.
         let is_counted = attempt.probe.is_none() && obstacle != Obstacle::DiskFull;
         let attempts = attempt.number.wrapping_add(is_counted.into());
         let mut failure = Failure { obstacle, is_partial, attempts, pauses, ticks: 0 };

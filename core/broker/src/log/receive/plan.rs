@@ -14,9 +14,11 @@ impl SnapshotReceiver {
     pub(super) fn plan(&mut self, blob: Bytes, local: &mut Log, ids: &mut FileIds) -> Result<(), &'static str> {
         let mut state = State::decode(blob, &self.manifest)?;
         for (index, segment) in state.segments.iter_mut().enumerate() {
+            // The blob's CRC proves only that the sender wrote it. Reads would follow such an index out of the segment.
             if matches!(&segment.index, Index::Memory(entries) if !is_index_of(entries, segment.len)) {
                 return Err("the index of the active segment does not match its length");
             }
+            // A segment that is reused whole is not read again, so none is reused once local data is suspect.
             if let Some(existing) = local.identical_segment(segment).filter(|_| !self.distrust) {
                 self.pinned.extend(existing.files());
                 *segment = existing;
@@ -28,6 +30,7 @@ impl SnapshotReceiver {
                 segment.map = None;
             }
             let source = segment.file.map(FileId::raw).ok_or("a segment has no file")?;
+            // Compaction moves the batches, so no local segment is a prefix of a compacted one.
             let local = if segment.sparse { None } else { Some(&*local) };
             self.item(index, FileKind::Segment, segment.base, (source, segment.len, segment.crc), local, ids)?;
             for Companion { file, len, crc, .. } in segment.companions() {
@@ -35,6 +38,7 @@ impl SnapshotReceiver {
             }
         }
         self.discards.extend(std::mem::take(&mut self.salvage).values().map(|item| item.file));
+        // Retention or compaction could otherwise remove a reused file before the snapshot is installed.
         local.pin(&self.pinned);
         self.state = Some(state);
         self.stage = Stage::Files;
@@ -50,14 +54,18 @@ impl SnapshotReceiver {
         local: Option<&Log>,
         ids: &mut FileIds,
     ) -> Result<(), &'static str> {
+        // A file is created with its first chunk, so the snapshot would refer to an empty one that does not exist.
         if len == 0 {
             return Err("the state blob lists an empty file");
         }
         let sparse = local.is_none();
         let kept = self.salvage.remove(&(kind, base));
         let usable = |item: &Item| match kind {
+            // An index does not grow by appends, so only a complete and identical one can be kept.
             FileKind::SegmentIndex => item.at == len && item.running_crc == crc && item.len == len,
+            // Two versions of a compacted segment can have the same base offset and share no prefix.
             _ if sparse || item.sparse => (item.len, item.crc) == (len, crc),
+            // Any other segment only grows, so an earlier offer has a prefix of it. The CRC at the end verifies that.
             FileKind::Segment | FileKind::State | FileKind::Journal | FileKind::Formation => {
                 item.at < len || (item.at == len && item.running_crc == crc)
             }
@@ -71,6 +79,8 @@ impl SnapshotReceiver {
             None => (ids.mint(kind), 0, 0, 0),
         };
         let prefix = match kind {
+            // Replicas store the same committed batches, so a local segment with this base offset has the same first
+            // bytes. It can be the longer one, if the sender's checkpoint is older or its segment was sealed early.
             FileKind::Segment if !self.distrust => {
                 local.and_then(|local| local.written_prefix(base)).map(|(file, written)| (file, written.min(len)))
             }
@@ -78,6 +88,7 @@ impl SnapshotReceiver {
                 None
             }
         };
+        // The local copy continues at `at`. A shorter prefix would request bytes again that are already written.
         let prefix = prefix.filter(|(_, upto)| *upto > at);
         self.pinned.extend(prefix.map(|(file, _)| file));
         let requested_to = prefix.map_or(at, |(_, upto)| upto);
@@ -116,11 +127,15 @@ impl Log {
             let companions: Vec<_> = segment.companions().map(|it| (it.file.kind(), it.len, it.crc)).collect();
             (segment.base, segment.next, segment.sparse, segment.len, segment.crc, segment.max_timestamp, companions)
         };
+        // Equal offsets are not enough. Each replica compacts at its own pace, and the snapshot's compaction progress
+        // describes the sender's segments.
         let same = match self.mutants.planted(Mutant::KeptByRange) {
             true => (ours.base, ours.next) == (theirs.base, theirs.next),
             false => key(ours) == key(theirs),
         };
+        // Reusing a damaged file would defeat the repair for which the snapshot may have been requested.
         let intact = !ours.files().any(|file| self.is_damaged(file));
+        // The installation drops the tail and all pending index writes, so whatever is only in memory would be lost.
         (same && intact && ours.is_indexed() && ours.written == ours.len).then(|| ours.clone())
     }
 
@@ -133,6 +148,7 @@ impl Log {
         if segment.map.is_some() && segment.bulk_extents().is_none() {
             return None;
         }
+        // A damaged prefix would fail the CRC of the whole file, and with it the transfer.
         let file = segment.file.filter(|file| !self.is_damaged(*file))?;
         Some((file, segment.written))
     }
