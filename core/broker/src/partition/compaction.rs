@@ -62,6 +62,7 @@ impl Goal {
 /// The last segment is never compacted, so every offset gap is followed by a record.
 pub(crate) fn due(segments: &[Extent], from: Offset, config: &TopicConfig, now: Option<Timestamp>) -> Option<Offset> {
     let (_, sealed) = segments.split_last()?;
+    // Without a trusted time, the segment may be younger than the lag for which its records must be kept.
     let old_enough = |segment: &&Extent| {
         let lag = config.min_compaction_lag_ms;
         lag == 0 || age(segment, now).is_some_and(|age| age >= lag)

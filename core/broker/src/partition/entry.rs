@@ -159,6 +159,7 @@ impl EntryHead {
             (12, None, None, None, None) => EntryKind::Tier(Box::new(tier.take()?.parse()?)),
             _ => return None,
         };
+        // A newer version may give such a field a meaning. A replica that ignored it would diverge from the others.
         if tier.is_some() || (log_start != 0 && !matches!(kind, EntryKind::LogStart(_))) {
             return None;
         }

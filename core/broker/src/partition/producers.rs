@@ -200,9 +200,11 @@ impl Producers {
         let Some(producer) = self.producers.get(&id) else {
             return self.first_verdict(id, batch);
         };
+        // The producer was fenced, or has given up this batch when it bumped its epoch (KIP-98, KIP-360).
         if batch.producer_epoch() < producer.epoch {
             return Verdict::Reject(ErrorCode::InvalidProducerEpoch);
         }
+        // Sequences restart at 0 in a new epoch. Any other start means that an earlier batch is missing.
         if batch.producer_epoch() > producer.epoch {
             return if batch.base_sequence() == 0 || self.mutants.planted(Mutant::EpochBeginsAnywhere) {
                 Verdict::Append
@@ -217,6 +219,7 @@ impl Producers {
             (metadata.first_sequence, metadata.last_sequence) == (batch.base_sequence(), batch.last_sequence())
         };
         let newest_only = self.mutants.planted(Mutant::NewestOnly);
+        // A producer has up to five batches in flight, and may retry any of them, not only the newest.
         if let Some(metadata) = producer.batches.iter().rev().take(if newest_only { 1 } else { usize::MAX }).find(same)
         {
             return Verdict::Duplicate { base_offset: metadata.base_offset, timestamp: metadata.timestamp };
@@ -231,6 +234,8 @@ impl Producers {
         if self.mutants.planted(Mutant::OldDuplicateTaken) && producer.was_appended(batch) {
             return Verdict::Append;
         }
+        // Appending after a gap would reorder the producer's records. Clients take `DUPLICATE_SEQUENCE_NUMBER` as
+        // success, so returning it for a batch that was never appended would lose that batch.
         Verdict::Reject(if self.remembered >= PRODUCER_BATCHES_REMEMBERED && producer.was_appended(batch) {
             ErrorCode::DuplicateSequenceNumber
         } else {
@@ -241,6 +246,7 @@ impl Producers {
     /// Checks the batch of a producer whose earlier sequences are unknown.
     fn first_verdict(&self, id: ProducerId, batch: &Batch) -> Verdict {
         let may_be_evicted = self.forgotten.is_some_and(|forgotten| id <= forgotten);
+        // Unless the earlier sequences may have been forgotten, this batch has overtaken the producer's first one.
         if batch.base_sequence() == 0 || may_be_evicted || id < self.inherited_below {
             Verdict::Append
         } else {
@@ -281,6 +287,8 @@ impl Producers {
         match known {
             Some(known) if known.epoch == epoch => Producer { last_used: group_time, ..known },
             known => {
+                // The transaction outlives the epoch, because a marker with a higher epoch must still find its first
+                // offset and end it.
                 let transaction = known.and_then(|known| known.transaction);
                 Producer { epoch, batches: VecDeque::new(), run: 0, last_used: group_time, transaction }
             }
@@ -288,6 +296,7 @@ impl Producers {
     }
 
     fn put(&mut self, id: ProducerId, producer: Producer) {
+        // After an eviction, the marker would not find the open transaction, and the last stable offset would stall.
         if !self.is_pinned(&producer) {
             self.by_use.insert((producer.last_used, id));
         }
@@ -314,8 +323,10 @@ impl Producers {
         let newest = self.mutants.planted(Mutant::ForgetsNewest);
         if let Some((_, id)) = if newest { self.by_use.pop_last() } else { self.by_use.pop_first() } {
             if let Some(latest) = self.producers.remove(&id).and_then(|producer| producer.transaction) {
+                // A late batch could otherwise reopen the transaction, and no coordinator would end it again.
                 self.raise_watermark(latest.sequence);
             }
+            // The producer may return with its next sequence, which must not be taken for a gap.
             self.forgotten = self.forgotten.max(Some(id));
         }
     }

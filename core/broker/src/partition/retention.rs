@@ -38,6 +38,7 @@ pub(crate) fn expired(
         bytes = rest;
         deletable
     };
+    // The log start offset removes a prefix, so an expired segment must wait for the older ones that are retained.
     let last = segments.iter().take_while(deletable).last()?;
     Some(Expired { log_start: last.end, ends_segment: !last.sealed })
 }
@@ -47,6 +48,7 @@ fn newest(segment: &Extent, by: RetentionBy, now: Timestamp, resumed_at: Timesta
     // One timestamp in the future must not retain the segment forever.
     let timestamp = Some(segment.max_timestamp).filter(|timestamp| (Timestamp(0)..=now).contains(timestamp));
     match by {
+        // By their timestamps alone, imported, mirrored or restored records could expire as soon as they arrive.
         RetentionBy::Append => Some(timestamp.max(segment.appended)?.max(resumed_at)),
         RetentionBy::Timestamp => timestamp.or(segment.appended),
     }

@@ -310,6 +310,7 @@ impl Machine {
             Content::Configuration => self.pass(entry.index),
             Content::NoOp => self.begin_term(entry),
             Content::Batch(stamp, rolls, transaction) => {
+                // A new leader's clock can be behind, and expiry relies on a time that never falls.
                 self.group_time = self.group_time.max(stamp);
                 self.produce(entry, source, stamp, rolls, transaction)
             }
@@ -426,6 +427,7 @@ impl Machine {
         };
         producers.expire(self.group_time, silence_ms);
         let producer = batch.producer_id().map(|id| (id, batch.producer_epoch()));
+        // The leader's verification is not enough, because the transaction's marker can commit ahead of the batch.
         let allowed = producer.map_or(Ok(()), |(id, epoch)| producers.validate_transaction(id, epoch, transaction));
         let verdict = match allowed.map_or_else(Verdict::Reject, |()| producers.verdict(&batch)) {
             Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
@@ -462,6 +464,7 @@ impl Machine {
             Verdict::Duplicate { timestamp, .. } if self.mutants.planted(Mutant::WrongZeroOffset) => {
                 (Offset(0), timestamp, true)
             }
+            // The producer has missed the first response, and needs the offset that its records really have (KIP-98).
             Verdict::Duplicate { base_offset, timestamp } => (base_offset, timestamp, true),
             Verdict::Reject(error) => {
                 self.last_batch = last_batch(BatchOutcome::Refused(error));
@@ -490,6 +493,8 @@ impl Machine {
         if rolls {
             self.log.roll();
         }
+        // A transactional offset commit is validated like a batch. One that follows its marker would stay pending
+        // forever.
         let results = (0..).zip(parts).map(|(nth, part)| {
             let (writer, base) = (part.writer(), self.log.next_offset());
             writer.map_or(Ok(()), |it| producers.validate_transaction(it.producer, it.epoch, Some(it.sequence)))?;
@@ -520,6 +525,8 @@ impl Machine {
         let end = self.last_stable();
         let is_tiered = self.log.remote.generation().is_some();
         let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
+        // Compaction takes the records of an open transaction as committed, although they may yet be aborted. In a
+        // tiered log, it would make the local segments differ from the uploaded ones.
         if !is_tiered && goal.compacted.to <= end && goal.compacted.to > partition.goal.compacted.to {
             partition.goal = goal;
         }
@@ -557,6 +564,7 @@ impl Machine {
         let origin = command.origin();
         let was_paused = restore::is_paused(image);
         let result = image.apply_with(index, command, self.placer);
+        // Restored segments age from now on. By their append times, they could all expire at once.
         if was_paused && !restore::is_paused(image) {
             retention::resumed(image, self.group_time);
         }

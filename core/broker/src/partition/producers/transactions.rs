@@ -82,6 +82,7 @@ impl Producers {
         if sequence.is_none() && self.open.is_empty() {
             return Ok(());
         }
+        // A fenced producer must neither open a transaction nor get the retriable error below (KIP-98).
         if self.producers.get(&id).is_some_and(|producer| epoch < producer.epoch) {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
@@ -89,10 +90,14 @@ impl Producers {
         let open = latest.filter(|(_, latest)| latest.first_offset().is_some());
         match (sequence, open) {
             (None, None) => Ok(()),
+            // As in Kafka, a producer with an open transaction cannot write outside of it.
             (None, Some(_)) => Err(ErrorCode::InvalidTxnState),
             (Some(sequence), Some((current, open))) if open.sequence == sequence && current == epoch => Ok(()),
+            // A late batch of an ended transaction would open one that no coordinator ends, and the last stable offset
+            // would stall (KIP-890).
             (Some(sequence), None) if !self.has_ended(id, sequence) => Ok(()),
             (Some(_), _) if latest.is_some() => Err(ErrorCode::ConcurrentTransactions),
+            // The eviction watermark has rejected the batch, and would reject every retry in this transaction too.
             (Some(_), _) => Err(ErrorCode::InvalidTxnState),
         }
     }
@@ -106,6 +111,8 @@ impl Producers {
     /// Whether a marker for this transaction would change nothing.
     pub(crate) fn has_ended(&self, id: ProducerId, sequence: TxnSequence) -> bool {
         match self.transaction(id) {
+            // Before KIP-890 one epoch spans many transactions, so only the number keeps a repeated marker from ending
+            // the next one.
             Some((_, latest)) if latest.first_offset().is_some() => {
                 latest.sequence != sequence && !self.mutants.planted(Mutant::MarkerMatchedByEpoch)
             }
@@ -122,6 +129,7 @@ impl Producers {
         offset: Offset,
         group_time: Timestamp,
     ) {
+        // The marker needs the offset of the first batch, to release the last stable offset and to abort all records.
         if self.open_transaction(id, epoch).is_some() {
             return;
         }
@@ -151,7 +159,9 @@ impl Producers {
         }
         let known = self.producers.get(&id).map(|producer| (producer.epoch, producer.last_sequence()));
         let (epoch, last_sequence) = match known {
+            // A marker never lowers the epoch, which would let a fenced producer write again.
             Some((epoch, last_sequence)) if epoch >= marker.producer_epoch => (epoch, last_sequence),
+            // The marker fences the old epoch, and the first batch of the new one must have sequence 0.
             Some(_) => (marker.producer_epoch, Some(-1)),
             None => (marker.producer_epoch, None),
         };
@@ -166,6 +176,7 @@ impl Producers {
         }
         let status = if marker.committed { TxnStatus::Committed } else { TxnStatus::Aborted };
         let coordinator_epoch = marker.coordinator_epoch;
+        // Even a transaction without records here is stored as ended, because its first batch may still arrive.
         producer.transaction = Some(Box::new(LatestTxn { sequence, status, coordinator_epoch, last_sequence }));
         self.put(id, producer);
         first_offset

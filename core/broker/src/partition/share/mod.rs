@@ -104,12 +104,14 @@ impl ShareState {
             records.dead_letters = operation.dead_letters.max(operation.dead_letters.and(records.dead_letters));
         }
         match &operation.kind {
+            // A start beyond the log would skip future records, and one below it would make acquisitions fail.
             OperationKind::Initialize { epoch, start } => self.create(group, *epoch, log.clamp(*start), false),
             OperationKind::Alter { epoch, start } => self.create(group, *epoch, log.clamp(*start), true),
             OperationKind::Delete { epoch } => self.delete(group, *epoch),
             OperationKind::Acquire { lock, steps } => {
                 let capacity = self.capacity(group);
                 let changes = self.records_mut(group)?.acquire(lock, steps, (log, capacity), rules)?;
+                // If a lock id were used again, a late expiry of the old lock would release the records of the new one.
                 self.next_lock = self.next_lock.max(lock.id.next());
                 Ok(changes)
             }
@@ -148,12 +150,15 @@ impl ShareState {
         let is_full = self.groups.len() >= GROUPS_MAX;
         let mut changes = Changes::default();
         match self.groups.get_mut(group) {
+            // A delayed request would undo a later reset of the group's offsets.
             Some((current, _)) if epoch < *current => return Err(ErrorCode::FencedStateEpoch),
+            // The coordinator repeats its request, and a second reset would redeliver acknowledged records.
             Some((current, _)) if epoch == *current => {}
             Some(state) if replaces => {
                 changes.dropped_letters = state.1.archiving();
                 *state = (epoch, ShareRecords::new(start));
             }
+            // The group keeps its progress, and the higher epoch fences the delayed requests of earlier coordinators.
             Some((current, _)) => *current = epoch,
             None if is_behind_deletion => return Err(ErrorCode::FencedStateEpoch),
             None if is_full => return Err(ErrorCode::GroupMaxSizeReached),
@@ -163,6 +168,7 @@ impl ShareState {
     }
 
     fn delete(&mut self, group: &str, epoch: StateEpoch) -> Result<Changes, ErrorCode> {
+        // A delayed deletion would remove the state of a group that was created again since.
         if self.groups.get(group).is_some_and(|(current, _)| epoch <= *current) {
             return Err(ErrorCode::FencedStateEpoch);
         }

@@ -220,6 +220,7 @@ impl ShareRecords {
         let mut end = self.end;
         let mut first_deliveries = 0;
         for (range, step) in steps.clone() {
+            // A record must not be delivered while a member holds it, after it is finished, or beyond the limit.
             let is_available = |state: &Unfinished| {
                 state.is_available() && (step == Step::Archive || state.deliveries < rules.delivery_limit)
             };
@@ -232,6 +233,7 @@ impl ShareRecords {
             }
             end = end.max(range.end);
         }
+        // Each unfinished record takes space in every checkpoint, so members that never acknowledge must not add more.
         if first_deliveries > capacity {
             return Err(ErrorCode::InvalidRecordState);
         }
@@ -276,9 +278,11 @@ impl ShareRecords {
         let start = self.first_open();
         let is_held = |state: &Unfinished| state.lock.as_ref().is_some_and(|held| held.member == lock.member);
         for (range, _) in ranges {
+            // Kafka returns this error, and not the one below, for offsets beyond the acquired records.
             if range.end > self.end && !self.ranges.is_empty() {
                 return Err(ErrorCode::InvalidRequest);
             }
+            // The member's lock may have expired, and the records may now be finished or belong to another member.
             if !self.is_covered(range.at_or_above(start), is_held) {
                 return Err(ErrorCode::InvalidRecordState);
             }
@@ -291,6 +295,7 @@ impl ShareRecords {
                     AcknowledgeType::Gap => {}
                     AcknowledgeType::Reject => self.give_up(offsets, state.deliveries, Cause::Rejected),
                     AcknowledgeType::Release => self.make_available(offsets, state.deliveries, rules, &mut changes),
+                    // With the new lock id, the expiry of the old lock no longer releases these records.
                     AcknowledgeType::Renew => self.insert(offsets, Unfinished { lock: Some(lock.clone()), ..state }),
                 }
             }
@@ -311,6 +316,7 @@ impl ShareRecords {
 
     fn make_available(&mut self, offsets: OffsetRange, deliveries: u16, rules: Rules, changes: &mut Changes) {
         changes.released += offsets.len();
+        // A record that crashes every consumer would otherwise be delivered forever (KIP-932).
         if deliveries >= rules.delivery_limit {
             changes.exhaust(offsets);
             self.give_up(offsets, deliveries, Cause::DeliveryLimit);

@@ -82,6 +82,7 @@ impl WireState {
                 SHARES if newest >= FeatureLevel::SHARE_GROUPS => {
                     Unreadable::version(part.version, share::newest_version(newest))?
                 }
+                // A replica that skipped the part would run without its state, and diverge from those that have it.
                 kind => {
                     return Err(Unreadable::Newer(format!(
                         "the checkpoint state has a part of kind {kind}, which this broker does not support"
@@ -158,6 +159,8 @@ impl Machine {
             }
             (ReplicatedState::Partition(_), Some((PRODUCERS, bytes))) => {
                 let table = Producers::decode(bytes).map_err(Unreadable::malformed)?;
+                // A checkpoint has neither the limits nor the inherited ids. Without them, this replica could decide
+                // differently from the others which batches to append.
                 let mut table = producers(table, self.bounds, self.mutants);
                 table.inherit(self.inherited_below);
                 let coordinator = match parts.next_if(|(kind, _)| matches!(*kind, GROUPS | TRANSACTIONS)) {
@@ -179,6 +182,7 @@ impl Machine {
                 return Err(Unreadable::malformed("the checkpoint state belongs to a different kind of Raft group"));
             }
         };
+        // The state in a part that was not read above would be lost silently.
         if parts.next().is_some() {
             return Err(Unreadable::malformed("the checkpoint state has a duplicate or out-of-order part"));
         }

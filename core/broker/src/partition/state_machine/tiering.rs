@@ -31,6 +31,7 @@ impl Machine {
             TierChange::Lose(end) => self.log.remote.lose(generation, end, log_start),
             TierChange::End => {
                 if self.log.remote.end_generation(generation) {
+                    // The generation's objects are purged, so a read below the local start could never succeed.
                     self.advance_log_start(index, false, self.log.remote.local_start());
                 }
             }

@@ -32,6 +32,7 @@ impl Machine {
             self.log.roll();
         }
         partition.producers.expire(self.group_time, self.bounds.silence_ms);
+        // The coordinator repeats a marker until it succeeds, so one that has no effect must succeed too.
         let Some(first_offset) = partition.producers.end_transaction(marker, sequence, self.group_time) else {
             return Outcome::Transaction(Ok(()));
         };
