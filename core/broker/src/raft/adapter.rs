@@ -53,6 +53,8 @@ impl Offered {
         if term.0 == 0 || term.0 > TERM_MAX {
             return Err(Refused::Term);
         }
+        // No checkpoint ends before the first entry or in a term after its leader's. The upper limit keeps later
+        // indexes from overflowing.
         if index.0 == 0 || index.0 > u64::MAX / 2 || index_term.0 == 0 || index_term > term {
             return Err(Refused::Malformed);
         }
@@ -109,6 +111,7 @@ pub(super) fn validate_message(message: &RaftMessage, last: Index, leading: Opti
     if term.0 == 0 || term.0 > TERM_MAX {
         return Err(Refused::Term);
     }
+    // Both raft-rs and the conversion add to these indexes, which must not overflow.
     if index.0 > u64::MAX / 2 || commit.0 > u64::MAX / 2 || reject_hint.0 > u64::MAX / 2 {
         return Err(Refused::Malformed);
     }
@@ -134,9 +137,11 @@ pub(super) fn validate_message(message: &RaftMessage, last: Index, leading: Opti
         MessageKind::Append => validate_append(message, leading)?,
         // A heartbeat's commit index never exceeds the index that this replica has acknowledged.
         MessageKind::Heartbeat if commit > last || leading == Some(term) => return Err(Refused::BeyondLog),
+        // The leader would count this follower for entries that it has yet to append, and commit them without a quorum.
         MessageKind::AppendResponse if !reject && leading == Some(term) && index > last => {
             return Err(Refused::BeyondLog);
         }
+        // Only the leader of a term sends this, and a term has one leader (Raft section 5.2).
         MessageKind::TimeoutNow if leading == Some(term) => return Err(Refused::Malformed),
         MessageKind::AppendResponse
         | MessageKind::TimeoutNow
@@ -165,6 +170,8 @@ fn validate_append(message: &RaftMessage, leading: Option<Term>) -> Result<(), R
     }
     let mut previous = log_term;
     for entry in &message.entries {
+        // Elections compare logs by their last term (Raft section 5.4.1), which works only if terms never fall along a
+        // log and never exceed the leader's.
         if entry.term < previous || entry.term > term || entry.term.0 == 0 {
             return Err(Refused::Malformed);
         }
@@ -173,6 +180,7 @@ fn validate_append(message: &RaftMessage, leading: Option<Term>) -> Result<(), R
             CHANGE => Change::decode(entry.data.clone()).is_ok(),
             _ => false,
         };
+        // Once it is committed, a change that cannot be decoded would make this replica panic at every start.
         if !readable {
             return Err(Refused::Malformed);
         }

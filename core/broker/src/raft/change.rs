@@ -77,6 +77,8 @@ impl Change {
         own: ReplicaId,
         caught_up: impl Fn(ReplicaId) -> bool,
     ) -> Option<Self> {
+        // raft-rs accepts no other change in a joint configuration. Leaving it needs no target, so even a leader with
+        // outdated metadata does that.
         if !conf.outgoing.is_empty() {
             return Some(Self::default());
         }
@@ -94,6 +96,8 @@ impl Change {
         if !obsolete.is_empty() {
             return Some(Self { removed: obsolete, asked, ..Self::default() });
         }
+        // As a voter, an empty replica would count towards the quorum before it could acknowledge a new entry, and
+        // could stall commits (Ongaro's dissertation, section 4.2.1).
         if let Some(new) = target.iter().find(|member| !conf.contains(member.1)) {
             return Some(Self { learning: vec![new.1], nodes: vec![(new.0, new.1)], asked, ..Self::default() });
         }

@@ -367,6 +367,8 @@ impl RaftGroup {
         self.raw.mut_store().tick();
         self.write_ticks = self.write_ticks.saturating_add(u32::from(!self.writes.is_empty()));
         self.own.tick(self.commit(), self.last());
+        // Such a replica must not campaign: it has left the group, or would win votes with a log that is about to be
+        // replaced or truncated.
         if self.frozen || self.stopped || self.own.is_dropping() {
             return;
         }
@@ -436,6 +438,7 @@ impl RaftGroup {
     /// Ticks a replica whose campaigning is disabled. It still campaigns after a long time without a leader, because it
     /// may be the only replica that has all committed entries.
     fn tick_without_campaign(&mut self) {
+        // raft-rs campaigns on the tick that reaches the timeout, so it does not get that tick.
         if self.raw.raft.election_elapsed + 1 < self.raw.raft.randomized_election_timeout() {
             self.leaderless = 0;
             self.raw.tick();
@@ -443,6 +446,7 @@ impl RaftGroup {
             return;
         }
         self.leaderless += 1;
+        // A sole voter that cannot apply entries could neither serve nor transfer its leadership.
         if self.leaderless >= self.setup.election_ticks_max.saturating_mul(LAST_RESORT_ELECTIONS) && !self.sole_voter()
         {
             self.leaderless = 0;
@@ -496,6 +500,7 @@ impl RaftGroup {
     /// Processes all pending input. Appends new entries and hard state to `journal`, and adds outgoing messages,
     /// committed entries and completed reads to `output`.
     pub fn pump(&mut self, journal: &mut Journal, events: &mut Effects, output: &mut Output) {
+        // The snapshot's checkpoint record discards the log, so no entry of that log may be stored or applied after it.
         if self.frozen {
             self.data_crcs.clear();
             return;
@@ -536,6 +541,8 @@ impl RaftGroup {
         }
         let entries = ready.take_entries();
         let last = entries.last().map(|entry| (Index(entry.index), Term(entry.term)));
+        // Of the hard state, only the term and the vote must be durable before a response. A lost commit index is
+        // learned again from the leader (Raft figure 2).
         let ticket = if entries.is_empty() {
             let ticket = hard.map(|hard| journal.hard_state(self.setup.group, hard, !must_sync));
             ticket.filter(|_| must_sync)
@@ -565,6 +572,8 @@ impl RaftGroup {
             self.emit_configured(events);
         }
         let early = self.sole_voter() && self.setup.mutants.planted(Mutant::SoleVoterSendsEarly);
+        // A sole voter wins before its term is durable. If it sent entries to a learner and then crashed, it could lead
+        // the same term again with different entries.
         if !early && self.hard_ticket.is_some_and(|ticket| ticket > journal.durable()) {
             self.held.extend(immediate);
         } else {
@@ -580,6 +589,8 @@ impl RaftGroup {
         let behind = self.writes.back().map(|write| write.ticket);
         assert!(ticket.is_none() || behind <= ticket, "writes complete from the front, so their tickets ascend");
         let write = Write { ticket: Ticket::default(), ready: number, hard: voted, last, messages: after };
+        // A `Ready` without a write of its own still waits for the earlier ones, because its responses may acknowledge
+        // their entries.
         match ticket.or(behind).filter(|ticket| *ticket > journal.durable()) {
             Some(_) if self.setup.mutants.planted(Mutant::AckBeforeSync) && voted.is_none() => {
                 self.persisted_by(vec![write], events, output);
@@ -611,6 +622,7 @@ impl RaftGroup {
         }
         if truncate.is_some() {
             events.event(Event::Sometimes(coverage::CONFLICT_TRUNCATED));
+            // The replacements are not durable yet, although the entries that had their indexes were.
             self.persisted = self.persisted.min(Index(first.0 - 1));
         }
         let records = entries.iter().map(entry_to_journal).collect();
@@ -641,6 +653,8 @@ impl RaftGroup {
             let is_pending = self.pending.front().is_some_and(|(first, ..)| *first == index);
             let pending = if is_pending { self.pending.pop_front() } else { None };
             let token = match pending {
+                // Only index and term together identify an entry (Raft section 5.3). By its index alone, a proposal
+                // would be acknowledged with the outcome of another leader's entry.
                 Some((_, proposed, token)) if proposed == term => Some(token),
                 Some((.., token)) => {
                     output.lost.push(token);
@@ -673,6 +687,7 @@ impl RaftGroup {
     fn update_role(&mut self, events: &mut Effects, output: &mut Output) {
         let term = self.term();
         let leading = self.is_elected();
+        // A leader whose term has changed was deposed in between, so its proposals and reads must fail too.
         if leading == self.leading() && (!leading || term == self.role_term) {
             self.role_term = term;
             return;
@@ -683,10 +698,12 @@ impl RaftGroup {
             }
             events.event(Event::Deposed { group: self.setup.group, term });
             self.role = Role::Following;
+            // The next leader may commit or truncate these entries, so their outcome is unknown.
             output.lost.extend(std::mem::take(&mut self.pending).into_iter().map(|(.., token)| token));
             if self.setup.mutants.planted(Mutant::DeposedReadsDropped) {
                 self.rounds.clear();
             }
+            // raft-rs forgets its read rounds when it steps down, so these reads would otherwise never end.
             output.unreadable.extend(std::mem::take(&mut self.rounds).into_values().flatten());
             output.unreadable.extend(std::mem::take(&mut self.confirmed).into_iter().flat_map(|(_, tokens)| tokens));
             output.unreadable.append(&mut self.reads);
@@ -695,6 +712,8 @@ impl RaftGroup {
         self.role_term = term;
         if leading {
             test_check!(self.checks, check::check_elected(self));
+            // The last entry is the empty one that raft-rs appends for a new leader. Committing it also commits the
+            // entries of earlier terms (Raft section 5.4.2).
             self.role = Role::Leading { first: self.last(), serving: false };
             self.on_elected();
             if std::mem::take(&mut self.is_transferee) {

@@ -59,6 +59,8 @@ impl Recovered {
 
     /// The highest index in the recovered log that is known to be committed.
     pub fn commit(&self) -> Index {
+        // The stored commit index is written lazily, so it can be below the applied index. raft-rs panics if it is
+        // beyond the log.
         self.hard.commit.max(self.applied).min(self.last())
     }
 }

@@ -232,6 +232,8 @@ impl Window {
     /// Returns the latest checkpoint if it can be offered to `to`: the entries after it must be in memory, and its
     /// configuration must include `to`.
     pub(super) fn offerable(&self, to: u64) -> Option<&(Index, Term, ConfState)> {
+        // Without the entries after it, the follower would need another snapshot at once. raft-rs refuses a snapshot
+        // whose configuration lacks the receiver.
         self.checkpoint.as_ref().filter(|(index, _, conf)| {
             let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
             *index >= self.base.0 && index.0 > 0 && members.any(|member| *member == to)
@@ -277,6 +279,7 @@ impl Storage for Window {
         max_size: impl Into<Option<u64>>,
         _context: GetEntriesContext,
     ) -> Result<Vec<Entry>> {
+        // This error makes raft-rs send a snapshot instead of the released entries.
         if low <= self.base.0.0 {
             return Err(Error::Store(StorageError::Compacted));
         }
@@ -289,6 +292,7 @@ impl Storage for Window {
             size += (entry.data.len() + entry.context.len() + 16) as u64;
             size <= limit
         });
+        // An entry that exceeds the limit by itself is still returned, or the log could never advance past it.
         Ok(wanted.take(fitting.count().max(1)).cloned().collect())
     }
 
@@ -310,6 +314,7 @@ impl Storage for Window {
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         self.request_snapshot(to);
         let Some((index, term, conf)) = self.offerable(to).filter(|checkpoint| checkpoint.0.0 >= request_index) else {
+            // raft-rs tries again later after this error, and panics on any other.
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
         Ok(snapshot(*index, *term, conf.clone()))

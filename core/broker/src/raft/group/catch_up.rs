@@ -42,6 +42,7 @@ impl RaftGroup {
             let ready_early = self.setup.mutants.planted(Mutant::ReadyEarly);
             self.catch_up.goal = Some((term, if ready_early { Index(0) } else { commit }));
         }
+        // The goal of an earlier term lacks what has been committed since, so reaching it proves nothing.
         let reached = self.catch_up.goal.is_some_and(|(goal_term, goal)| goal_term == term && goal <= self.commit());
         if self.setup.mutants.planted(Mutant::LevelLate) {
             return;

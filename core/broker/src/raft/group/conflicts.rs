@@ -40,6 +40,8 @@ impl RaftGroup {
     pub(crate) fn conflict(&self, node: NodeId, message: &GroupMessage) -> Option<Conflict> {
         let GroupMessage { group, from, to, raft } = message;
         let is_member = self.addresses.contains_key(from) && self.validate_sender(node, *group, *from, *to).is_ok();
+        // A conflict can stop this replica, so only a known sender in a current term counts. A deposed leader may have
+        // entries that were rightly replaced.
         if !is_member || raft.term < self.term() || self.frozen || self.stopped {
             return None;
         }
@@ -58,6 +60,7 @@ impl RaftGroup {
                     .map(|(entry, index)| (index, entry.term, shortened(entry_digest(&entry.context, &entry.data))));
                 let differs = self.contradicts(raft.index, raft.log_term, raft.reject_hint)
                     || known.any(|(index, term, digest)| self.contradicts(index, term, digest));
+                // A malformed append is no evidence against this log, and must not stop a healthy replica.
                 (differs && validity().is_ok()).then_some(Conflict::Contradicted)
             }
             _ => None,
@@ -72,6 +75,8 @@ impl RaftGroup {
                 let own = self.digest_at(index);
                 own != digest && own != Index(0) && digest != Index(0)
             }
+            // Another term is an ordinary conflict, which truncates the log (Raft section 5.3). But every later leader
+            // must have an applied entry (section 5.4).
             Some(_) => index <= self.applied,
             // Terms never fall along a log, and all entries up to the base are committed.
             None => index < log.base().0 && term > log.base().1,

@@ -96,6 +96,7 @@ impl RaftGroup {
     /// A follower whose disk has stalled becomes silent, because each response lets the leader send more entries.
     pub(super) fn send_heartbeat_responses(&mut self, messages: &mut Vec<Message>, output: &mut Output) {
         let stalled = self.write_ticks >= self.setup.election_ticks_max.saturating_mul(STALLED_WRITE_ELECTIONS);
+        // A response promises to reject earlier leaders, which a restart would forget unless the term is durable.
         if self.waits_for_disk() && !stalled && self.durable_term == self.term() {
             let responses = messages.extract_if(.., |it| it.get_msg_type() == MessageType::MsgHeartbeatResponse);
             self.send_messages(responses.collect(), output);
@@ -119,6 +120,7 @@ impl RaftGroup {
                 self.durable_term = term;
                 events.event(Event::HardStatePersisted { group: self.setup.group, term, vote });
             }
+            // A new leader may have replaced the entry during the write, and the replacement is not durable yet.
             if let Some((index, term)) = write.last
                 && self.raw.store().term_at(index) == Some(term)
             {

@@ -46,6 +46,7 @@ impl RaftGroup {
         self.reset_followers();
         for follower in &mut self.followers {
             let known = before.iter().find(|known| known.replica == follower.replica);
+            // A known member keeps its state, or each change would put the lagging followers back into the ISR.
             *follower = known.copied().unwrap_or(Follower { in_sync: false, ..*follower });
         }
     }
@@ -65,7 +66,10 @@ impl RaftGroup {
             follower.silent_ticks = if responded { 0 } else { follower.silent_ticks.saturating_add(1) };
             follower.goal_ticks = follower.goal_ticks.saturating_add(1);
             let goal_ticks_max = if follower.unconfirmed { election_ticks } else { lag_max.max(election_ticks) };
+            // In an idle partition, the match index of a dead follower stays at its goal, so only a response counts.
             if responded && matched >= follower.goal {
+                // A follower that took long to reach its goal may still be far behind the log end, and must not count
+                // towards `min.insync.replicas` yet.
                 follower.in_sync |= follower.goal_ticks <= election_ticks || matched >= last;
                 (follower.goal, follower.goal_ticks, follower.unconfirmed) = (last, 0, false);
             } else if follower.goal_ticks > goal_ticks_max || follower.silent_ticks > silence_max.max(election_ticks) {
@@ -77,6 +81,7 @@ impl RaftGroup {
     /// Removes a broker from the ISR until its replica responds and is caught up.
     pub(crate) fn remove_from_isr(&mut self, node: NodeId) {
         for follower in self.followers.iter_mut().filter(|follower| follower.node == node) {
+            // A response from before the removal would otherwise bring the follower back on the next tick.
             (follower.in_sync, follower.responded) = (false, false);
         }
     }

@@ -65,6 +65,7 @@ impl RaftGroup {
         if !self.leading() {
             return false;
         }
+        // Another transferee would restart the transfer, and proposals would be rejected for longer.
         if self.is_transferring_leadership() {
             return true;
         }
@@ -111,6 +112,8 @@ impl RaftGroup {
     }
 
     pub(super) fn is_within_lag(&self, member: &Progress) -> bool {
+        // In a log that is shorter than the limit, a member that has never responded would otherwise count as caught
+        // up.
         member.matched > 0 && member.matched.saturating_add(CAUGHT_UP_WITHIN) >= self.commit().0
     }
 
@@ -169,9 +172,12 @@ impl RaftGroup {
         let is_confirmation = change.learning.is_empty()
             && change.removed.is_empty()
             && matches!(change.promoted[..], [voter] if self.conf.voters.contains(&voter));
+        // A confirmation proves only that the changes before it are known to be committed, so a later one voids it.
         self.confirmed_at = if is_confirmation { change.asked } else { Index(0) };
         // An inapplicable change is ignored. That is safe, because every replica ignores it.
         if let Ok(state) = self.raw.apply_conf_change(&change.to_raft()) {
+            // The change that leaves a joint configuration has no controller index, and must not let stale targets
+            // pass.
             let asked = self.conf.asked.max(change.asked);
             self.conf = Conf::from_raft(&state, asked, |replica| self.addresses.get(&replica).copied());
             self.raw.mut_store().set_conf(state);

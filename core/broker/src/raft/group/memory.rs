@@ -117,6 +117,7 @@ pub(super) fn verify_own(group: &mut RaftGroup) {
 fn give_up(group: &mut RaftGroup, index: Index) {
     // An index and a term identify an entry, so this replica must append nothing more in its term.
     group.step_down();
+    // A leader may have counted an acknowledged entry towards its quorum, so dropping it could lose a commit.
     if index > group.own.acknowledged {
         group.own.damaged = Some(group.own.damaged.map_or(index, |known| known.min(index)));
     }

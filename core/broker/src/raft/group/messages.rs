@@ -54,6 +54,7 @@ impl RaftGroup {
             message.term = self.raw.raft.term;
         }
         let is_response = matches!(kind, MessageKind::AppendResponse | MessageKind::HeartbeatResponse);
+        // A delayed response from an earlier term does not show that its sender follows this leader.
         if is_response && leading.is_some_and(|term| term.0 == message.term) {
             self.follower_responded(from);
         }
@@ -93,6 +94,7 @@ impl RaftGroup {
         if kind == MessageKind::Append {
             self.own.received(end, self.last());
         }
+        // The commit index of a deposed leader is outdated, and would let this replica count as caught up too early.
         if term == self.raw.raft.term {
             self.on_heartbeat(kind, index);
         }
@@ -116,6 +118,7 @@ impl RaftGroup {
         // admission, the admitted broker may be the leader that has to send it. Replica ids only grow.
         let admitted = || group == RaftGroupId::CONTROLLER && self.conf.nodes.iter().all(|(_, member)| *member < from);
         let member = self.addresses.get(&from).map_or_else(|| joining() || admitted(), |address| *address == node);
+        // A message for an earlier replica on this broker relies on that replica's log and votes, which this one lacks.
         let ours = group == self.setup.group && to == self.setup.replica && from != to;
         if ours && member { Ok(()) } else { Err(Refused::Stranger) }
     }
@@ -154,6 +157,7 @@ impl RaftGroup {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 // Not sent. The owner transfers the checkpoint's files instead.
                 let to = ReplicaId(message.to);
+                // An offer carries the current term, in which the leader of an earlier term may be only a follower.
                 if message.term == self.raw.raft.term {
                     output.snapshots.extend(self.addresses.get(&to).map(|node| (*node, to)));
                 }
@@ -172,6 +176,8 @@ impl RaftGroup {
             if raft.kind == MessageKind::Heartbeat {
                 raft.index = self.heartbeat_commit();
             } else if raft.kind == MessageKind::Append && self.raw.store().term_at(raft.index) == Some(raft.log_term) {
+                // The entry may have been replaced while the message waited, hence the check of its term. The digest of
+                // another entry would look like a contradiction, and stop the follower.
                 raft.reject_hint = self.digest_at(raft.index);
             }
             test_check!(self.checks, super::check::check_message(self, &raft));

@@ -32,15 +32,19 @@ impl RaftGroup {
         if self.stopped {
             return Ok(Admission::Late);
         }
+        // The offer must not reach raft-rs, because `install` relies on an unchanged term and commit index.
         if self.frozen {
             return Ok(Admission::Held);
         }
+        // The sender is deposed, so its snapshot would be fetched but never be installable.
         if offer.term < self.term() {
             return Ok(Admission::Late);
         }
         // Committed entries are identical on all replicas. raft-rs would accept a snapshot that contradicts them.
         let known = (offer.index == self.commit()).then(|| self.raw.store().term_at(offer.index)).flatten();
         let contradicts = known.is_some_and(|known| known != offer.index_term);
+        // A term has only one leader. raft-rs refuses a configuration without this replica, but only after the
+        // checkpoint record has discarded the log.
         if (self.is_elected() && offer.term == self.term()) || !offer.conf.contains(to) || contradicts {
             return Err(Refused::Malformed);
         }
@@ -68,7 +72,11 @@ impl RaftGroup {
         // Process a pending `Ready` first. It may contain the entries that the snapshot covers, and it could not be
         // persisted once the replica is frozen.
         let settled = !self.raw.has_ready();
+        // The record discards the log before raft-rs sees the snapshot, so raft-rs must be sure to accept it. It
+        // ignores an earlier term, and a later one would have to be durable first.
         let follows = !self.leading() && leader_term == self.term();
+        // Appends may have passed the snapshot during the download, and installing it would discard acknowledged
+        // entries.
         !self.frozen && !self.stopped && settled && follows && (self.needs(index, term) || regress)
     }
 
