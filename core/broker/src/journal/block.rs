@@ -95,6 +95,7 @@ impl FileHeader {
         if &bytes[..8] != FILE_MAGIC || crc != four(12) {
             return HeaderFound::None;
         }
+        // The CRC is checked first, because a damaged version would look like another format and halt the broker.
         if four(8) != FORMAT_VERSION {
             return HeaderFound::Version(four(8));
         }
@@ -229,6 +230,7 @@ pub(super) fn read(bytes: &Bytes, at: usize, salt: Salt, stamp: Stamp) -> BlockR
     let Some(header) = parse_header(bytes, at, salt).filter(|header| header.stamp == stamp) else {
         return block;
     };
+    // A recycled file still has frames with valid CRCs from its earlier uses, which a torn write can leave in place.
     let good = |at: usize| frame::parse(bytes, at, salt).filter(|(frame, _)| frame.stamp == stamp);
     let start = at + BLOCK_HEADER_BYTES as usize;
     let Some((front, mut pos)) = good(start) else {

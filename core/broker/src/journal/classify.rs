@@ -64,6 +64,7 @@ fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<R
             _ => None,
         })
         .collect();
+    // A block without a directory may have held a vote of any group, so a partial list would suspend too few.
     let all = directories.len() as u64 == (last - first).saturating_add(1);
     all.then(|| directories.into_values().flatten().copied().collect_set())
 }
@@ -112,6 +113,7 @@ pub(super) fn classify(
         highest_append: 0,
     };
     loop {
+        // The bytes past the recorded end may be frames that an earlier recovery discarded, which must not return.
         if matches!(file_end, FileEnd::Closed { end, .. } if at >= end) {
             break;
         }
@@ -137,16 +139,20 @@ pub(super) fn classify(
         let to = (at as u64).saturating_add(block::claimed_bytes(bytes, at, salt, stamp));
         let has_read_error = unreadable.iter().any(|range| range.start < to && (at as u64) < range.end);
         let proven = last_synced(file_end, seen, stamp.block, has_read_error, mutants);
+        // Nothing proves that this block was synced, so it counts as never acknowledged. Taking it for corruption would
+        // suspend groups after an ordinary power loss.
         if proven < stamp.block {
             if seen == stamp.block {
                 result.torn = Some(stamp.block);
             }
+            // Only the frames before the first invalid one are kept, because a later one may depend on a lost one.
             if read.good_end > at {
                 visit(Piece::Block(stamp, at..read.good_end, read.frames));
                 (result.end, result.last_block) = (read.good_end, stamp.block);
             }
             break;
         }
+        // The block was synced, so ending the log here would silently drop acknowledged entries and votes.
         let resume = found.iter().find(|item| item.frame.is_none() && item.stamp.block > stamp.block);
         let last = resume.map_or(proven, |item| item.stamp.block - 1);
         let damage = Damage {

@@ -44,6 +44,8 @@ pub(super) fn live_runs<'a>(frame: &'a Frame, table: &'a Table) -> impl Iterator
         let count = usize::try_from(run.last.0 - run.first.0).ok()?.checked_add(1)?;
         let found = entries[at..].get(..count)?;
         let is_contiguous = found.iter().zip(run.first.0..=run.last.0).all(|(entry, index)| entry.index.0 == index);
+        // A truncated entry has the same index but another append number, and a relocated one has a copy in another
+        // file.
         (run.append == frame.append && run.sequence == frame.stamp.sequence && is_contiguous).then_some(found)
     })
 }
@@ -167,6 +169,7 @@ impl Deferred {
 
     fn keep(&mut self, frame: &Frame, table: &Table) {
         let Some(missing) = self.missing.get(&frame.group) else { return };
+        // A run that the group has already received would never be taken, and would stay in memory.
         for entries in live_runs(frame, table).filter(|entries| missing.contains(&entries[0].index)) {
             self.runs.insert((frame.group, entries[0].index), detached(entries));
             self.changed.insert(frame.group);

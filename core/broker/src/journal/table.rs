@@ -150,6 +150,7 @@ impl Table {
             None if append <= self.max_append => return Err("append number of a new group was used before"),
             // The same holds for a suspended group, whose remaining frames serve only a forced recovery.
             Some(group) if group.suspended => {}
+            // A skipped number means a lost frame, which may have held a vote or a truncation.
             Some(group) if group.append.checked_add(1) != Some(append) => return Err("append number out of order"),
             None | Some(_) => {}
         }
@@ -229,6 +230,7 @@ impl Table {
     pub(super) fn mark(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
         self.accept_frame(id, append)?;
         let group = self.groups.get_mut(&id).expect("accept_frame creates the group");
+        // An older checkpoint needs the entries that the previous one has released, and their files may be reused.
         if mark.applied < group.covered() {
             return Err("checkpoint index is below the previous one");
         }
@@ -284,6 +286,7 @@ impl Table {
         let end = group.runs.partition_point(|run| run.first <= last);
         let mut parts = Vec::new();
         for run in group.runs.range(begin..end) {
+            // These indexes belong to another append, so the relocated frame does not have their data.
             if run.append != append {
                 parts.push(*run);
                 continue;
@@ -310,6 +313,7 @@ impl Table {
 
     /// Removes everything about a group, its suspension included.
     pub(super) fn forget(&mut self, id: RaftGroupId, append: u64) {
+        // A recreated group starts above this number, so that the old frames are not taken for its entries.
         self.max_append = self.max_append.max(append);
         if let Some(group) = self.groups.remove(&id) {
             group.runs.iter().for_each(|run| self.live.remove(id, run));

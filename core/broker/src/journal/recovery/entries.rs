@@ -163,10 +163,12 @@ impl LiveEntries {
             let indexes = (run.first.0..=run.last.0).map(Index);
             let entries: Vec<Entry> =
                 indexes.map(|index| outline.entry(index).unwrap_or_else(|| Entry::hole(index, Term(0)))).collect();
+            // The outline has empty entries and configuration changes whole, so a run of only those needs no repair.
             if entries.iter().any(Entry::is_hole) {
                 with_holes.insert(id);
             }
             self.salvaged.insert((id, run.first), entries);
+            // The run still pins its file, so that the next start looks for the entries again.
             table.set_missing(id, run.first);
             if is_unknown {
                 table.suspend(id);

@@ -281,6 +281,7 @@ impl Recovery {
             let all = match result {
                 Ok(DiskOutput::Read(chunk)) => reading.add(chunk),
                 Ok(DiskOutput::Listed(_) | DiskOutput::Done) => panic!("a read must return bytes"),
+                // A bad sector must cost only the blocks in it, not the whole file or the start of the broker.
                 Err(DiskError::Io(_)) => {
                     let more = reading.on_read_error(self.settings.sector_bytes);
                     (!more).then(|| std::mem::take(&mut reading.bytes).freeze())
@@ -299,6 +300,7 @@ impl Recovery {
         } else if self.syncing != Some(tag) {
             return Step::Reading;
         } else if let Err(error) = result {
+            // Without the sync, replicas could acknowledge entries that exist only in the page cache.
             out.push(Done::Failed(format!("failed to sync the journal: {error:?}")));
             return Step::Stopped;
         }
@@ -410,6 +412,7 @@ impl Recovery {
     fn header(&mut self, file: FileId, bytes: &Bytes) -> Result<(), Done> {
         let header = match FileHeader::parse(bytes) {
             HeaderFound::None => return Ok(()),
+            // Taking such a file for a damaged one would let this release overwrite another release's entries.
             HeaderFound::Version(version) => {
                 return Err(Done::Newer(format!(
                     "{file} has journal format version {version}; this release reads version {FORMAT_VERSION}"
@@ -418,12 +421,14 @@ impl Recovery {
             HeaderFound::Header(header) => header,
         };
         let Identity { cluster, directory, boot } = self.identity;
+        // No frame of such a file passes its CRC here, so the journal would look empty and be overwritten.
         if header.cluster != cluster.0 || header.directory != directory.0 {
             return Err(Done::Foreign(format!(
                 "{file} does not belong to cluster {cluster} and data directory {directory}; give this broker \
                      its own data directory"
             )));
         }
+        // File ids and stamps derive from the boot counter, so this incarnation would repeat those of an earlier one.
         if header.boot >= boot {
             return Err(Done::Failed(format!(
                 "{file} was written by incarnation {}, but this is incarnation {boot}: the boot counter went \
@@ -458,6 +463,7 @@ impl Recovery {
         let header = self.headers[&file].clone();
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
         let first = block::read(&bytes, header.sector_bytes as usize, self.salt, stamp);
+        // Only a whole block counts, because a partial base record would silently omit groups.
         let mut base = first.end.and_then(|_| base_of(&first.frames)).cloned();
         if base.is_none() {
             let found = block::scan(&bytes, 0, self.salt, Some(header.sequence));
@@ -473,6 +479,7 @@ impl Recovery {
         }
         // A torn write does not shorten a file.
         let truncated = self.files[&file] < header.len;
+        // Without such evidence, the file's first write counts as torn, and an older file is the head.
         if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() || truncated {
             // The base record was synced and is now damaged, so the state of all groups is lost.
             self.lost_bases.push(header.sequence);

@@ -29,7 +29,10 @@ impl Recovery {
         if !self.lost_bases.contains(&self.expected) {
             self.lost_bases.push(self.expected);
         }
+        // The next file must be above the watermark, or the next start would report the same loss again.
         self.evidence.sequence = self.evidence.sequence.max(self.expected);
+        // A lost file that is newer than the head may have held a vote of any group. An older one matters only for its
+        // live entries, because the head's base record repeats everything else.
         for sequence in std::mem::take(&mut self.lost_bases).into_iter().filter(|sequence| *sequence > newest) {
             self.table.suspend_all();
             self.damages.push(Damage { sequence, at: 0, first_block: 0, last_block: 0, groups: None });
@@ -99,6 +102,8 @@ impl Recovery {
                 self.evidence.add(Stamp { block, ..stamp }, 0);
                 self.damages.push(damage);
             }
+            // The lost frames may have held a vote or an acknowledged entry. A replica that continued without them
+            // could vote twice in a term, or help to elect a leader that lacks a committed entry.
             Piece::Lost(Some(groups)) => groups.iter().for_each(|group| self.table.suspend(*group)),
             Piece::Lost(None) => {
                 *unknown_suspended = true;
@@ -123,6 +128,8 @@ impl Recovery {
             Body::Base(_) | Body::Directory(_) | Body::Outline(_) => Ok(()),
             Body::Group(base) => self.table.restore(group, append, base),
             Body::LiftSuspension(suspended) => {
+                // This frame lifts only the suspension that was known when it was written, not one from new damage
+                // before it.
                 self.table.all_suspended = unknown_suspended;
                 suspended.into_iter().for_each(|group| self.table.suspend(group));
                 Ok(())
@@ -148,6 +155,7 @@ impl Recovery {
                 Ok(())
             }
         };
+        // A valid frame that does not fit the earlier ones shows that the group's state is not what the writer had.
         if outcome.is_err() {
             self.table.suspend(group);
         }
@@ -180,6 +188,8 @@ impl Recovery {
         let suspended = self.table.groups().filter(|(_, group)| group.suspended).map(|(id, _)| id).collect_set();
         holes.retain(|group| !suspended.contains(group));
         self.table.max_append = self.table.max_append.max(self.evidence.append);
+        // Until a second block proves the head's base record, a later recovery could take damage to it for a torn
+        // write, and would need the older files again.
         if self.damages.is_empty()
             && let Some(Head { header, .. }) = &self.head
             && self.evidence.proven(header.boot) >= header.first_block
@@ -199,6 +209,7 @@ impl Recovery {
         self.choose_kept_files(&recovered);
         recovered.keeps_files_before = self.kept.boot;
         let mut bulk = std::mem::take(&mut self.bulk);
+        // A released bulk file may lose any range that no segment refers to yet, so it must gain no references.
         bulk.locations.retain(|_, (_, range)| self.is_used(range.file));
         let released = self.files.iter().filter(|(file, _)| file.is_bulk() && !self.is_used(**file));
         bulk.released = released.map(|(&file, &len)| ReleasedFile { file, len, copies: None }).collect();
@@ -242,6 +253,7 @@ impl Recovery {
     /// Decides which unused files may hold the last copy of an entry.
     fn choose_kept_files(&mut self, recovered: &Recovered) {
         let is_harmed = recovered.all_suspended || !recovered.suspended.is_empty() || !recovered.holes.is_empty();
+        // Damage that an earlier start has found does not move the boundary, or each restart would keep more files.
         let is_new = is_harmed && (!self.damages.is_empty() || self.kept.boot == 0);
         let is_listed = |file: FileId| self.head.iter().flat_map(|head| &head.older).any(|used| used.file == file);
         // After the loss of a base record, it is unknown which files were free.

@@ -201,6 +201,7 @@ impl Writer {
             self.uses(range.file),
             "a released bulk file may have holes, so it gains no references"
         );
+        // The location may be that of a truncated entry, and would put the wrong batch into the segment.
         (*stored_term == term || self.mutants.planted(Mutant::LocationIgnoresTerm)).then_some(*range)
     }
 
@@ -237,6 +238,7 @@ impl Writer {
     pub(super) fn rotate_to_bulk(&mut self, items: usize, bytes: u64, out: &mut Vec<(u64, DiskCommand)>) -> bool {
         let Preallocated::Ready { file, len } = self.bulk.next else { return false };
         // Leaving a spare, or a file that may become one, needs a relocation.
+        // Without the reserve, a full disk would have no space for the checkpoints that release the bulk file.
         if !self.bulk.wanted || !self.bulk.reserve.is_ready() || self.is_full() || self.all_relocatable {
             return false;
         }

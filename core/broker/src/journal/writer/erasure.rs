@@ -74,6 +74,7 @@ impl Erasure {
     pub(super) fn on_block(&mut self, file: FileId, sequence: u64, end: u64) {
         let file_end = self.ends.get(&file).map_or(end, |before| end.max(*before));
         self.ends.insert(file, file_end);
+        // An entry from before the erasure may be a removed record, so its new file has to be erased as well.
         if std::mem::take(&mut self.is_block_stale) && self.is_running() {
             self.sequence = sequence + 1;
             self.stale.insert(file, 0);
@@ -177,6 +178,7 @@ pub(super) fn excess_files(writer: &Writer) -> usize {
 /// blocks, because a journal with steady traffic is never idle.
 pub(super) fn between_blocks(writer: &mut Writer, out: &mut Vec<(u64, DiskCommand)>) {
     let Some(current) = writer.current else { return };
+    // While a block is in flight, the table may release entries that a recovery would still need.
     if !is_forced(writer) || writer.in_flight.is_some() {
         return;
     }

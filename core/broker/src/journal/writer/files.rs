@@ -105,6 +105,7 @@ impl Writer {
         // Prefer the file that needs the least new space, and then the one that needs the fewest commands.
         let slot = self.free_non_spares().max_by_key(|slot| (slot.len.min(len), slot.allocated, slot.blank));
         if slot.is_none_or(|slot| slot.len < len) {
+            // Without this pause, each failed allocation would start the next one at once.
             if self.full && !self.full_retry {
                 return;
             }
@@ -197,6 +198,8 @@ impl Writer {
                 self.free.insert(slot);
                 Some(true)
             }
+            // The wipe of the header failed. It is repeated, because recovery would skip new blocks behind the old
+            // header.
             Err(DiskError::Full) if slot.allocated && slot.len == before => {
                 self.preparing = Some(Preparing { tag: None, ..preparing });
                 self.on_write_refused(self.settings.sector_bytes.into(), out);
@@ -314,6 +317,7 @@ impl Writer {
             self.table.sequences().all(|sequence| self.in_use.contains_key(&sequence)),
             "a file is released only after its last live entry"
         );
+        // Segments refer to the entries in a bulk file, so recycling it would overwrite committed batches.
         let (bulk, recycled): (Vec<_>, Vec<_>) = BTreeMap::into_values(freed)
             .partition(|file: &InUse| file.used.file.is_bulk() && !self.mutants.planted(Mutant::BulkFileRecycled));
         for InUse { used, len } in bulk {
@@ -330,6 +334,7 @@ impl Writer {
         });
         // Length zero means that the file was missing at startup.
         for slot in slots.filter(|slot| slot.len > 0) {
+            // A file from before the damage may have the last copy of a batch.
             if self.kept.covers(slot.file) {
                 self.kept.files.push(slot.file);
             } else {

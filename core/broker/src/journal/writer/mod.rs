@@ -250,6 +250,8 @@ impl Writer {
             }
             self.lazy_at.insert(group, self.queue_start + self.queue.len() as u64);
         } else {
+            // A later lazy hard state must queue behind this item, or it would be stored before the term or the entries
+            // that it refers to.
             self.lazy_at.remove(&group);
             self.eager += 1;
         }
@@ -296,6 +298,8 @@ impl Writer {
     }
 
     pub(super) fn rewrite(&mut self, group: RaftGroupId, mut entries: Vec<Entry>) -> Ticket {
+        // Relocating a hole would release the file that may still have its data, and the next start would not look
+        // there.
         entries.retain(|entry| !entry.is_hole());
         // In the worst case each entry needs its own frame.
         let payload = entries_bytes(&entries, FRAME_HEADER_BYTES + FRAME_ALIGN + 4 + ENTRY_HEADER_BYTES);
@@ -314,6 +318,7 @@ impl Writer {
 
     pub(super) fn seal(&mut self) {
         self.dirty = true;
+        // An empty block has nothing to protect, so sealing it again would only keep an idle disk writing.
         self.seal_wanted = !self.sealed || self.mutants.planted(Mutant::SealsAgain);
     }
 
@@ -492,6 +497,7 @@ impl Writer {
                 self.table.forget(group, append);
                 Ok(())
             }
+            // The replica may have forgotten a vote or an acknowledgement, so it must never give another.
             Body::Append { .. } | Body::Hard(HardState { vote: ReplicaId(1..), .. }) if suspended => {
                 Err("cannot write to a suspended group; forget it first")
             }
@@ -528,6 +534,7 @@ impl Writer {
         let live = |entry: &Entry| Some(self.table.get(group)?.run_of(entry.index)?.append);
         let mut frames: Vec<(u64, Vec<Entry>)> = Vec::new();
         for entry in entries {
+            // A checkpoint or a truncation may have released the entry while the relocation was queued.
             let Some(append) = live(entry) else { continue };
             match frames.last_mut() {
                 Some((last, run)) if *last == append && run.last().is_some_and(|e| e.index.next() == entry.index) => {
@@ -607,6 +614,7 @@ impl Writer {
         let locations = if file.is_bulk() { large } else { Vec::new() };
         let tag = self.tag();
         let behind = if self.mutants.planted(Mutant::NextBlockCounts) { 0 } else { 1 };
+        // The items that stay queued are not in this block, and must not be acknowledged when it completes.
         let durable = self.queue.front().map_or(self.last_ticket, |item| Ticket(item.ticket.0 - behind));
         test_assert!(self.checks, durable >= self.durable, "items leave the queue in the order of their tickets");
         let cold = file.is_bulk() && !self.bulk.has_readers();
@@ -644,17 +652,21 @@ impl Writer {
         let Some(block) = self.in_flight.take_if(|block| block.tag == Some(tag)) else {
             return true;
         };
+        // The table and the tickets already include this block, so it can only be repeated, not dropped.
         if result == Err(DiskError::Full) {
             self.on_write_refused(block.bytes, out);
             self.in_flight = Some(InFlight { tag: None, ..block });
             return true;
         }
+        // After a failed sync, the kernel may have dropped the data, and a retry could succeed without storing it.
         if let Err(error) = result {
             out.push(Done::Failed(format!("failed to write the journal: {error:?}")));
             return false;
         }
         self.space.write_succeeded();
+        // A checkpoint does not sync the batches in bulk files, so a segment may refer only to durable ones.
         self.bulk.locations.extend(block.locations);
+        // Until the new base record was durable, a recovery would have started from the previous file.
         if let Some(listed) = block.listed {
             self.release(&listed);
         }
@@ -694,6 +706,7 @@ pub(super) fn close(writer: &mut Writer) -> bool {
         writer.closing = writer.current;
         writer.dirty = true;
     }
+    // On a full disk there may be no next file, so the current one is sealed instead.
     if writer.closing == writer.current && !writer.is_full() {
         return false;
     }

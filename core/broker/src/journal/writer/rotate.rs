@@ -311,6 +311,7 @@ impl Writer {
         let mut drafts = Vec::new();
         for item in std::mem::take(&mut self.relocatable) {
             let Relocatable { group, append, entries } = item;
+            // After a truncation, the index may belong to the entry of another append.
             let live = |entry: &Entry| {
                 let run = self.table.get(group).and_then(|known| known.run_of(entry.index));
                 run.is_some_and(|run| run.append == append)
@@ -343,6 +344,7 @@ impl Writer {
         if entries.is_empty() || !self.all_relocatable {
             return;
         }
+        // No free file could take all the entries, and relocating only some would not free the current file.
         if self.relocatable_bytes() + rewritten_bytes(entries) > self.relocation_limit() {
             self.all_relocatable = false;
             self.relocatable.clear();
@@ -374,6 +376,7 @@ impl Writer {
             (self.on_spare, self.all_relocatable) = (false, false);
             self.relocatable.clear();
         }
+        // Spares come before the next file, because without them the broker cannot restart on a full disk.
         if self.lacks_spares() && self.prepare_spare(ids) {
             return;
         }

@@ -190,6 +190,7 @@ impl Writer {
     /// While the journal is over its budget, removes the free files except for the spares and the next file, and
     /// shortens those three. Replacing them instead would let another program take their space.
     pub(super) fn trim_free_files(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        // Trimming could take away the file that was just prepared for a waiting write, which would then never start.
         let needs_long_file = self.awaits_rotation && !self.full;
         if !self.is_open() || self.preparing.is_some() || needs_long_file || !self.is_over_budget() {
             return;
