@@ -84,6 +84,7 @@ fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut bu
     let mut rest = Vec::new();
     for group in groups {
         let is_partition = group != RaftGroupId::CONTROLLER;
+        // Only a serving leader is sure to have applied everything that its partition committed in earlier terms.
         let Some(replica) = replicas.running.get_mut(&group).filter(|it| !is_partition || it.raft.serving()) else {
             continue;
         };
@@ -114,6 +115,7 @@ fn pin_slice(replicas: &mut Replicas, run: u64, groups: Vec<RaftGroupId>, mut bu
 /// Starts to read the part of a range that is on disk, and returns the rest.
 fn read(replicas: &mut Replicas, waiter: Waiter, run: u64, range: PinnedRange) -> Option<Bytes> {
     let replica = replicas.read(RaftGroupId(range.group))?;
+    // A run can pin a replica again at a later index, and a backup must not mix the bytes of two pins.
     let pin = replica.backup_pins.iter().find(|pin| (pin.run, pin.index) == (run, Index(range.index)))?;
     let file = FileId::from_raw(range.file).filter(|file| pin.snapshot.has(*file))?;
     let on_disk = pin.snapshot.len_on_disk(file, range.at, range.len.into());

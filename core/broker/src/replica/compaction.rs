@@ -96,6 +96,7 @@ impl Horizon {
         now: Instant,
     ) -> (Offset, Vec<ReplicaId>) {
         self.reported.retain(|replica, _| others.contains(replica));
+        // A member that has not reported may still have every record that a tombstone deletes.
         let reported = |replica: &ReplicaId| self.reported.get(replica).copied().unwrap_or(Offset(0));
         let all = others.iter().map(reported).fold(own, Offset::min);
         let lagging = others.iter().copied().filter(|replica| reported(replica) < own).collect();
@@ -135,6 +136,7 @@ impl Replica {
 
     /// Returns the offset below which tombstones may be removed, and the members to poll for their compaction progress.
     fn tombstone_horizon(&mut self, now: Instant) -> (Offset, Vec<(NodeId, ReplicaId)>) {
+        // Only the leader knows of the snapshot transfers that void a report, so a follower discards its reports.
         if !self.compacts() || !self.raft.serving() {
             self.horizon = Horizon::default();
             return (Offset(0), Vec::new());
@@ -159,6 +161,7 @@ impl Replica {
             self.horizon.forget(*replica);
         }
         self.horizon.restarts = self.mutants.planted(Mutant::HorizonRestarts);
+        // A crash undoes a compaction that no checkpoint has recorded, and brings the deleted records back.
         let compacted = self.machine.log.recorded_compaction().to;
         let (due, lagging) = self.horizon.advance(compacted, &others, retention, now);
         (due, members.into_iter().filter(|(_, replica)| lagging.contains(replica)).collect())

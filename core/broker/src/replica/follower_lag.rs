@@ -45,6 +45,7 @@ pub(crate) struct FollowerLag {
 }
 
 fn lagging_followers(raft: &RaftGroup) -> Vec<(NodeId, u64)> {
+    // Unapplied entries stay in memory in any case, so they cannot push a follower out of the window.
     let applied_bytes = |missing: u64| missing.saturating_sub(raft.unapplied_bytes());
     let lags = raft.followers_in_window().map(|(node, _, missing)| (node, applied_bytes(missing)));
     lags.filter(|(_, bytes)| *bytes > 0).collect()
@@ -100,6 +101,7 @@ impl Replicas {
         let budget = settings.window_bytes;
         for (node, lag) in self.follower_lag.brokers.iter_mut().filter(|(_, lag)| lag.ignored_ticks_left == 0) {
             let was_awaited = lag.awaited;
+            // With a single threshold, producers would be muted and unmuted for every batch.
             lag.awaited = lag.bytes > if was_awaited { budget / 8 * 3 } else { budget / 2 };
             if lag.waited_ticks >= settings.election_ticks_max || lag.bytes > budget.saturating_mul(LAG_WINDOWS_MAX) {
                 let ignored_ticks_left = settings.election_ticks_max.saturating_mul(IGNORED_ELECTIONS);

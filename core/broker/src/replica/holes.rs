@@ -113,6 +113,7 @@ pub(super) fn serve(replicas: &mut Replicas, node: NodeId, request: &GroupMessag
             (None, None) => return,
         };
     let range = raft.index.max(in_memory.0.next()).0..=raft.commit.min(in_memory.1).0;
+    // An entry of another term at the same index is a different entry (Raft section 5.3).
     let is_wanted = |entry: &Entry| !entry.is_hole() && entry.term == raft.log_term;
     let found = range.map_while(|index| entry_at(Index(index))).skip_while(|entry| !is_wanted(entry));
     let mut response = RaftMessage { kind: MessageKind::Entries, ..RaftMessage::default() };
@@ -165,6 +166,8 @@ pub(super) fn fill(replicas: &mut Replicas, response: GroupMessage, cx: &mut Cx<
 /// apply the waiting entries now.
 pub(super) fn review(replica: &mut Replica) -> bool {
     let Some(holes) = &mut replica.repair.holes else { return false };
+    // What is left of a suspended replica counts as having holes, and must apply nothing before a forced recovery. An
+    // installation ends the repair by itself.
     if replica.raft.is_stopped() || replica.transfer.is_installing() {
         return false;
     }

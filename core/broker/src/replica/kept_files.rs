@@ -39,6 +39,7 @@ impl KeptFiles {
 /// Returns whether every replica that a current image assigns to this broker is complete, and votes if it should.
 pub(crate) fn is_rebuilt(replicas: &Replicas, image: &Image, node: NodeId) -> bool {
     let is_complete = |group: RaftGroupId, replica: &Replica| {
+        // A learner is promoted only once it has caught up, so its vote shows that it has copied the records.
         let is_promoted = replica.raft.votes() || !replicas.should_vote(group, node);
         is_promoted && !replica.is_state_lost() && replica.recovery.is_none()
     };

@@ -28,6 +28,7 @@ impl Replicas {
         let image_index =
             self.running.get(&RaftGroupId::CONTROLLER).map_or(Index(0), |controller| controller.machine.applied);
         for group in std::mem::take(&mut self.reconfiguring) {
+            // The ordinary steps would remove a voter without checking that the remaining ones are ready and intact.
             if self.image().is_some_and(|image| image.move_of(group).is_some()) {
                 self.moves.led.entry(group).or_insert((Index(0), MoveStep::Changing));
                 continue;
@@ -64,6 +65,7 @@ impl Replicas {
     /// Gives a replica the broker ids of its listed members, and queues its Raft group for reconfiguration.
     pub(crate) fn set_addresses(&mut self, group: RaftGroupId) {
         let Some(target) = self.target(group) else { return };
+        // A replica that a move removes may still lead or vote, so its messages must be accepted.
         let removing = self.image().and_then(|image| image.move_of(group)).map(|running| running.removing.clone());
         if let Some(replica) = self.running.get_mut(&group) {
             replica

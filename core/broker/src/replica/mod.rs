@@ -255,12 +255,14 @@ impl Replica {
             let before = self.checks.then(|| check::check_offsets(&self.machine));
             let outcome = match self.machine.apply(&entry, source) {
                 Ok(outcome) => outcome,
+                // Skipping the entry would make this replica's state differ from that of the others.
                 Err(unknown) => {
                     self.unknown = Some(unknown);
                     break;
                 }
             };
             test_check!(self.checks, check::check_applied(&self.machine, before, &outcome));
+            // The log omits a duplicate, but the journal now has another copy of its records, which must be erased too.
             if let Outcome::Produced(Ok(AppendInfo { duplicate: true, base_offset, .. })) = outcome {
                 self.erased_below.lower(base_offset);
             }
@@ -308,6 +310,8 @@ impl Replica {
     /// Writes a checkpoint record that drops expired segments from the last checkpoint, so that their files can be
     /// removed. Returns whether a record was written.
     pub(crate) fn remove_segments(&mut self, journal: &mut Journal, level: FeatureLevel) -> bool {
+        // This record repeats the last durable checkpoint. Behind a newer record in flight, it would take that one
+        // back.
         if self.removing.is_some() || self.is_recording_checkpoint() || self.transfer.is_installing() {
             return false;
         }
@@ -372,6 +376,8 @@ impl Replica {
     /// Starts a checkpoint at the applied index, in the format of the given feature level. Does nothing if a checkpoint
     /// or a snapshot installation is in flight, or if applying is blocked.
     pub(crate) fn begin_checkpoint(&mut self, level: FeatureLevel) {
+        // While applying is blocked, the state is missing or is older than the Raft configuration, and a restart from
+        // such a checkpoint would lose records or apply configuration changes twice.
         if self.checkpoint != Checkpoint::Idle || self.transfer.is_installing() || self.apply_is_blocked() {
             return;
         }
@@ -458,6 +464,7 @@ impl Replica {
         let ticket = match self.recovery {
             None => journal.mark(self.raft.id(), mark(self.owner)),
             Some(Recovery { replica, index, term, .. }) => {
+                // The term goes first, so that no crash leaves a checkpoint whose term is above the replica's own.
                 journal.hard_state(
                     self.raft.id(),
                     journal::HardState { term, vote: ReplicaId(0), commit: index },

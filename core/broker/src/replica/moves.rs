@@ -110,6 +110,7 @@ impl Replicas {
         let image_index = image.applied();
         let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
         let is_tiered = self.is_tiered(group);
+        // Below this level no replica reports that it is intact, so a move would wait forever.
         let has_reports = self.level() >= FeatureLevel::LAST_COPY;
         // An outage of the store delays no move. A broker that fails where this one succeeds may have the wrong store.
         let is_outage = health.store(cx.config.node) == StoreHealth::Unreachable;
@@ -152,6 +153,7 @@ impl Replicas {
         let is_current =
             |group, index| self.image().and_then(|it| it.move_of(group)).is_some_and(|it| it.index == index);
         let led = self.moves.led.iter().map(|(group, (index, step))| (*group, *index, *step));
+        // A step towards an earlier target could report a move as done whose new replicas are still empty.
         led.filter(move |(group, index, _)| is_current(*group, *index))
     }
 

@@ -51,6 +51,7 @@ impl Quiescence {
     /// Returns whether the replica's Raft group is in its leader's list, which then serves as its heartbeat.
     pub(super) fn covers(&self, replica: &Replica, mutants: Mutants) -> bool {
         let Some(peer) = replica.raft.leader().and_then(|(node, _)| self.peers.get(&node)) else { return false };
+        // A list from another term is no heartbeat of the current leader, whose failure would go unnoticed.
         let listed = peer.leads.binary_search(&(replica.raft.id(), replica.raft.term())).is_ok();
         listed || mutants.planted(Mutant::HeartbeatCountsForAll)
     }
@@ -83,6 +84,7 @@ impl Replicas {
     /// Counts a tick for a Raft group, and quiesces it if it is led locally and has been idle for the maximum election
     /// timeout. Returns whether it did.
     pub(super) fn quiesce(&mut self, group: RaftGroupId, level: FeatureLevel, config: &Config) -> bool {
+        // An older broker does not know the lists, and would campaign once the heartbeats stop.
         if level < QUIESCENCE {
             return false;
         }
@@ -93,6 +95,7 @@ impl Replicas {
             let mut others = members.filter(|node| *node != config.node);
             others.all(|node| self.quiescence.peers.contains_key(&node))
         };
+        // A quiescent leader does not check its quorum. Only a peer's timeout wakes it, and only a live peer has one.
         if !replica.raft.may_quiesce() || !replica.is_storage_idle(checkpoint_bytes) || !members_live() {
             replica.idle_ticks = 0;
         } else if replica.idle_ticks < config.settings.election_ticks_max {
@@ -115,6 +118,7 @@ impl Replicas {
     pub(crate) fn list_for(&mut self, node: NodeId) -> Option<QuiescentList> {
         let list = self.quiescent_with(node);
         let quiescence = &mut self.quiescence;
+        // Without a reply, the leader's broker would time this one out and wake all the groups that they share.
         let must_reply = quiescence.peers.get(&node).is_some_and(|peer| !peer.leads.is_empty());
         let notified =
             if list.is_empty() { quiescence.notified.remove(&node) } else { !quiescence.notified.insert(node) };
@@ -149,6 +153,7 @@ impl Replicas {
         let leads = &self.quiescence.peers[&node].leads;
         let before = before.map(|peer| peer.leads).unwrap_or_default();
         let dropped = before.iter().filter(|group| leads.binary_search(group).is_err());
+        // A listed follower that still ticks gets no Raft heartbeats, and would campaign against a live leader.
         let awake = leads.iter().filter(|(group, _)| self.ticking.contains(group));
         for group in awake.chain(dropped).map(|(group, _)| *group).collect::<Vec<_>>() {
             if let Some(replica) = self.running.get_mut(&group) {

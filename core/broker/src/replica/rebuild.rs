@@ -98,6 +98,8 @@ pub(crate) fn receive(replicas: &mut Replicas, node: NodeId, message: SnapshotMe
         RepairMessage::Intact => return replica.verification.note_intact(peer.1, index, cx.now.mono),
         RepairMessage::Read { id, range } => match read_unapplied(replica, &range) {
             Some(bytes) => replica.machine.log.ranges.responses.push((peer, id, bytes)),
+            // Without its state blob the log lists no segments, but their files may have the last intact copy of a
+            // batch.
             None if has_no_segments => {
                 let unclaimed = unclaimed_segments(replicas);
                 let Some(log) = replicas.log_mut(group) else { return };
@@ -119,6 +121,7 @@ fn read_unapplied(replica: &Replica, range: &SegmentRange) -> Option<Bytes> {
     }
     let (batch, term) = unapplied_batch(&replica.raft, &range.header)?;
     let mut header = Header::read(batch).ok()?;
+    // An entry gets these two fields only when it is applied, and the requester verifies both.
     header.base_offset = range.offset.0;
     header.leader_epoch = i32::try_from(term.0).ok()?;
     let end = batch.len().min(range.len as usize);

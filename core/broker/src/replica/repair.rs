@@ -109,6 +109,7 @@ impl Repair {
             self.transfer_retry_ticks -= 1;
             return false;
         }
+        // A leader without its state never starts serving, so it cannot wait for that.
         if !(raft.serving() || self.is_state_lost()) || raft.is_transferring_leadership() {
             return false;
         }
@@ -204,7 +205,9 @@ impl Replica {
         // Raft has not yet delivered entries that are committed but not durable locally. If the snapshot covered them,
         // they would be applied twice.
         let delivered = self.raft.commit().min(self.raft.persisted());
+        // An older snapshot would take back applied entries, or leave a hole.
         let covers = *index >= self.repair.needed_index(self.machine.applied) && *index <= delivered;
+        // A repair keeps the Raft log, which must therefore continue from the snapshot's last entry.
         self.repairs_files() && covers && self.raft.agrees(*index, *index_term)
     }
 
@@ -212,6 +215,8 @@ impl Replica {
     pub(crate) fn take_applicable(&mut self, committed: Vec<Committed>) -> Vec<Committed> {
         // A leader must apply entries in order to serve, so it never stays paused.
         self.repair.apply_paused &= !self.raft.leading() && self.is_damaged();
+        // Raft delivers an entry only once, so it is queued. Applying it now would use a lost state, or pass the
+        // snapshot that is to replace the files.
         if self.repair.is_state_lost() || self.repair.apply_paused || self.transfer.is_repairing() {
             self.repair.waiting.extend(committed);
             return Vec::new();
@@ -393,7 +398,9 @@ impl Replicas {
         }
         match replica.transfer.lease_of(to) {
             Some((true, pinned)) if pinned >= index => {}
+            // The member is catching up from a snapshot, which replaces its damaged files as well.
             Some((false, _)) => {}
+            // The follower can use no checkpoint that is below `index`, or whose configuration lacks it.
             Some((true, _)) | None if replica.checkpoint_index >= index && replica.checkpoint_conf.contains(to) => {
                 self.offer_snapshot(group, node, to, true, cx);
             }

@@ -349,6 +349,7 @@ impl Replicas {
 
     /// Takes the files that can be deleted now, given that the journal is durable up to `durable`.
     pub(crate) fn take_retired(&mut self, durable: Ticket) -> Vec<FileId> {
+        // Until the journal has durably dropped the group, a crash would bring the replica back without its files.
         let removable = |retiring: &Retiring| retiring.outstanding == 0 && retiring.forgotten <= durable;
         if !self.retiring.values().any(removable) {
             return std::mem::take(&mut self.unneeded);

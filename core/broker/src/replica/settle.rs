@@ -115,6 +115,8 @@ impl Replicas {
         let Some(replica) = self.get(group) else { return true };
         let raft = &replica.raft;
         let listed = || !raft.leading() && raft.is_settled() && self.quiescence.covers(replica, config.mutants);
+        // Ticks also drive flushes, checkpoints, repairs and leases, which would stall in a replica that Raft leaves
+        // idle.
         (raft.is_at_rest() || self.quiescence.leads(group) || listed())
             && replica.is_storage_idle(config.settings.checkpoint_bytes)
     }
@@ -193,6 +195,8 @@ impl Replicas {
             self.dropped_for_space |= !cx.journal.has_space_for(bytes);
             return;
         }
+        // These two bypass Raft, because a hole can be filled without a leader, and from a replica that has not
+        // started.
         match message.raft.kind {
             MessageKind::WantEntries => return holes::serve(self, from, &message, cx),
             MessageKind::Entries => return holes::fill(self, message, cx),
@@ -252,6 +256,7 @@ impl Replicas {
         let has_follower_readers =
             group == RaftGroupId::CONTROLLER || (cx.config.settings.follower_fetching && cx.config.rack.is_some());
         replica.raft.defer_commit_notices(cx.config.settings.defers_commit_notices && !has_follower_readers);
+        // The controller is exempt, because the cut of a backup commits an entry to its log during the hold.
         replica.raft.holds_proposals = self.hold.is_on && group != RaftGroupId::CONTROLLER;
         if replica.raft.holds_proposals {
             self.hold.groups.insert(group);
@@ -260,6 +265,7 @@ impl Replicas {
         let window_bytes = replica.raft.window_bytes();
         let mut output = Output::default();
         replica.raft.pump(cx.journal, cx.out, &mut output);
+        // Raft has neither accepted nor dropped a held proposal yet.
         if !replica.raft.holds_proposals {
             replica.active_segment.confirm(!output.lost.is_empty(), replica.machine.log.segment_bytes());
         }
@@ -299,6 +305,7 @@ impl Replicas {
             "a leader serves only after it has applied an entry"
         );
         let elected = serving && !was_serving;
+        // The previous leader may have left a membership change unfinished.
         if elected {
             self.reconfiguring.insert(group);
         }

@@ -191,6 +191,8 @@ impl Replicas {
             Recovering::new(empty_machine(group, cx.config, bootstrap, self), empty)
         });
         recovering.owner = assignment.owner;
+        // A partition can move away and back. Only the stored id tells a later start which replica this state belongs
+        // to.
         if !known && let Some(replica) = assignment.owner.0 {
             let body = CheckpointBody::encode_first(replica);
             cx.journal.mark(group, Mark { applied: Index(0), applied_term: Term(0), body });
@@ -213,6 +215,7 @@ impl Replicas {
         let segment_bytes = settings.segment_bytes(&config);
         let mut replica = Replica::start(setup, recovering, config, cx.out);
         replica.machine.log.set_segment_bytes(segment_bytes);
+        // This precedes the first tick, in which a sole voter that has been replaced would elect itself.
         if replica.machine.applied < stopped_below {
             replica.raft.stop();
         }

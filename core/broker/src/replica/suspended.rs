@@ -98,6 +98,7 @@ impl Suspended {
     pub(crate) fn renewed(&mut self, result: &Result<Applied, Rejection>) -> Vec<RaftGroupId> {
         let requested = self.requested.take().unwrap_or_default();
         let Ok(Applied::ReplicasRenewed { unrecoverable, .. }) = result else { return Vec::new() };
+        // An unrecoverable group has no majority without this replica, whose files may be the last copy.
         requested.into_iter().filter(|group| self.is_listed(*group) && !unrecoverable.contains(group)).collect()
     }
 

@@ -36,6 +36,7 @@ impl Verification {
     pub(super) fn has_report(&self, members: &[ReplicaId], index: Index, cx: &Cx<'_>) -> bool {
         let ttl = cx.config.settings.damage_report_ttl();
         let mut reports = members.iter().filter_map(|member| self.intact.get(member));
+        // A report for an earlier target, or an old one, says nothing about the damage that has been found since.
         reports.any(|(of, at)| *of == index && cx.now.mono.since(*at) <= ttl)
     }
 }

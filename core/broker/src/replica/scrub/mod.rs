@@ -64,6 +64,7 @@ impl Replicas {
     /// Scrubs a small part of one replica, so that clients are not slowed down. Returns a command that stores the
     /// progress, if one is due. Its result must be passed to [`ProgressFile::done`].
     pub(crate) fn scrub_tick(&mut self, time: Timestamp, has_space: bool, cx: &Cx<'_>) -> Option<DiskCommand> {
+        // A pass that began before the stored position is read would start over after every restart.
         if cx.config.mutants.planted(Mutant::ScrubStalls) || self.scrubber.file.is_reading() {
             return None;
         }

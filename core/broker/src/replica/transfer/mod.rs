@@ -169,6 +169,7 @@ impl Replicas {
                 true
             }
             SnapshotBody::Failed => {
+                // The delayed failure of an earlier transfer must not end the current lease.
                 if replica.transfer.leases.get(&from).is_some_and(|lease| lease.index == index) {
                     backoff::note_failure(self, group, from, cx);
                     self.finish_transfer(group, from, false);
@@ -189,6 +190,8 @@ impl Replicas {
             SnapshotBody::Had => {
                 replica.member_repaired(from);
                 replica.transfer.backoff.forget(from);
+                // A lease for catching up must end through `finish_transfer`, or Raft would keep waiting for its
+                // outcome.
                 if replica.transfer.lease_of(from).is_some_and(|(repairs_files, _)| repairs_files) {
                     self.end_lease(group, from);
                 }

@@ -80,12 +80,14 @@ impl Replicas {
             Some(download) if (download.from, &download.offered, &download.manifest) == (from, &offered, &manifest) => {
                 // The offer is a repeat. If the download failed before, try it again.
                 if !matches!(download.files.progress(), Progress::Failed(_)) {
+                    // The leader still has its lease, so a download that had stopped retrying resumes.
                     download.idle_ticks = download.idle_ticks.min(COPY_RETRY_TICKS);
                     return true;
                 }
                 download.files.renew(manifest, local);
                 (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
+            // A delayed offer must not replace a newer download by one that is no longer leased or installable.
             Some(download) if offered.term < download.offered.term => return true,
             Some(download) if offered.term == download.offered.term && index < download.offered.index => return true,
             Some(download) => {
@@ -93,6 +95,7 @@ impl Replicas {
                 (download.node, download.from, download.offered, download.manifest) = (node, from, offered, manifest);
                 (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
+            // The leader repeats its offer, so the transfer is only delayed.
             None if active_downloads >= COPIES_IN_MAX => {
                 if is_for_move {
                     self.queue_offer(QueuedOffer { group, parties: (node, from, to), index, offer: offer.clone() });
@@ -128,6 +131,8 @@ impl Replicas {
     ) -> bool {
         let Some(replica) = self.running.get_mut(&group) else { return true };
         let download = replica.transfer.download.as_mut();
+        // File ids are unique only on one broker, so a piece from another leader could pass for a part of this
+        // snapshot.
         let Some(download) = download.filter(|download| (download.from, download.offered.index) == (from, index))
         else {
             return true;
@@ -255,6 +260,7 @@ impl Replicas {
         let Some(replica) = self.running.get_mut(&group) else { return };
         let repairs_files = replica.repairs_files();
         let Some(download) = &mut replica.transfer.download else { return };
+        // A snapshot that the log already covers is never installed, and would only take disk space and bandwidth.
         if !regress && !repairs_files && !replica.raft.needs(download.offered.index, download.offered.index_term) {
             download.tenths_reported = u64::MAX;
             download.files.abort("the replica has already caught up", &mut replica.machine.log);
@@ -294,6 +300,7 @@ impl Replicas {
         let ((copied, _), (segments, suffix)) = (files.bytes(), files.suffix());
         test_assert!(self.checks, index >= replica.machine.applied, "a snapshot never takes back an applied entry");
         let received = files.take();
+        // The state is decoded before the record is written, after which the replica could not return to its old state.
         let loaded = match replica.machine.read(received.extra()) {
             Ok(loaded) => loaded,
             Err(detail) => {
@@ -316,6 +323,8 @@ impl Replicas {
         let mark = Mark { applied: index, applied_term: index_term, body: body.encode(replica.owner) };
         let journal = &mut *cx.journal;
         cx.out.event(Event::Installing { group, index, term: index_term, repairs_files });
+        // A repair keeps the later entries, which the replica may have acknowledged. Any other snapshot discards the
+        // log, so the replica must acknowledge nothing more until it is installed.
         let ticket = if repairs_files {
             journal.mark(group, mark)
         } else {

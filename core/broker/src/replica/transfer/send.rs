@@ -86,6 +86,7 @@ impl Replica {
             let pinned = self.machine.log.pin_snapshot()?;
             return Some((pinned, self.checkpoint_index, self.checkpoint_term, self.checkpoint_conf.clone()));
         }
+        // The state in memory is then incomplete, behind the Raft configuration, or about to be replaced.
         if self.apply_is_blocked() || self.transfer.is_installing() {
             return None;
         }
@@ -106,6 +107,7 @@ impl Replicas {
         };
         let mut members = replica.raft.members_without_checkpoint();
         let Transfer { leases, backoff, .. } = &replica.transfer;
+        // A new offer on every tick would end the member's lease before its transfer could finish.
         members.retain(|(_, to)| !leases.contains_key(to) && !backoff.delays(*to, cx.now.mono));
         if !members.is_empty() {
             replica.transfer.memory_index = replica.machine.applied;
@@ -130,6 +132,7 @@ impl Replicas {
         let is_delayed = replica.transfer.backoff.delays(to, cx.now.mono);
         let snapshot = if is_delayed { None } else { replica.pin_snapshot(level, cx.files) };
         let Some((pinned, index, index_term, conf)) = snapshot else {
+            // raft-rs sends this member nothing but heartbeats until it learns the outcome of the snapshot.
             if !repairs_files {
                 replica.raft.report_snapshot(to, false);
             }
@@ -211,12 +214,14 @@ impl Replicas {
             if never_ends {
                 continue;
             }
+            // A member under repair already has the entries, so its match index does not show that it has the files.
             if !leading || (!lease.repairs_files && replica.raft.has_matched(*to, lease.index)) {
                 replica.transfer.backoff.forget(*to);
                 ended.push((*to, lease.node, true));
             } else if lease.is_unreadable && is_damaged {
                 unreadable.push(*to);
             } else if lease.silent_ticks >= limit {
+                // A follower that has died would otherwise pin the files and the entries after them forever.
                 ended.push((*to, lease.node, false));
             } else if lease.silent_ticks % COPY_RETRY_TICKS == 0 {
                 to_reoffer.push(*to);
@@ -251,6 +256,7 @@ impl Replicas {
             // The pull is stale or its lease has ended. The member will get a new offer.
             return true;
         };
+        // Only pinned files are safe from removal during the read, and the limits bound its memory and its position.
         if !lease.pinned.has(pull.file) || pull.len == 0 || pull.len > COPY_PIECE_BYTES_MAX || pull.at > u64::MAX / 2 {
             return false;
         }
@@ -259,6 +265,7 @@ impl Replicas {
         let Pulls { waiting, throttled, reading, .. } = &mut self.pulls;
         let mut of_lease = waiting.iter().chain(throttled.iter().flatten()).chain(reading.values()).filter(same);
         let known = of_lease.clone().any(|other| *other == pull);
+        // The follower repeats its pulls, so a slow disk or a throttle would let the queue grow without limit.
         if !known && of_lease.nth(2 * COPY_PULLS_MAX).is_none() {
             class.map_or(waiting, |class| &mut throttled[class as usize]).push_back(pull);
         }
@@ -303,6 +310,7 @@ impl Replicas {
         let Some(lease) = replica.transfer.leases.get_mut(&pull.to) else { return };
         let bytes = lease.pinned.complete_read(pull.file, pull.at, pull.len.into(), read);
         if bytes.len() != pull.len as usize {
+            // The lease may have been replaced during the read, and must not fail for a file of its predecessor.
             lease.is_unreadable |= lease.pinned.has(pull.file);
             return;
         }

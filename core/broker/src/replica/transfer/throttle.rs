@@ -107,6 +107,7 @@ impl Replicas {
         let image = self.image()?;
         let running = image.move_of(group)?;
         let (node, _) = image.partition_of(group)?.2.replicas.iter().find(|(_, replica)| *replica == to)?;
+        // A voter counts towards the quorum, so throttling it could delay commits.
         let is_new = !running.original.contains(node) && !self.get(group)?.raft.conf().voters.contains(&to);
         is_new.then_some(if running.cause.is_automatic() { CopyClass::Automatic } else { CopyClass::Requested })
     }
