@@ -119,8 +119,6 @@ impl PeerSettings {
     }
 }
 
-impl Options {}
-
 impl PeerPort {
     /// Waits for the name that the voter list has for this node, if the port is to be bound to it. The name of a new
     /// pod or machine is often missing or outdated for a moment. After the timeout, binding reports the error.

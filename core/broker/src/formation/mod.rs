@@ -669,6 +669,3 @@ impl Formation {
         }
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl Formation {}

@@ -373,6 +373,3 @@ impl Formation {
         }
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl Formation {}

@@ -266,9 +266,6 @@ pub(super) fn outbound(mut message: Message) -> Option<(ReplicaId, RaftMessage)>
     ))
 }
 
-// Deprecated names, kept for compatibility.
-impl Offered {}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

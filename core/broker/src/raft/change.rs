@@ -194,9 +194,6 @@ impl Change {
     }
 }
 
-// Deprecated names, kept for compatibility.
-impl Change {}
-
 #[cfg(test)]
 mod tests {
     use super::*;

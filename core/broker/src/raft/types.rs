@@ -125,6 +125,3 @@ pub struct Output {
     /// An entry that was found damaged in memory. Other users of its buffer must not serve it.
     pub damaged: Option<Index>,
 }
-
-// Deprecated names, kept for compatibility.
-impl Recovered {}

@@ -71,6 +71,3 @@ impl RaftGroup {
         );
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl RaftGroup {}

@@ -200,6 +200,3 @@ impl RaftGroup {
         self.set_timeout();
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl RaftGroup {}

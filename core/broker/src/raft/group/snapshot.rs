@@ -198,6 +198,3 @@ impl RaftGroup {
         self.conf.nodes.iter().copied().filter(waits).collect()
     }
 }
-
-// Deprecated names, kept for compatibility.
-impl RaftGroup {}

@@ -64,9 +64,9 @@ impl Replica {
             let silent_ticks = silent_ticks.saturating_add(1);
             let retry_due = silent_ticks.is_multiple_of(COPY_RETRY_TICKS) && silent_ticks < limit;
             if let Some(to) = *to {
-                let prepare_shutdown =
+                let should_end =
                     !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
-                let may_end = prepare_shutdown || self.transfer.backoff.has_failed(to);
+                let may_end = should_end || self.transfer.backoff.has_failed(to);
                 assert!(may_end || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
                 let offers = sent.iter().any(|it| it.to == to && matches!(it.body, SnapshotBody::Offer(_)));
                 let Some(lease) = self.transfer.leases.get(&to).filter(|it| it.node != config.node) else { continue };

@@ -462,7 +462,5 @@ impl Disk {
     }
 }
 
-impl Disk {}
-
 #[cfg(test)]
 mod tests;
