@@ -52,12 +52,12 @@ fn client<'a>(messages: impl Iterator<Item = &'a [u8]>) {
 }
 
 fn handshake(mechanism: Mechanism, version: i16) -> Bytes {
-    let mut request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned(), };
+    let mut request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned() };
     frame(version, &request.into())
 }
 
 fn authenticate(message: &[u8]) -> Bytes {
-    let mut request = SaslAuthenticateRequest { auth_bytes: Secret::new(message), };
+    let mut request = SaslAuthenticateRequest { auth_bytes: Secret::new(message) };
     frame(1, &request.into())
 }
 

@@ -64,8 +64,7 @@ impl Replica {
             let silent_ticks = silent_ticks.saturating_add(1);
             let retry_due = silent_ticks.is_multiple_of(COPY_RETRY_TICKS) && silent_ticks < limit;
             if let Some(to) = *to {
-                let should_end =
-                    !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
+                let should_end = !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
                 let may_end = should_end || self.transfer.backoff.has_failed(to);
                 assert!(may_end || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
                 let offers = sent.iter().any(|it| it.to == to && matches!(it.body, SnapshotBody::Offer(_)));
