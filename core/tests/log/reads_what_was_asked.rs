@@ -11,6 +11,7 @@ use super::support::settings;
 /// Where the fields of a batch's header end.
 const BASE_OFFSET: usize = 7;
 const LENGTH: usize = 11;
+const LEADER_EPOCH: usize = 15;
 const MAGIC: usize = 16;
 const MAX_TIMESTAMP: usize = 42;
 
@@ -66,7 +67,7 @@ fn a_read_keeps_to_its_bounds() {
 
 #[test]
 fn what_stands_before_a_damaged_header_is_served_and_the_rest_is_told() {
-    for field in [BASE_OFFSET, LENGTH - 1, MAGIC] {
+    for field in [BASE_OFFSET, LENGTH - 1, LEADER_EPOCH, MAGIC] {
         let mut replica = Replica::of_times(600, &[1, 2, 3]);
         let file = replica.file(FileKind::Segment);
         replica.flip(file, batch_bytes() as usize + field);

@@ -19,6 +19,12 @@ impl Epochs {
         self.0.last().map(|(epoch, _)| *epoch)
     }
 
+    /// Returns the epoch of the record at `offset`, unless that is below all known epochs.
+    pub(super) fn at(&self, offset: Offset) -> Option<i32> {
+        let started = self.0.partition_point(|(_, start)| *start <= offset);
+        self.0[..started].last().map(|(epoch, _)| *epoch)
+    }
+
     pub(super) fn start(&mut self, epoch: i32, at: Offset) {
         match self.last() {
             Some(last) if last == epoch => return,

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::check::check_fetched;
+use super::epochs::Epochs;
 use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
 use super::segment::{Companion, Entry, Index, IndexFile, Segment, decode_index, floor, is_index_of};
@@ -296,7 +297,7 @@ impl Log {
         bytes: &Bytes,
         verified_bytes: usize,
     ) -> Outcome {
-        match collect(fetch, need, range, bytes, verified_bytes, &mut self.reads.cursor) {
+        match collect(fetch, need, range, bytes, verified_bytes, &self.epochs, &mut self.reads.cursor) {
             Outcome::Missing(next) => {
                 test_assert!(
                     self.checks,
@@ -403,6 +404,17 @@ fn validate_index(log: &Log, index: &Companion, content: IndexFile) -> Result<In
     }
 }
 
+/// Checks the two fields that a batch's CRC does not cover.
+fn misplacement(header: &Header, range: BatchRange, epochs: &Epochs) -> Option<String> {
+    let base = header.base_offset;
+    if !range.fits(Offset(base)) {
+        return Some(format!("found offset {base}, expected {}", range.expect));
+    }
+    // A consumer commits the epoch with its offset, and would later take a wrong one for a truncation (KIP-320).
+    let expected = epochs.at(Offset(base)).filter(|epoch| *epoch != header.leader_epoch)?;
+    Some(format!("found leader epoch {} at offset {base}, expected {expected}", header.leader_epoch))
+}
+
 /// Extracts the requested batches from `bytes`, and moves `cursor` behind them, or returns the next
 /// range to read.
 fn collect(
@@ -411,6 +423,7 @@ fn collect(
     mut range: BatchRange,
     bytes: &Bytes,
     verified_bytes: usize,
+    epochs: &Epochs,
     cursor: &mut Option<Cursor>,
 ) -> Outcome {
     let mut at = 0_u64;
@@ -428,12 +441,11 @@ fn collect(
             Err(_) => break,
         };
         // The batch's CRC does not cover its base offset, and a misdirected write has a valid CRC too.
-        if !range.fits(Offset(header.base_offset)) {
+        if let Some(damage) = misplacement(&header, range, epochs) {
             if start.is_some() {
                 break;
             }
-            let (base, expect) = (header.base_offset, range.expect);
-            return need.damaged(format_args!("found offset {base}, expected {expect}"));
+            return need.damaged(damage);
         }
         if header.base_offset >= fetch.below.0 {
             break;

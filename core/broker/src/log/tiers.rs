@@ -39,6 +39,6 @@ impl Log {
 
     /// Returns the leader epoch of the record at `offset`, or of the next one to be appended.
     pub(crate) fn epoch_at(&self, offset: Offset) -> Option<i32> {
-        self.epochs.entries().iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+        self.epochs.at(offset)
     }
 }

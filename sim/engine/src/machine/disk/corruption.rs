@@ -10,12 +10,12 @@ use super::{Disk, Extent, File};
 
 /// Returns `at` if a reader of the segment can detect a bit flip there, and otherwise the start of the enclosing batch.
 ///
-/// A batch's checksum covers neither its leader epoch nor its base offset, and a slightly higher offset is plausible
-/// after compaction. Only a scrub detects such a flip, which is a documented limit.
+/// A batch's checksum does not cover its base offset, and a slightly higher offset is plausible after compaction.
+/// Only a scrub detects such a flip, which is a documented limit.
 fn detectable_position(segment: &[u8], at: u64) -> u64 {
     let mut start = 0;
     for view in views(Bytes::copy_from_slice(segment), Check::Header).map_while(Result::ok) {
-        if matches!(at.checked_sub(start), Some(6 | 7 | 12..=15)) {
+        if matches!(at.checked_sub(start), Some(6 | 7)) {
             return start;
         }
         start += view.bytes().len() as u64;
