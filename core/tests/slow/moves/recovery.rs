@@ -71,7 +71,7 @@ fn recovery_survives_a_restart_of_the_survivor_at_any_moment() {
     for delay_ms in [0, 20, 40, 300] {
         let lost = fixture.stop([2]);
         fixture.pass(1_000);
-        let mut request = ElectLeadersRequest { election_type: 1, ..Default::default() };
+        let request = ElectLeadersRequest { election_type: 1, ..Default::default() };
         let conn = fixture.cluster.connect_to(NodeId(3));
         fixture.cluster.send(NodeId(3), conn, 2, &request.into());
         fixture.until("the recovery starts", |it| it.is_moving());
@@ -205,7 +205,7 @@ fn late_recovery_is_rejected_if_another_one_has_restarted_the_partition() {
 
 /// Returns an unclean election for partition 0 of `t`, which restarts it empty if it has no survivor.
 fn election_request() -> ElectLeadersRequest {
-    let mut topic = ElectLeadersTopic { topic: "t".to_owned(), partitions: vec![0] };
+    let topic = ElectLeadersTopic { topic: "t".to_owned(), partitions: vec![0] };
     let mut request = restart_empty_request();
     request.topic_partitions = Some(vec![topic]);
     request

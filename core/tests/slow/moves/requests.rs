@@ -14,7 +14,7 @@ use crate::support::test_cluster::Seen;
 
 /// A request that moves partition 0 of `t`.
 fn move_request(brokers: &[i32]) -> AlterPartitionReassignmentsRequest {
-    let mut partition = ReassignablePartition { replicas: Some(brokers.to_vec()), ..Default::default() };
+    let partition = ReassignablePartition { replicas: Some(brokers.to_vec()), ..Default::default() };
     let mut topic = ReassignableTopic { name: "t".into(), ..Default::default() };
     topic.partitions.push(partition);
     let mut request = AlterPartitionReassignmentsRequest::default();
@@ -40,6 +40,7 @@ fn partition_moves_to_other_brokers_while_it_is_written() {
         replicas: vec![3, 4, 1, 2],
         adding_replicas: vec![3, 4],
         removing_replicas: vec![1, 2],
+        ..Default::default()
     };
     assert_eq!(listed.topics[0].partitions, [expected]);
     let described = fixture.cluster.metadata_at(NodeId(4)).topics.remove(0).partitions.remove(0);

@@ -285,7 +285,7 @@ fn takeover_without_progress_is_withdrawn() {
     fixture.until_store(StoreHealth::Ahead);
     fixture.pass(1_000);
     fixture.cluster.store.is_full = true;
-    let mut request = UnregisterBrokerRequest { broker_id: -1, action: 3 };
+    let request = UnregisterBrokerRequest { broker_id: -1, action: 3 };
     let conn = fixture.cluster.connect_to(ONE);
     fixture.cluster.send(ONE, conn, 0, &request.into());
     fixture.pass(1_000);

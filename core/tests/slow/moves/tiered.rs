@@ -109,7 +109,7 @@ impl Fixture {
         timeout_ms: i32,
     ) -> ListOffsetsPartitionResponse {
         let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
-        let mut request = ListOffsetsRequest {
+        let request = ListOffsetsRequest {
             topics: vec![ListOffsetsTopic { name: "t".into(), partitions }],
             timeout_ms,
             ..Default::default()

@@ -117,7 +117,7 @@ impl Queues {
     fn alter(&mut self, group: &str, (topic, index): (&str, i32), start: i64) -> ErrorCode {
         let mut request = AlterShareGroupOffsetsRequest { group_id: group.into(), ..Default::default() };
         request.topics.push(AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), ..Default::default() });
-        let mut partition = AlterShareGroupOffsetsRequestPartition { partition_index: index, start_offset: start };
+        let partition = AlterShareGroupOffsetsRequestPartition { partition_index: index, start_offset: start };
         request.topics[0].partitions.push(partition);
         let response = unwrap!(AlterShareGroupOffsets, self.0.request(OFFSETS, 0, request));
         code(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code))

@@ -57,7 +57,9 @@ fn listing_obeys_its_filters() {
     fixture.pass(3_000);
     fixture.write(new, "t", 0, "2");
     let mut list = |set: &dyn Fn(&mut ListTransactionsRequest)| {
-        let response = unwrap!(ListTransactions, fixture.request(STATE, 2, build(set)));
+        let mut request = ListTransactionsRequest::default();
+        set(&mut request);
+        let response = unwrap!(ListTransactions, fixture.request(STATE, 2, request));
         let ids = response.transaction_states.into_iter().map(|it| it.transactional_id);
         (code(response.error_code), ids.chain(response.unknown_state_filters).collect::<Vec<_>>().join(" "))
     };
