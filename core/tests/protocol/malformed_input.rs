@@ -5,7 +5,7 @@ use crate::support::codec::{every_version, frame, header};
 #[allow(dead_code)]
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_protocol::kafka::messages::MetadataRequest;
+use tidelog_protocol::kafka::messages::{DescribeClusterRequest, ListPartitionReassignmentsRequest, MetadataRequest};
 use tidelog_protocol::kafka::*;
 
 fn request(seed: u64, api_key: ApiKey, version: i16) -> Vec<u8> {
@@ -127,7 +127,13 @@ proptest! {
             if matches!(api_key, ApiKey::Fetch | ApiKey::UnregisterBroker) {
                 continue;
             }
-            let whole = request(seed, api_key, version);
+            // Two more have such fields, but none in their default requests.
+            let encode = |body: RequestBody| frame(&encode_request(&header(api_key, version), &body)).to_vec();
+            let whole = match api_key {
+                ApiKey::DescribeCluster => encode(DescribeClusterRequest::default().into()),
+                ApiKey::ListPartitionReassignments => encode(ListPartitionReassignmentsRequest::default().into()),
+                _ => request(seed, api_key, version),
+            };
             let plain = decode_request(whole.clone().into()).expect("our own request");
             let tagged = |tags: &[u8]| {
                 let (last, body) = whole.split_last().expect("not empty");

@@ -38,11 +38,7 @@ fn partition_that_is_listed_repeatedly_is_described_once() {
     let mut queues = Queues::single();
     queues.produce(NodeId(1), ("t", 0), 5, 1);
     assert_eq!(queues.alter("g", ("t", 0), 2), OK);
-    let topic = DescribeShareGroupOffsetsRequestTopic {
-        topic_name: "t".into(),
-        partitions: vec![0; 4_000],
-        ..Default::default()
-    };
+    let topic = DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0; 4_000] };
     let group =
         DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: Some(vec![topic.clone(), topic]) };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
