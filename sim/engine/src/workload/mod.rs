@@ -29,6 +29,7 @@ mod offset_reset;
 mod operator;
 pub(crate) mod outside_connections;
 mod pager;
+pub(crate) mod process;
 mod producer;
 pub(crate) mod program;
 pub(crate) mod proxy;
@@ -271,7 +272,7 @@ pub(crate) fn topic_round_trip(scenario: &Scenario, check: usize) -> Box<dyn Pro
     let mut config = client_config(scenario, "manager", &mut rng);
     scenario.patience.apply_long_timeouts(&mut config);
     let replication = scenario.brokers.min(3) as i16;
-    Box::new(topic_round_trip::TopicRoundTrip::new(config, format!("act-{check}"), replication))
+    topic_round_trip::workload(config, format!("act-{check}"), replication)
 }
 
 /// Creates the client of the liveness check that sends invalid requests.

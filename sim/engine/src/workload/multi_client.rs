@@ -52,7 +52,7 @@ impl MultiClientProcess {
             shared: &mut *cx.shared,
             user: cx.user,
             faults_end: cx.faults_end,
-            disturbances: cx.disturbances,
+            disturbances: &mut *cx.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,

@@ -7,18 +7,16 @@
 //! The client must continue at the start or the end of that log, as it is configured to, and report the position that
 //! it gave up. It must not move any position that is in range.
 
-use std::collections::VecDeque;
-
-use tidelog_client::link::Link;
-use tidelog_client::{CallId, Config, Failure, GroupConfig, Input, OffsetSpec, Operation, Outcome};
-use tidelog_properties::history::{self, Op, OpId};
+use tidelog_client::{Config, GroupConfig, OffsetSpec, Operation, Outcome};
+use tidelog_properties::history::{self, Op};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
-use super::program::{Program, WorkloadContext, client_config, config_for_incarnation};
+use super::process::{OwnClient, Process, Workload};
+use super::program::{Program, client_config, config_for_incarnation};
 use super::shared_topics::plain_topic;
 use crate::random::streams;
 use crate::scenario::{SECOND, Scenario};
@@ -36,33 +34,15 @@ pub(super) fn program(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn P
         return None;
     }
     let mut rng = Rng::stream(scenario.seed, &[streams::PAIRS, 2]);
-    Some(Box::new(LaggingMember {
+    let member = LaggingMember {
         topic: plain_topic(scenario)?,
         offsets_expire: scenario.groups.iter().any(|group| group.kept > 0),
         config: Config { mutants, ..client_config(scenario, CLIENT_ID, &mut rng) },
         rng,
         rounds: 0,
-        round: None,
         next_round_at: 0,
-        is_draining: false,
-    }))
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    /// Lists a partition's log start offset or high watermark.
-    List {
-        partition: usize,
-        at: OffsetSpec,
-    },
-    Commit,
-    Delete {
-        partition: usize,
-        before: i64,
-    },
-    Subscribe,
-    Poll,
-    Unsubscribe,
+    };
+    Some(Workload::new("lagging group member", member.config.clone(), member, LaggingMember::run).until_drained())
 }
 
 /// The observations of a round in one partition.
@@ -102,95 +82,6 @@ impl Observed {
     }
 }
 
-#[derive(Debug)]
-struct Round {
-    link: Link,
-    group: GroupConfig,
-    /// Where the client must continue if a position is out of range.
-    reset: OffsetSpec,
-    partitions: Vec<Observed>,
-    /// The first step is in progress.
-    steps: VecDeque<Step>,
-    deletion: Option<OpId>,
-}
-
-impl Round {
-    fn listings(&self) -> impl Iterator<Item = Step> + use<> {
-        let both = |partition| [OffsetSpec::Earliest, OffsetSpec::Latest].map(|at| Step::List { partition, at });
-        (0..self.partitions.len()).flat_map(both)
-    }
-
-    /// Draws the offsets to commit, and plans the rest of the round.
-    fn plan(&mut self, rng: &mut Rng) {
-        let victim = rng.below(self.partitions.len() as u64) as usize;
-        for (partition, observed) in self.partitions.iter_mut().enumerate() {
-            let (start, end) = (observed.bounds[0], observed.bounds[1]);
-            observed.committed = start + rng.between(0, start.abs_diff(end)) as i64;
-            if partition == victim && start < end && rng.per_mille(600) {
-                observed.committed = (start + rng.below(3) as i64).min(end - 1);
-                self.steps.push_back(Step::Delete { partition, before: observed.committed + 1 });
-            } else if partition == victim {
-                observed.committed = end + FAR;
-            }
-        }
-        self.steps.extend([Step::Subscribe, Step::Poll]);
-        self.steps.extend(self.listings().chain([Step::Unsubscribe]));
-    }
-
-    /// Starts the call of the first step.
-    fn begin_step(&mut self, name: &str, rng: &mut Rng, cx: &mut WorkloadContext<'_>) {
-        let topic = name.to_owned();
-        let operation = match self.steps[0] {
-            Step::List { partition, at } => Operation::ListOffsets { topic, partition: partition as i32, at },
-            Step::Commit => {
-                self.plan(rng);
-                let offsets =
-                    (0..).zip(&self.partitions).map(|(index, it)| (topic.clone(), index, Offset(it.committed)));
-                Operation::SetGroupPositions { group: self.group.group.clone(), positions: offsets.collect() }
-            }
-            Step::Delete { partition, before } => {
-                let partition = partition as i32;
-                self.deletion = Some(cx.recorder.begin(Op::DeleteRecords { topic: topic.clone(), partition, before }));
-                Operation::DeleteRecords { topic, partition, before: Some(Offset(before)) }
-            }
-            Step::Subscribe => Operation::Subscribe { topics: vec![topic], group: self.group.clone() },
-            Step::Poll => Operation::Poll { max_records: 20, max_wait: Duration::from_millis(200) },
-            Step::Unsubscribe => Operation::Unsubscribe { for_good: false },
-        };
-        self.link.call(operation);
-    }
-
-    fn completed(&mut self, outcome: Outcome) {
-        match (self.steps[0], outcome) {
-            (Step::List { partition, .. }, Outcome::Offset { offset, .. }) => {
-                self.partitions[partition].bounds.push(offset.map_or(0, |offset| offset.0));
-            }
-            (Step::Poll, Outcome::Polled { records, progress }) => {
-                for at in progress.iter().filter(|at| at.high_watermark.is_some()) {
-                    let first = records.iter().find(|record| record.partition == at.partition);
-                    if let Some(observed) = self.partitions.get_mut(at.partition as usize) {
-                        observed.resumed.get_or_insert(first.map_or(at.position, |record| record.offset).0);
-                    }
-                }
-            }
-            _ => {}
-        }
-        if !matches!(self.steps[0], Step::Poll) || self.partitions.iter().all(|it| it.resumed.is_some()) {
-            self.steps.pop_front();
-        }
-    }
-
-    fn note_abandoned_positions(&mut self) {
-        for ((_, partition), position) in self.link.client.take_abandoned_positions() {
-            if let Some(observed) = self.partitions.get_mut(partition as usize) {
-                observed.abandoned.get_or_insert(position.0);
-            }
-        }
-    }
-}
-
-/// A raw program that owns its Kafka client, because these settings and reports are not operations.
-#[derive(Debug)]
 struct LaggingMember {
     topic: String,
     /// Whether a committed offset may expire before the member reads it.
@@ -198,142 +89,147 @@ struct LaggingMember {
     config: Config,
     rng: Rng,
     rounds: u64,
-    round: Option<Round>,
     next_round_at: u64,
-    is_draining: bool,
 }
 
 impl LaggingMember {
-    fn begin_round(&mut self, partitions: usize, cx: &mut WorkloadContext<'_>) {
+    async fn run(&mut self, process: Process) {
+        process.waits_for(format!("a round with an offset of {} that is out of range", self.topic));
+        loop {
+            process.rest_until(self.next_round_at).await;
+            if process.is_draining() {
+                return;
+            }
+            let Some(count) = process.shared(|shared| shared.topic(&self.topic).map(|topic| topic.partitions)) else {
+                self.next_round_at = process.time() + PAUSE_MAX;
+                continue;
+            };
+            self.run_round(&process, vec![Observed::default(); count as usize]).await;
+            self.next_round_at = process.time() + self.rng.between(1, PAUSE_MAX);
+        }
+    }
+
+    async fn run_round(&mut self, process: &Process, mut partitions: Vec<Observed>) {
         self.rounds += 1;
-        let mut link = Link::new(self.rounds, config_for_incarnation(&self.config, self.rounds));
+        let client = process.open_client(config_for_incarnation(&self.config, self.rounds));
         let [default, mut reset] =
             [(); 2].map(|()| [OffsetSpec::Earliest, OffsetSpec::Latest][self.rng.below(2) as usize]);
         if self.rng.per_mille(600) {
-            link.client.set_out_of_range_reset(reset);
+            client.with(|client| client.set_out_of_range_reset(reset));
         } else {
             reset = default;
         }
+        let name = format!("{CLIENT_ID}-{}", self.rounds);
         let group = GroupConfig {
             session: Duration::from_secs(2),
             heartbeat: Duration::from_millis(500),
             rebalance: Duration::from_secs(2),
             reset: default,
             commits: false,
-            ..GroupConfig::new(format!("{CLIENT_ID}-{}", self.rounds))
+            ..GroupConfig::new(name.clone())
         };
-        let partitions = vec![Observed::default(); partitions];
-        let mut round = Round { link, group, reset, partitions, steps: VecDeque::new(), deletion: None };
-        round.steps = round.listings().chain([Step::Commit]).collect();
-        round.begin_step(&self.topic, &mut self.rng, cx);
-        self.round = Some(round);
-    }
-
-    fn end_round(&mut self, round: &Round, cx: &mut WorkloadContext<'_>) {
-        round.link.close(&mut |effect| cx.net_effects.push(effect));
-        self.next_round_at = cx.now + self.rng.between(1, PAUSE_MAX);
-        for (index, observed) in (0..).zip(&round.partitions) {
+        self.observe(process, &client, group, &mut partitions).await;
+        client.close();
+        for (index, observed) in (0..).zip(&partitions) {
             if observed.abandoned.is_some() && observed.resumed.is_some() {
-                cx.shared.count_work("offset_reset", 1);
+                process.shared(|shared| shared.count_work("offset_reset", 1));
             }
-            let Some(expected) = observed.check(round.reset, self.offsets_expire) else { continue };
-            let Observed { committed, abandoned, resumed, .. } = observed;
-            let resumed = resumed.unwrap_or_default();
-            let message = format!(
-                "A member of {} whose committed offset of {}-{index} was {committed} continued at offset {resumed}.",
-                round.group.group, self.topic
-            );
-            let reported = abandoned.map_or("no position".to_owned(), |position| format!("offset {position}"));
-            let details =
-                Details::new(expected, format!("it continues at {resumed}, and reports {reported} as given up"))
-                    .about([
-                        Subject::Partition(self.topic.clone(), index),
-                        Subject::ConsumerGroup(round.group.group.clone()),
-                    ])
-                    .fact(Fact::new(cx.now, &message));
-            cx.recorder.report(DetailedViolation::new("wrong-reset", message, details));
+            if let Some(expected) = observed.check(reset, self.offsets_expire) {
+                self.report(process, &name, index, observed, expected);
+            }
         }
     }
 
-    /// Runs the client until it waits, and sets the next wake-up.
-    fn run_due(&mut self, cx: &mut WorkloadContext<'_>) {
-        while let Some(mut round) = self.round.take() {
-            round.link.flush(cx.clocks, &mut |effect| cx.net_effects.push(effect));
-            round.note_abandoned_positions();
-            let Some((_, result)) = round.link.take_completed().pop() else {
-                cx.wake = round.link.deadline().map(|at| cx.when(at));
-                self.round = Some(round);
-                return;
-            };
-            match (round.deletion.take(), &result) {
-                (Some(op), Ok(_)) => cx.recorder.end(op, history::Outcome::Done),
-                (Some(op), Err(failure)) => cx.recorder.fail(op, failure),
-                (None, _) => {}
-            }
-            match result {
-                Ok(outcome) => round.completed(outcome),
-                Err(_) => round.steps.clear(),
-            }
-            if round.steps.is_empty() {
-                self.end_round(&round, cx);
-            } else {
-                round.begin_step(&self.topic, &mut self.rng, cx);
-                self.round = Some(round);
+    /// Makes the calls of a round, and returns `None` as soon as one fails.
+    async fn observe(
+        &mut self,
+        process: &Process,
+        client: &OwnClient,
+        group: GroupConfig,
+        partitions: &mut [Observed],
+    ) -> Option<()> {
+        self.list_bounds(client, partitions).await?;
+        let victim = self.draw_offsets(partitions);
+        let positions = (0..).zip(&*partitions).map(|(index, it)| (self.topic.clone(), index, Offset(it.committed)));
+        let commit = Operation::SetGroupPositions { group: group.group.clone(), positions: positions.collect() };
+        client.call(commit).await.ok()?;
+        if let Some((partition, before)) = victim {
+            let topic = self.topic.clone();
+            let op = process.history(|it| it.begin(Op::DeleteRecords { topic: topic.clone(), partition, before }));
+            let result = client.call(Operation::DeleteRecords { topic, partition, before: Some(Offset(before)) }).await;
+            process.history(|history| match &result {
+                Ok(_) => history.end(op, history::Outcome::Done),
+                Err(failure) => history.fail(op, failure),
+            });
+            result.ok()?;
+        }
+        client.call(Operation::Subscribe { topics: vec![self.topic.clone()], group }).await.ok()?;
+        while partitions.iter().any(|it| it.resumed.is_none()) {
+            poll(client, partitions).await?;
+        }
+        self.list_bounds(client, partitions).await?;
+        client.call(Operation::Unsubscribe { for_good: false }).await.ok().map(drop)
+    }
+
+    async fn list_bounds(&self, client: &OwnClient, partitions: &mut [Observed]) -> Option<()> {
+        for (partition, observed) in (0..).zip(partitions) {
+            for at in [OffsetSpec::Earliest, OffsetSpec::Latest] {
+                let list = Operation::ListOffsets { topic: self.topic.clone(), partition, at };
+                if let Outcome::Offset { offset, .. } = client.call(list).await.ok()? {
+                    observed.bounds.push(offset.map_or(0, |offset| offset.0));
+                }
             }
         }
-        cx.wake = (!self.is_draining).then_some(self.next_round_at);
+        Some(())
+    }
+
+    /// Draws the offsets to commit. Returns the partition whose records must be deleted, and the offset before which.
+    fn draw_offsets(&mut self, partitions: &mut [Observed]) -> Option<(i32, i64)> {
+        let victim = self.rng.below(partitions.len() as u64) as i32;
+        let mut deletion = None;
+        for (partition, observed) in (0..).zip(partitions) {
+            let (start, end) = (observed.bounds[0], observed.bounds[1]);
+            observed.committed = start + self.rng.between(0, start.abs_diff(end)) as i64;
+            if partition == victim && start < end && self.rng.per_mille(600) {
+                observed.committed = (start + self.rng.below(3) as i64).min(end - 1);
+                deletion = Some((partition, observed.committed + 1));
+            } else if partition == victim {
+                observed.committed = end + FAR;
+            }
+        }
+        deletion
+    }
+
+    fn report(&self, process: &Process, group: &str, index: i32, observed: &Observed, expected: String) {
+        let Observed { committed, abandoned, resumed, .. } = observed;
+        let resumed = resumed.unwrap_or_default();
+        let message = format!(
+            "A member of {group} whose committed offset of {}-{index} was {committed} continued at offset {resumed}.",
+            self.topic
+        );
+        let reported = abandoned.map_or("no position".to_owned(), |position| format!("offset {position}"));
+        let details = Details::new(expected, format!("it continues at {resumed}, and reports {reported} as given up"))
+            .about([Subject::Partition(self.topic.clone(), index), Subject::ConsumerGroup(group.to_owned())])
+            .fact(Fact::new(process.time(), &message));
+        process.history(|history| history.report(DetailedViolation::new("wrong-reset", message, details)));
     }
 }
 
-impl Program for LaggingMember {
-    fn label(&self) -> String {
-        "lagging group member".to_owned()
+/// Polls once, and notes where the client has continued and which positions it has given up.
+async fn poll(client: &OwnClient, partitions: &mut [Observed]) -> Option<()> {
+    let outcome = client.call(Operation::Poll { max_records: 20, max_wait: Duration::from_millis(200) }).await.ok()?;
+    for ((_, partition), position) in client.with(|client| client.take_abandoned_positions()) {
+        if let Some(observed) = partitions.get_mut(partition as usize) {
+            observed.abandoned.get_or_insert(position.0);
+        }
     }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn is_raw(&self) -> bool {
-        true
-    }
-
-    fn restarted(&mut self, _: u64) -> Config {
-        self.round = None;
-        self.config()
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.round.is_none() && !self.is_draining && cx.now >= self.next_round_at {
-            match cx.shared.topic(&self.topic) {
-                Some(topic) => self.begin_round(topic.partitions as usize, cx),
-                None => self.next_round_at = cx.now + PAUSE_MAX,
+    if let Outcome::Polled { records, progress } = outcome {
+        for at in progress.iter().filter(|at| at.high_watermark.is_some()) {
+            let first = records.iter().find(|record| record.partition == at.partition);
+            if let Some(observed) = partitions.get_mut(at.partition as usize) {
+                observed.resumed.get_or_insert(first.map_or(at.position, |record| record.offset).0);
             }
         }
-        self.run_due(cx);
     }
-
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        if let Some(round) = &mut self.round {
-            round.link.on_net(cx.clocks, &input, &mut |effect| cx.net_effects.push(effect));
-            self.run_due(cx);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("a raw program has no Kafka client that could complete {call:?}")
-    }
-
-    fn drain(&mut self) {
-        self.is_draining = true;
-    }
-
-    fn idle(&self) -> bool {
-        self.is_draining && self.round.is_none()
-    }
-
-    fn waiting_for(&self) -> String {
-        let step = self.round.as_ref().and_then(|round| round.steps.front());
-        format!("{step:?}, with an offset of {} that is out of range", self.topic)
-    }
+    Some(())
 }

@@ -28,7 +28,7 @@ pub(crate) struct WorkloadContext<'a> {
     pub(crate) shared: &'a mut SharedState,
     /// The account with which the client logs in.
     pub(crate) user: Option<&'static str>,
-    pub(crate) disturbances: &'a Disturbances,
+    pub(crate) disturbances: &'a mut Disturbances,
     /// When the faults end, in virtual microseconds.
     pub(crate) faults_end: u64,
     /// Output: calls to the Kafka client.

@@ -65,6 +65,12 @@ impl<A> RawConnections<A> {
         self
     }
 
+    /// The first connection gets the id that follows `id`.
+    pub(super) fn with_ids_after(mut self, id: u64) -> Self {
+        self.connections.last = id;
+        self
+    }
+
     /// Sends a request. Responses arrive in request order.
     pub(super) fn send(&mut self, conn: u64, api_version: i16, body: &RequestBody, tag: A, out: &mut Vec<Effect>) {
         self.connections.transmit(conn, api_version, body, out);
@@ -148,7 +154,7 @@ impl Connections {
         self.connections.values().any(|connection| !connection.waiting.is_empty())
     }
 
-    fn transmit(&mut self, conn: u64, api_version: i16, body: &RequestBody, out: &mut Vec<Effect>) {
+    pub(super) fn transmit(&mut self, conn: u64, api_version: i16, body: &RequestBody, out: &mut Vec<Effect>) {
         let Some(connection) = self.connections.get_mut(&conn) else { return };
         let (api_key, correlation_id) = (body.api_key(), connection.next);
         connection.next += 1;
@@ -161,7 +167,7 @@ impl Connections {
         }
     }
 
-    fn receive(&mut self, input: Input, out: &mut Vec<Effect>) -> Vec<(u64, ResponseBody)> {
+    pub(super) fn receive(&mut self, input: Input, out: &mut Vec<Effect>) -> Vec<(u64, ResponseBody)> {
         match input {
             Input::Connected { conn } => {
                 if let Some(connection) = self.connections.get_mut(&conn) {

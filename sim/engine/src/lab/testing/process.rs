@@ -1,25 +1,19 @@
-//! Runs an application's future as a simulated client.
-//!
-//! The future and its [`Process`] share a mailbox. The future leaves its calls there and returns `Pending`. The process
-//! passes them to the simulated Kafka client, and polls the future again once it has their results.
+//! Runs an application's future as a workload, and keeps a journal of its calls and exits.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::fmt;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 
-use tidelog_client::{CallId, Config, Failure, Kafka, Operation, Outcome};
+use tidelog_client::{Config, Failure, Kafka, Operation, Outcome};
 use tidelog_properties::Details;
-use tidelog_protocol::rng::Rng;
-use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_protocol::time::{Duration, Now};
 
 use super::journal::{Journal, Status};
 use crate::panics::catch_panic;
 use crate::report::trace::clipped;
 use crate::scenario::SECOND;
-use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::process::{Pending, Process, Workload};
 use crate::world::lab::application::ApplicationFailure;
 
 /// The time from the result of a call until the application continues, in microseconds. Without it, a loop of calls
@@ -27,12 +21,8 @@ use crate::world::lab::application::ApplicationFailure;
 const RESUME_DELAY: u64 = 100;
 /// The interval at which a future is polled while it waits for something other than its client, in microseconds.
 const FOREIGN_POLL_INTERVAL: u64 = 10_000;
-/// The longest time that a kill waits for the next call, in microseconds.
-const KILL_DELAY_MAX: u64 = SECOND;
 /// The time until a process that has returned starts again, in microseconds.
 const RESTART_DELAY: u64 = SECOND;
-
-type Results = Vec<Result<Outcome, Failure>>;
 
 /// A running application. It ends with `Ok` if it must not start again, and otherwise with a text of its result.
 pub(super) type Task = Pin<Box<dyn Future<Output = Result<(), String>>>>;
@@ -40,217 +30,151 @@ pub(super) type Task = Pin<Box<dyn Future<Output = Result<(), String>>>>;
 /// Starts an application.
 pub(super) type Start = Rc<dyn Fn(LabKafka) -> Task>;
 
-#[derive(Debug)]
-enum Request {
-    Calls(Vec<Operation>),
-    Sleep(Duration),
-}
-
-#[derive(Debug)]
-struct Mailbox {
-    now: Now,
-    rng: Rng,
-    /// There are several only if the application has dropped the futures of all but the last.
-    requests: Vec<Request>,
-    results: Option<Results>,
-    waker: Option<Waker>,
-}
-
 /// The client of a simulated process. See [`Kafka`].
 #[derive(Debug)]
 pub struct LabKafka {
-    mailbox: Rc<RefCell<Mailbox>>,
-    instance: u32,
+    process: Process,
+    instance: Rc<Instance>,
+    has_subscribed: Rc<Cell<bool>>,
 }
 
 impl LabKafka {
     /// Returns the number of this instance of the process, from 1. A restart keeps it, so it suits a transactional id
     /// or the id of a static member.
     pub fn instance(&self) -> u32 {
-        self.instance
+        self.instance.number
     }
 
-    async fn wait_for(&mut self, request: Request) -> Results {
-        self.mailbox.borrow_mut().results = None;
-        self.mailbox.borrow_mut().requests.push(request);
-        let poll = |cx: &mut Context<'_>| {
-            let mut mailbox = self.mailbox.borrow_mut();
-            // A combinator may poll only the futures that have woken it.
-            mailbox.waker = Some(cx.waker().clone());
-            mailbox.results.take().map_or(Poll::Pending, Poll::Ready)
-        };
-        std::future::poll_fn(poll).await
+    /// Records the call that follows, unless a kill has waited for it.
+    async fn announce(&self, call: String) {
+        let Instance { name, journal, .. } = &*self.instance;
+        if let Some(down) = self.process.deferred_kill() {
+            self.instance.note(&self.process, &format!("is killed just before it calls {}", clipped(call, 80)));
+            self.process.exit(down).await;
+        }
+        let start = self.process.shared(|shared| shared.lab.window.map_or(0, |(start, _)| start));
+        let mut journal = journal.borrow_mut();
+        journal.call(name, self.process.time() - start, call);
+        self.process.waits_for(journal.status(name).last_call.clone().unwrap_or_default());
     }
 }
 
 impl Kafka for LabKafka {
-    async fn call_all(&mut self, operations: Vec<Operation>) -> Results {
-        self.wait_for(Request::Calls(operations)).await
+    async fn call_all(&mut self, operations: Vec<Operation>) -> Vec<Result<Outcome, Failure>> {
+        let call = match &operations[..] {
+            [operation] => format!("{operation:?}"),
+            _ => format!("{operations:?}"),
+        };
+        self.announce(call).await;
+        if operations.iter().any(|operation| matches!(operation, Operation::Subscribe { .. })) {
+            self.has_subscribed.set(true);
+        }
+        let results = self.process.call_all(operations).await;
+        self.process.rest(RESUME_DELAY).await;
+        results
     }
 
     async fn sleep(&mut self, duration: Duration) {
-        self.wait_for(Request::Sleep(duration)).await;
+        self.announce(format!("sleep({} us)", duration.0)).await;
+        self.process.sleep(duration).await;
     }
 
     fn now(&self) -> Now {
-        self.mailbox.borrow().now
+        self.process.now()
     }
 
     fn random(&mut self) -> u64 {
-        self.mailbox.borrow_mut().rng.next_u64()
+        self.process.random()
     }
-}
-
-/// The event that the future waits for.
-#[derive(Debug, Default)]
-enum Awaited {
-    #[default]
-    Nothing,
-    Results(BTreeMap<CallId, Option<Result<Outcome, Failure>>>, usize),
-    Time(Instant),
-}
-
-/// The state of a process that a kill ends.
-struct Incarnation {
-    task: Task,
-    mailbox: Rc<RefCell<Mailbox>>,
-    awaited: Awaited,
-    has_subscribed: bool,
 }
 
 /// One instance of a process.
-pub(super) struct Process {
+#[derive(Debug)]
+pub(super) struct Instance {
     name: String,
     /// Counts from 1, and is 0 for the observer.
-    instance: u32,
-    start: Start,
-    config: Config,
+    number: u32,
     journal: Rc<RefCell<Journal>>,
-    incarnation: Option<Incarnation>,
-    restarts: u64,
     /// Whether it has succeeded or panicked, and so never starts again.
-    is_finished: bool,
-    calls: Calls,
-    /// The latest time and the downtime of a kill that waits for the next call.
-    deferred_kill: Option<(u64, u64)>,
-    exits_for: Option<u64>,
+    is_finished: Cell<bool>,
 }
 
-impl fmt::Debug for Process {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Process").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl Process {
+impl Instance {
     /// Creates an instance whose name is the client id of `config`.
-    pub(super) fn new(
+    pub(super) fn workload(
         config: Config,
-        instance: u32,
+        number: u32,
         is_job: bool,
         start: Start,
         journal: Rc<RefCell<Journal>>,
-    ) -> Self {
+    ) -> Box<Workload> {
         let name = config.client_id.clone();
         journal.borrow_mut().instances.insert(name.clone(), Status { is_unfinished: is_job, ..Status::default() });
-        Self {
-            name,
-            instance,
-            start,
-            config,
-            journal,
-            incarnation: None,
-            restarts: 0,
-            is_finished: false,
-            calls: Calls::default(),
-            deferred_kill: None,
-            exits_for: None,
+        let instance = Rc::new(Self { name: name.clone(), number, journal, is_finished: Cell::new(false) });
+        let run = async move |(): &mut (), process| instance.run(process, &start).await;
+        let workload = Workload::new(name, config, (), run).deferring_kills();
+        // Only the observer holds up a run. It waits for the processes, so that they and not tidelog get the blame.
+        if number > 0 { workload.in_background() } else { workload }
+    }
+
+    async fn run(self: &Rc<Self>, process: Process, start: &Start) {
+        if self.is_finished.get() {
+            return;
         }
-    }
-
-    /// Starts the application if necessary, and polls it unless it is still waiting.
-    fn poll(&mut self, now: Now) -> Poll<Result<(), String>> {
-        let it = self.incarnation.get_or_insert_with(|| {
-            let rng = Rng::stream(self.config.seed, &[self.restarts, 1]);
-            let mailbox = Rc::new(RefCell::new(Mailbox { now, rng, requests: Vec::new(), results: None, waker: None }));
-            let task = (self.start)(LabKafka { mailbox: mailbox.clone(), instance: self.instance });
-            Incarnation { task, mailbox, awaited: Awaited::Nothing, has_subscribed: false }
-        });
-        let results = match &mut it.awaited {
-            Awaited::Nothing => None,
-            Awaited::Results(results, 0) => Some(std::mem::take(results).into_values().flatten().collect()),
-            Awaited::Time(until) if *until <= now.mono => Some(Vec::new()),
-            Awaited::Results(..) | Awaited::Time(_) => return Poll::Pending,
-        };
-        it.awaited = Awaited::Nothing;
-        it.mailbox.borrow_mut().now = now;
-        it.mailbox.borrow_mut().results = results;
-        let waker = it.mailbox.borrow_mut().waker.take();
-        waker.into_iter().for_each(Waker::wake);
-        it.task.as_mut().poll(&mut Context::from_waker(Waker::noop()))
-    }
-
-    /// Carries out the requests that the future has left in the mailbox, unless a kill comes first.
-    fn take_requests(&mut self, cx: &mut WorkloadContext<'_>) {
-        let Some(it) = &mut self.incarnation else { return };
-        let mut journal = self.journal.borrow_mut();
-        let start = cx.shared.lab.window.map_or(0, |(start, _)| start);
-        let requests = std::mem::take(&mut it.mailbox.borrow_mut().requests);
-        for request in requests {
-            let text = describe(&request);
-            if let Some((_, down)) = self.deferred_kill {
-                let text = format!("{} is killed just before it calls {}", self.name, clipped(text, 80));
-                journal.facts.push(cx.recorder.stamp().fact(text));
-                self.exits_for = Some(down);
-                return;
+        let has_subscribed = Rc::new(Cell::new(false));
+        let kafka =
+            LabKafka { process: process.clone(), instance: self.clone(), has_subscribed: has_subscribed.clone() };
+        let must_exit = match self.supervise(&process, async { start(kafka).await }).await {
+            Ok(Ok(())) => {
+                self.journal.borrow_mut().status(&self.name).is_unfinished = false;
+                // A report shows an exit as a kill, so a finished job exits only to end its heartbeats.
+                has_subscribed.get()
             }
-            journal.call(&self.name, cx.now - start, text);
-            it.awaited = match request {
-                Request::Sleep(duration) => Awaited::Time(cx.clocks.mono + duration),
-                Request::Calls(operations) => {
-                    it.has_subscribed |= operations.iter().any(|it| matches!(it, Operation::Subscribe { .. }));
-                    let first = cx.calls.len();
-                    cx.calls.extend(operations.into_iter().map(|operation| (self.calls.next_id(), operation)));
-                    let calls = &cx.calls[first..];
-                    Awaited::Results(calls.iter().map(|(call, _)| (*call, None)).collect(), calls.len())
-                }
-            };
-        }
-        journal.status(&self.name).waits_elsewhere = matches!(it.awaited, Awaited::Nothing);
-        let delay = match it.awaited {
-            Awaited::Nothing => Some(FOREIGN_POLL_INTERVAL),
-            Awaited::Results(_, pending) => (pending == 0).then_some(RESUME_DELAY),
-            Awaited::Time(until) => Some(until.since(cx.clocks.mono).0.max(RESUME_DELAY)),
-        };
-        let kill_at = self.deferred_kill.map(|(at, _)| at);
-        cx.wake = delay.map(|delay| cx.now.saturating_add(delay)).into_iter().chain(kill_at).min();
-        self.exits_for = self.deferred_kill.filter(|(at, _)| *at <= cx.now).map(|(_, down)| down);
-    }
-
-    fn on_return(&mut self, result: Result<(), String>, cx: &WorkloadContext<'_>) {
-        let mut journal = self.journal.borrow_mut();
-        self.is_finished = result.is_ok();
-        // A report shows an exit as a kill, so a finished job exits only if that is needed to end its heartbeats.
-        let has_subscribed = self.incarnation.as_ref().is_some_and(|it| it.has_subscribed);
-        self.exits_for = if self.is_finished { has_subscribed.then_some(0) } else { Some(RESTART_DELAY) };
-        match result {
-            Ok(()) => journal.status(&self.name).is_unfinished = false,
-            Err(result) => {
+            Ok(Err(result)) => {
                 let result = clipped(result, 300);
-                journal.facts.push(cx.recorder.stamp().fact(format!("{} returns {result}", self.name)));
-                journal.status(&self.name).last_exit = Some(result);
+                self.note(&process, &format!("returns {result}"));
+                self.journal.borrow_mut().status(&self.name).last_exit = Some(result);
+                process.exit(RESTART_DELAY).await
             }
+            Err(message) => {
+                self.report_panic(&process, &message);
+                true
+            }
+        };
+        self.is_finished.set(true);
+        process.set_unfinished(false);
+        if must_exit {
+            process.exit(0).await;
         }
     }
 
-    fn on_panic(&mut self, message: &str, cx: &WorkloadContext<'_>) {
-        let mut journal = self.journal.borrow_mut();
-        self.is_finished = true;
-        self.exits_for = Some(0);
+    /// Returns the output of the application, or the message of its panic.
+    async fn supervise<T>(&self, process: &Process, application: impl Future<Output = T>) -> Result<T, String> {
+        let mut application = std::pin::pin!(application);
+        let mut foreign_wait = None;
+        poll_fn(|cx| {
+            foreign_wait.take();
+            let polled = catch_panic(|| application.as_mut().poll(cx))?;
+            if polled.is_pending() && !process.is_awaited() {
+                foreign_wait = Some(ForeignWait::new(self, process));
+            }
+            polled.map(Ok)
+        })
+        .await
+    }
+
+    /// Adds a fact to the report. `phrase` follows the instance's name.
+    fn note(&self, process: &Process, phrase: &str) {
+        let stamp = process.history(|history| history.stamp());
+        self.journal.borrow_mut().facts.push(stamp.fact(format!("{} {phrase}", self.name)));
+    }
+
+    fn report_panic(&self, process: &Process, message: &str) {
+        self.note(process, "panics");
         let is_runtime = ["no reactor running", "Tokio 1.x runtime"].iter().any(|it| message.contains(it));
         let hint = if is_runtime { ". A simulated process has no runtime; use `Kafka::sleep`" } else { "" };
+        let mut journal = self.journal.borrow_mut();
         let status = journal.status(&self.name).describe(&self.name);
-        journal.facts.push(cx.recorder.stamp().fact(format!("{} panics", self.name)));
         journal.failure.get_or_insert(ApplicationFailure {
             name: "no-panic".to_owned(),
             message: format!("The process {} panicked: {message}{hint}", self.name),
@@ -259,81 +183,22 @@ impl Process {
     }
 }
 
-fn describe(request: &Request) -> String {
-    match request {
-        Request::Calls(operations) if operations.len() == 1 => format!("{:?}", operations[0]),
-        Request::Calls(operations) => format!("{operations:?}"),
-        Request::Sleep(duration) => format!("sleep({} us)", duration.0),
+/// Exists while the application waits for something other than its client. The journal shows that until the next poll
+/// or a kill.
+struct ForeignWait<'a> {
+    instance: &'a Instance,
+    _next_poll: Pending<()>,
+}
+
+impl<'a> ForeignWait<'a> {
+    fn new(instance: &'a Instance, process: &Process) -> Self {
+        instance.journal.borrow_mut().status(&instance.name).waits_elsewhere = true;
+        Self { instance, _next_poll: process.rest(FOREIGN_POLL_INTERVAL) }
     }
 }
 
-impl Program for Process {
-    fn label(&self) -> String {
-        self.name.clone()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if self.is_finished || self.exits_for.is_some() {
-            return;
-        }
-        match catch_panic(|| self.poll(cx.clocks)) {
-            Ok(Poll::Pending) => self.take_requests(cx),
-            Ok(Poll::Ready(result)) => self.on_return(result, cx),
-            Err(message) => self.on_panic(&message, cx),
-        }
-        // The first call after a restart is not followed by a look at `exits_for`.
-        if self.exits_for.is_some() {
-            cx.wake = Some(cx.now);
-        }
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        if let Some(Incarnation { awaited: Awaited::Results(results, pending), .. }) = &mut self.incarnation
-            && let Some(slot) = results.get_mut(&call)
-        {
-            *slot = Some(result);
-            *pending -= 1;
-            cx.wake = (*pending == 0).then_some(cx.now + RESUME_DELAY);
-        }
-    }
-
-    /// Application code takes no virtual time, so a kill at a given time would never fall between a side effect and the
-    /// call that follows it. Half of the kills therefore wait for that call.
-    fn defer_kill(&mut self, now: u64, down: u64) -> bool {
-        let is_running = self.incarnation.is_some() && !self.is_finished;
-        let defers = is_running && Rng::stream(self.config.seed, &[now, 2]).per_mille(500);
-        if defers {
-            self.deferred_kill.get_or_insert((now + KILL_DELAY_MAX, down));
-        }
-        defers
-    }
-
-    fn exits_for(&self) -> Option<u64> {
-        self.exits_for
-    }
-
-    fn restarted(&mut self, incarnation: u64) -> Config {
-        // A destructor that panics would not have run in a killed process.
-        let _ = catch_panic(|| drop(self.incarnation.take()));
-        self.restarts = incarnation;
-        self.deferred_kill = None;
-        self.exits_for = None;
-        self.journal.borrow_mut().status(&self.name).waits_elsewhere = false;
-        config_for_incarnation(&self.config, incarnation)
-    }
-
-    fn drain(&mut self) {}
-
-    /// Only the observer holds up a run. It waits for the processes, so that they and not tidelog get the blame.
-    fn idle(&self) -> bool {
-        self.is_finished || self.instance > 0
-    }
-
-    fn waiting_for(&self) -> String {
-        format!("a call ({})", self.journal.borrow_mut().status(&self.name).describe(&self.name))
+impl Drop for ForeignWait<'_> {
+    fn drop(&mut self) {
+        self.instance.journal.borrow_mut().status(&self.instance.name).waits_elsewhere = false;
     }
 }

@@ -11,7 +11,7 @@ use tidelog_protocol::time::Duration;
 
 use super::journal::Journal;
 use super::observer::{Condition, Observer, Records};
-use super::process::{LabKafka, Process, Start};
+use super::process::{Instance, LabKafka, Start};
 use crate::panics::catch_panic;
 use crate::random::streams;
 use crate::report::verdict::Outcome;
@@ -234,8 +234,8 @@ impl Run {
             for instance in 1..=it.instances {
                 let config = Config { client_id: format!("{}-{instance}", it.name), ..it.config.clone() };
                 let config = connected(config, spec, &mut rng);
-                let process = Process::new(config, instance, it.is_job, it.start.clone(), journal.clone());
-                programs.push((it.name.clone(), Box::new(process)));
+                let process = Instance::workload(config, instance, it.is_job, it.start.clone(), journal.clone());
+                programs.push((it.name.clone(), process));
             }
         }
         programs
@@ -263,8 +263,8 @@ fn observe(
     });
     let config = Config { fetch_max_wait: Duration::from_millis(10), ..own_config("lab-observer", spec, seed) };
     let own_journal = Rc::new(RefCell::new(Journal::default()));
-    let process = Process::new(config, 0, true, start, own_journal.clone());
-    ((observer, own_journal), Box::new(process))
+    let process = Instance::workload(config, 0, true, start, own_journal.clone());
+    ((observer, own_journal), process)
 }
 
 fn run_checks(checks: Vec<(String, Check)>, end: &End) -> Vec<ApplicationFailure> {

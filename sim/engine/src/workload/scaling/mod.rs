@@ -31,7 +31,7 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         let mut rng = Rng::stream(scenario.seed, &[streams::SCALING, 5]);
         programs.extend(recovered_clients::programs(&config, &mut rng));
         let config = Config { request_timeout: Duration::from_secs(1), ..LogReader::configure(config.clone()) };
-        programs.push(Box::new(orphans::OrphanAborter::new(scenario, config)));
+        programs.push(orphans::workload(scenario, config));
     }
     if spec.racks > 0 {
         let rng = Rng::stream(scenario.seed, &[streams::SCALING, 2]);

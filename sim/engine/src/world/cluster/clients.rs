@@ -1,5 +1,6 @@
 //! Runs the clients and their connections to the brokers.
 
+use tidelog_client::link::CONN_IDS;
 use tidelog_protocol::kafka::FrameReader;
 use tidelog_protocol::rng::Rng;
 
@@ -14,7 +15,7 @@ use crate::report::trace::clipped;
 use crate::scenario::ClientTurn;
 use crate::scenario::security::SASL_PORT;
 use crate::workload::history::ConnectEvent;
-use crate::workload::program::{Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext, conn_of};
 use crate::world::checks::model::refresh_model_view;
 use crate::world::checks::report_loop;
 use crate::world::clients::{Clients, INCARNATION_STRIDE};
@@ -81,7 +82,7 @@ impl Cluster {
             shared: &mut clients.shared,
             user: state.user,
             faults_end: rt.scenario.chaos,
-            disturbances: &rt.disturbances,
+            disturbances: &mut rt.disturbances,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,
@@ -136,7 +137,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn client_step(&mut self, client: u32, input: tidelog_client::Input) {
+    pub(crate) fn client_step(&mut self, client: u32, mut input: tidelog_client::Input) {
         let Self { rt, machines, network, clients, .. } = self;
         let state = &mut clients.all[client as usize];
         let now = state.clock.read(rt.now);
@@ -146,7 +147,7 @@ impl Cluster {
             let text = format!("client {client} {}", show(&input));
             rt.trace_line(None, || text);
         }
-        if clients.all[client as usize].raw {
+        if clients.all[client as usize].raw || is_for_program(&mut input) {
             return self.run_program(client, |program, cx| program.on_network_input(input, cx));
         }
         let mut client_effects = std::mem::take(&mut clients.effects);
@@ -233,6 +234,12 @@ impl Cluster {
         }
         self.network.drop_wire_if_closed(id);
     }
+}
+
+/// Whether `input` belongs to a connection that the program has opened beside those of its Kafka client.
+fn is_for_program(input: &mut tidelog_client::Input) -> bool {
+    use tidelog_client::Input::{Call, Calls, Wake};
+    !matches!(input, Wake | Call { .. } | Calls(_)) && *conn_of(input) >= CONN_IDS
 }
 
 fn connect(

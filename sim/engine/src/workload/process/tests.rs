@@ -1,0 +1,89 @@
+use tidelog_client::{CallId, Config, Effect, Input, Operation, Outcome};
+use tidelog_protocol::kafka::{ApiVersionsRequest, RequestBody};
+use tidelog_protocol::time::Now;
+
+use super::mailbox::Loan;
+use super::{Process, Workload};
+use crate::workload::program::{Program, WorkloadContext};
+
+/// What a workload has asked of the simulator in one step.
+struct Asked {
+    calls: Vec<CallId>,
+    effects: Vec<Effect>,
+    wake: Option<u64>,
+}
+
+fn workload<S: 'static>(state: S, run: impl AsyncFn(&mut S, Process) + 'static) -> Box<Workload> {
+    Workload::new("test", Config::new(Vec::new()), state, run)
+}
+
+fn step(now: u64, event: impl FnOnce(&mut WorkloadContext<'_>)) -> Asked {
+    let mut loan = Loan::default();
+    let mut cx = loan.context(now, Now::default());
+    event(&mut cx);
+    Asked { calls: cx.calls.iter().map(|(call, _)| *call).collect(), effects: cx.net_effects, wake: cx.wake }
+}
+
+#[test]
+fn function_continues_after_its_call_and_its_timer() {
+    let mut it = workload((), async |(), process| {
+        process.waits_for("a flush");
+        process.call(Operation::Unsubscribe { for_good: false }).await.unwrap();
+        process.wait(50).await;
+    });
+    let [call] = step(0, |cx| it.wake(cx)).calls[..] else { panic!("one call") };
+    assert_eq!(it.waiting_for(), "a flush (test)");
+    assert_eq!(step(10, |cx| it.completed(call, Ok(Outcome::Done), cx)).wake, Some(60));
+    assert_eq!(step(20, |cx| it.wake(cx)).wake, Some(60), "an early wake-up does not end a wait");
+    assert!(!it.idle());
+    step(60, |cx| it.wake(cx));
+    assert!(it.idle());
+}
+
+#[test]
+fn kill_drops_the_function_and_its_tasks_but_keeps_the_state() {
+    let mut it = workload(0, async |starts, process| {
+        *starts += 1;
+        if *starts == 1 {
+            process.spawn(async |process| {
+                process.wait(5).await;
+                panic!("a task has survived the kill");
+            });
+        }
+        process.wait(100 * *starts).await;
+    });
+    assert_eq!(step(0, |cx| it.wake(cx)).wake, Some(5));
+    it.restarted(1);
+    assert_eq!(step(10, |cx| it.wake(cx)).wake, Some(210));
+}
+
+#[test]
+fn request_ends_when_its_connection_closes() {
+    let mut it = workload((), async |(), process| {
+        let request = RequestBody::ApiVersions(ApiVersionsRequest::default());
+        assert!(process.connect(1).request(0, &request).await.is_none());
+    });
+    let [Effect::Connect { conn, .. }] = step(0, |cx| it.wake(cx)).effects[..] else { panic!("one connection") };
+    step(1, |cx| it.on_network_input(Input::Connected { conn }, cx));
+    assert!(!it.idle());
+    step(2, |cx| it.on_network_input(Input::Disconnected { conn }, cx));
+    assert!(it.idle());
+}
+
+#[test]
+fn drained_workload_is_idle_only_while_it_rests() {
+    let run = async |(): &mut (), process: Process| {
+        process.rest(10).await;
+        process.wait(10).await;
+        process.rest(10).await;
+    };
+    let mut it = workload((), run).until_drained();
+    step(0, |cx| it.wake(cx));
+    assert!(!it.idle());
+    it.drain();
+    assert!(it.idle());
+    step(10, |cx| it.wake(cx));
+    assert!(!it.idle());
+    step(20, |cx| it.wake(cx));
+    assert!(it.idle());
+}
