@@ -27,48 +27,59 @@ macro_rules! number {
 
 number!(
     /// A broker id (`node.id`). It fits an `i32`.
-    NodeId(u32), "n"
+    NodeId(u32),
+    "n"
 );
 number!(
     /// A replica of a Raft group, tied to one broker and data directory. Ids are never reused within a Raft group. Zero
     /// means no replica.
-    ReplicaId(u64), "r"
+    ReplicaId(u64),
+    "r"
 );
 number!(
     /// A Raft group. Zero is the controller. The other ids are derived from indexes of the controller's log.
-    RaftGroupId(u64), "g"
+    RaftGroupId(u64),
+    "g"
 );
 number!(
     /// An index in a Raft log, starting at 1. Not to be confused with an [`Offset`].
-    Index(u64), "i"
+    Index(u64),
+    "i"
 );
 number!(
     /// A Raft term. It is also the leader epoch of the batches proposed in that term.
-    Term(u64), "t"
+    Term(u64),
+    "t"
 );
 number!(
     /// A Kafka offset in a partition, starting at 0. Not to be confused with an [`Index`].
-    Offset(i64), "o"
+    Offset(i64),
+    "o"
 );
 number!(
     /// A client connection, never reused within an incarnation.
-    ConnId(u64), "c"
+    ConnId(u64),
+    "c"
 );
 number!(
     /// A request on a connection. Ids increase within each connection.
-    RequestId(u64), "q"
+    RequestId(u64),
+    "q"
 );
 number!(
     /// A disk operation, never reused within an incarnation.
-    OpId(u64), "d"
+    OpId(u64),
+    "d"
 );
 number!(
     /// A background computation run by the host, never reused within an incarnation.
-    JobId(u64), "j"
+    JobId(u64),
+    "j"
 );
 number!(
     /// An idempotent producer's id (KIP-98), derived from an index of the controller's log.
-    ProducerId(i64), "p"
+    ProducerId(i64),
+    "p"
 );
 
 impl RaftGroupId {

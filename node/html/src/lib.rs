@@ -3,7 +3,7 @@
 //! `maud` escapes every value that a template inserts. This crate is the only one that may bypass the escaping, and it
 //! does so only for `&'static str`, so data that arrives at run time is always text.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 pub use tidelog_text::escape;
 
 /// The base styles: colour variables for the light and dark themes, fonts, tables, badges, buttons and inputs.
@@ -69,7 +69,7 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the document, with `body` as the content of its `body` element.
-    pub fn render(&self, body: Markup) -> String {
+    pub fn render(&self, body: Html) -> String {
         let document = html! {
             (DOCTYPE)
             html lang="en" {
@@ -82,13 +82,13 @@ impl<'a> Page<'a> {
                     @for style in &self.styles {
                         @match style {
                             Asset::Link(url) => { link rel="stylesheet" href=(url); }
-                            Asset::Inline(source) => { style { (PreEscaped(source)) } }
+                            Asset::Inline(source) => { style { (Html::from_already_escaped_const(source)) } }
                         }
                     }
                     @for script in &self.scripts {
                         @match script {
                             Asset::Link(url) => { script type="module" src=(url) {} }
-                            Asset::Inline(source) => { script type="module" { (PreEscaped(source)) } }
+                            Asset::Inline(source) => { script type="module" { (Html::from_already_escaped_const(source)) } }
                         }
                     }
                 }

@@ -22,7 +22,7 @@ pub(crate) struct OwnedPartitions {
     /// Those whose position is out of range. They restart from `out_of_range_reset`.
     pub(super) out_of_range: BTreeSet<TopicPartition>,
     pub(crate) out_of_range_reset: OffsetSpec,
-    /// The last position of each partition that was out of range, until the caller takes it.
+    /// The first position of each partition that was out of range, until the caller takes it.
     pub(crate) abandoned_positions: BTreeMap<TopicPartition, Offset>,
 }
 
@@ -76,7 +76,9 @@ impl OwnedPartitions {
         let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.ids.contains_key(tp));
         self.out_of_range.extend(out_of_range.filter(|tp| !stale.contains(tp)));
         let positions = self.out_of_range.iter().filter_map(|tp| Some((tp.clone(), consumer.position(tp)?.0)));
-        self.abandoned_positions.extend(positions);
+        for (partition, position) in positions {
+            self.abandoned_positions.entry(partition).or_insert(position);
+        }
         stale.extend(self.out_of_range.iter().cloned());
         stale
     }

@@ -1,6 +1,6 @@
 //! One broker's configs, and where each value comes from.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{BrokerConfig, ConfigSource, call};
 use tidelog_html::escape;
 
@@ -13,7 +13,7 @@ use crate::view::layout::View;
 use crate::view::listing::{Listing, filter_fields, filter_form_with};
 use crate::view::widgets::stat;
 
-pub(super) fn link(id: i32) -> Markup {
+pub(super) fn link(id: i32) -> Html {
     html! { a.name href=(url("/broker", &[("id", &id.to_string())])) { "Broker " (id) } }
 }
 
@@ -73,7 +73,7 @@ fn source_name(source: ConfigSource) -> &'static str {
     }
 }
 
-fn row(config: &BrokerConfig) -> Markup {
+fn row(config: &BrokerConfig) -> Html {
     let unit = config.value.as_deref().and_then(|value| with_unit(&config.name, value));
     html! {
         tr {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::call::{self, Cluster};
 use tidelog_client::{QuorumMember, Topic};
 use tidelog_html::escape;
@@ -61,7 +61,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
 }
 
 /// The overview for a user who may not describe the cluster.
-async fn limited(cx: &Cx) -> Result<Markup, Problem> {
+async fn limited(cx: &Cx) -> Result<Html, Problem> {
     let Cluster { brokers, topics, .. } = cx.client().await?.read(call::describe(None)).await?;
     let (partitions, _, offline) = partition_counts(&topics);
     let table = Listing::named("brokers", &cx.query, brokers)
@@ -101,7 +101,7 @@ async fn read(cx: &Cx) -> Result<Overview, Problem> {
     Ok(Overview { cluster, is_paused, sizes, damage, unreachable: client.unreachable() })
 }
 
-fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup {
+fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Html {
     const SHOWN_MAX: usize = 10;
     html! {
         @for partition in damaged.iter().take(SHOWN_MAX) {
@@ -116,7 +116,7 @@ fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup 
     }
 }
 
-fn notices(cluster: &ClusterState, is_paused: bool) -> Markup {
+fn notices(cluster: &ClusterState, is_paused: bool) -> Html {
     let ClusterState { leader, members, level, newest, .. } = cluster;
     html! {
         @if leader.is_none() {
@@ -143,7 +143,7 @@ fn notices(cluster: &ClusterState, is_paused: bool) -> Markup {
     }
 }
 
-fn summary(cluster: &ClusterState, is_paused: bool, sizes: &BTreeMap<i32, i64>, damage: &Damage) -> Markup {
+fn summary(cluster: &ClusterState, is_paused: bool, sizes: &BTreeMap<i32, i64>, damage: &Damage) -> Html {
     let damaged = &damage.partitions;
     let (partitions, under_replicated, offline) = partition_counts(&cluster.topics);
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
@@ -172,7 +172,7 @@ fn summary(cluster: &ClusterState, is_paused: bool, sizes: &BTreeMap<i32, i64>, 
     }
 }
 
-fn brokers(cx: &Cx, cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Result<Markup, Problem> {
+fn brokers(cx: &Cx, cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Result<Html, Problem> {
     let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
     let leaders = |node: i32| partitions().filter(|it| it.leader == Some(node)).count();
     let replicas = |node: i32| partitions().filter(|it| it.replicas.contains(&node)).count();
@@ -207,7 +207,7 @@ fn brokers(cx: &Cx, cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Resul
     Ok(card("Brokers", rows))
 }
 
-fn unhealthy_partitions(cx: &Cx, topics: &[Topic]) -> Result<Markup, Problem> {
+fn unhealthy_partitions(cx: &Cx, topics: &[Topic]) -> Result<Html, Problem> {
     let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
     let mut found: Vec<_> = all.filter(|(_, it)| it.leader.is_none() || it.in_sync.len() < it.replicas.len()).collect();
     found.sort_by_key(|(_, partition)| partition.leader.is_some());
@@ -232,7 +232,7 @@ fn unhealthy_partitions(cx: &Cx, topics: &[Topic]) -> Result<Markup, Problem> {
     Ok(html! { @if !table.rows.is_empty() { (card("Partitions that need attention", rows)) } })
 }
 
-fn quorum(cx: &Cx, cluster: &ClusterState) -> Result<Markup, Problem> {
+fn quorum(cx: &Cx, cluster: &ClusterState) -> Result<Html, Problem> {
     let role_of = |member: &QuorumMember| -> &'static str {
         if member.voter && cluster.leader == Some(member.node) { "leader" } else { role(member) }
     };
@@ -254,7 +254,7 @@ fn quorum(cx: &Cx, cluster: &ClusterState) -> Result<Markup, Problem> {
     Ok(card("Controller quorum", rows))
 }
 
-fn details(cluster: &ClusterState) -> Markup {
+fn details(cluster: &ClusterState) -> Html {
     let facts = html! {
         dl.facts {
             (stat("Cluster id", html! { code { (or_dash(cluster.id.as_deref().map(escape))) } }))
@@ -268,7 +268,7 @@ fn details(cluster: &ClusterState) -> Markup {
 }
 
 /// Shows what the broker in this process knows, which needs no quorum.
-async fn local_status(cx: &Cx) -> Markup {
+async fn local_status(cx: &Cx) -> Html {
     let Some(status) = cx.session.clients.broker.status().await else {
         return warning("The broker in this process is not responding.");
     };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value as Json, json};
 use tidelog_html::escape;
 
@@ -20,7 +20,7 @@ struct Field<'a> {
     errors: &'a [Json],
 }
 
-pub(super) fn fields(config: &Config, report: &Json, shows_errors: bool) -> Markup {
+pub(super) fn fields(config: &Config, report: &Json, shows_errors: bool) -> Html {
     let unknown = |name| json!({ "definition": { "name": name, "group": "Other settings" } });
     let (own, mut seen) = (config.keys().map(unknown).collect::<Vec<_>>(), BTreeSet::from(["", "connector.class"]));
     let mut groups: Vec<(&str, Vec<Field<'_>>)> = vec![("Common", Vec::new()), ("Connector", Vec::new())];
@@ -43,7 +43,7 @@ pub(super) fn fields(config: &Config, report: &Json, shows_errors: bool) -> Mark
     html! { @for (title, fields) in groups { @if !fields.is_empty() { (group(title, fields)) } } }
 }
 
-fn group(title: &str, mut fields: Vec<Field<'_>>) -> Markup {
+fn group(title: &str, mut fields: Vec<Field<'_>>) -> Html {
     fields.sort_by_key(|it| (!it.is_required(), it.definition["importance"] == "LOW"));
     let (main, others): (Vec<_>, Vec<_>) = fields.iter().partition(|field| field.is_prominent());
     let render = |fields: &[&Field<'_>]| html! { @for field in fields { (field.render()) } };
@@ -65,7 +65,7 @@ impl Field<'_> {
         self.is_required() || is_important || self.value.is_some() || !self.errors.is_empty()
     }
 
-    fn render(&self) -> Markup {
+    fn render(&self) -> Html {
         let id = format!("set.{}", self.name);
         html! {
             div.setting.invalid[!self.errors.is_empty()] {
@@ -82,7 +82,7 @@ impl Field<'_> {
         }
     }
 
-    fn control(&self, id: &str) -> Markup {
+    fn control(&self, id: &str) -> Html {
         let (value, default) = (self.value.unwrap_or_default(), text(&self.definition["default_value"]));
         let label = |value| escape(if self.definition["type"] == "CLASS" { short(value) } else { value });
         let unlisted = Some(value).filter(|value| !value.is_empty() && !self.allowed.contains(value));

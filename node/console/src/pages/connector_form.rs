@@ -3,7 +3,7 @@
 //! Both views submit the configuration that they were made from as `json`. The fields override it only where the user
 //! has edited them, so a value that a field cannot hold survives, such as an empty string or a carriage return.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value as Json, json};
 use tidelog_html::escape;
 use tidelog_rest::encoded;
@@ -21,11 +21,7 @@ const CLASS: &str = "connector.class";
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     // A submission that could not be validated has no definitions to make fields from.
     if let Some(json) = cx.form.get("json") {
-        return Ok(json_view(
-            cx,
-            &submitted(cx).map_or_else(|_| json.to_owned(), |it| to_text(&it)),
-            Markup::default(),
-        ));
+        return Ok(json_view(cx, &submitted(cx).map_or_else(|_| json.to_owned(), |it| to_text(&it)), Html::default()));
     }
     let config = match cx.query.has("name") {
         true => to_config(&call(cx, "GET", &path(cx, "/config")?, None).await?)?,
@@ -33,7 +29,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     };
     Ok(match validate(cx, &config).await {
         Ok(report) => field_view(cx, &config, &report, None),
-        Err(problem) => json_view(cx, &to_text(&config), Markup::default()).with_problem(problem),
+        Err(problem) => json_view(cx, &to_text(&config), Html::default()).with_problem(problem),
     })
 }
 
@@ -81,7 +77,7 @@ fn submitted(cx: &Cx) -> Result<Config, Problem> {
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
     let (config, action) = (submitted(cx)?, cx.form.text("do"));
     if action == "json" {
-        return Ok(json_view(cx, &to_text(&config), Markup::default()).into());
+        return Ok(json_view(cx, &to_text(&config), Html::default()).into());
     }
     let report = validate(cx, &config).await?;
     let errors: Vec<_> =
@@ -117,19 +113,19 @@ async fn save(cx: &Cx, config: &Config) -> Result<Reply, Problem> {
 }
 
 /// `findings` is `None` until the user has asked for a check, so that a blank form shows no errors.
-fn field_view(cx: &Cx, config: &Config, report: &Json, findings: Option<Markup>) -> View {
+fn field_view(cx: &Cx, config: &Config, report: &Json, findings: Option<Html>) -> View {
     let fields = fields(config, report, findings.is_some());
     let content =
         html! { (findings.unwrap_or_default()) (hidden("fields", "1")) (hidden("json", &to_text(config))) (fields) };
     page(cx, content, ("json", "Edit as JSON"))
 }
 
-fn json_view(cx: &Cx, json: &str, findings: Markup) -> View {
+fn json_view(cx: &Cx, json: &str, findings: Html) -> View {
     let editor = html! { textarea name="json" rows="20" aria-label="Configuration" spellcheck="false" { (json) } };
     page(cx, html! { (findings) (editor) }, ("fields", "Edit as form"))
 }
 
-fn page(cx: &Cx, content: Markup, (other_view, label): (&str, &str)) -> View {
+fn page(cx: &Cx, content: Html, (other_view, label): (&str, &str)) -> View {
     let (title, save) = match cx.name() {
         Ok(name) => (format!("Edit {}", escape(name)), "Save changes"),
         Err(_) => (format!("New {}", short(cx.query.text("class"))), "Create connector"),

@@ -1,6 +1,6 @@
 //! The connectors of a Connect worker: their list, the state of each, and the buttons that change it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value as Json;
 use tidelog_html::{escape, escape_block};
 use tidelog_protocol::security::AclOperation;
@@ -63,9 +63,9 @@ pub(super) fn short(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-pub(super) fn standalone_warning(cx: &Cx) -> Markup {
+pub(super) fn standalone_warning(cx: &Cx) -> Html {
     let subject = match cx.console.worker.as_ref().and_then(|worker| worker.is_distributed) {
-        Some(true) => return Markup::default(),
+        Some(true) => return Html::default(),
         Some(false) => "This worker is standalone, so it",
         None => "If this worker is standalone, it",
     };
@@ -169,7 +169,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new(name, body).with_actions(actions))
 }
 
-fn overview(cx: &Cx, status: &Json) -> Markup {
+fn overview(cx: &Cx, status: &Json) -> Html {
     let trace =
         |of: &Json| html! { @if let Some(it) = of["trace"].as_str() { pre.notice.error { (escape_block(it)) } } };
     let mut tasks: Vec<_> = items(&status["tasks"]).iter().collect();

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::call::{self, TopicConfigs};
 use tidelog_client::{ConfigEntry, GroupDescription, GroupMember, GroupType, Operation};
 use tidelog_html::escape;
@@ -87,7 +87,7 @@ fn offsets(
     progress: &GroupProgress,
     ends: &ByPartition<i64>,
     group_type: GroupType,
-) -> Result<Markup, Problem> {
+) -> Result<Html, Problem> {
     let is_share = group_type == GroupType::Share;
     let mut all: Vec<_> = owners.iter().map(|(key, owner)| (progress.lag(key, ends), key, owner)).collect();
     all.sort_by_key(|(lag, ..)| Reverse(*lag));
@@ -134,7 +134,7 @@ fn consumer_name(member: &GroupMember) -> &str {
     member.instance.as_deref().unwrap_or(&member.client_id)
 }
 
-fn member_table(cx: &Cx, members: &[GroupMember]) -> Result<Markup, Problem> {
+fn member_table(cx: &Cx, members: &[GroupMember]) -> Result<Html, Problem> {
     let table = Listing::<&GroupMember>::named("members", &cx.query, members.iter().collect())
         .text("Member", |it| &it.id)
         .text("Client id", |it| &it.client_id)
@@ -158,7 +158,7 @@ fn member_table(cx: &Cx, members: &[GroupMember]) -> Result<Markup, Problem> {
 }
 
 /// Lists the configs that apply to a group's type.
-fn config_table(cx: &Cx, configs: &TopicConfigs, group_type: GroupType) -> Result<Markup, Problem> {
+fn config_table(cx: &Cx, configs: &TopicConfigs, group_type: GroupType) -> Result<Html, Problem> {
     let entries: Vec<&ConfigEntry> =
         configs.entries.iter().filter(|entry| entry.name.starts_with(group_type.name())).collect();
     let source = |name: &str| -> &'static str { if configs.overrides.contains(name) { "Group" } else { "Broker" } };

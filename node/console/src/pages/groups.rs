@@ -1,6 +1,6 @@
 //! The list of groups of all types.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{GroupListing, GroupType, call};
 use tidelog_html::escape;
 use tidelog_service::availability::OFFSETS_TOPIC;
@@ -76,7 +76,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let mut all: Vec<Row> =
         groups.into_iter().map(|(group, coordinator)| Row { group, coordinator, sample: None, rate: None }).collect();
     let needs_all = is_sorted_by(&cx.query, &[LAG, RATE, PARTITIONS]);
-    let mut notices = Markup::default();
+    let mut notices = Html::default();
     if needs_all {
         measure(cx, &mut client, &mut all, Budget::ALL).await?;
         notices = sorting_notices(cx, &all);
@@ -100,7 +100,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
 }
 
 /// Says which groups lack the value that the list is sorted by.
-fn sorting_notices(cx: &Cx, all: &[Row]) -> Markup {
+fn sorting_notices(cx: &Cx, all: &[Row]) -> Html {
     let unknown = all.iter().filter(|it| it.sample.is_none()).count();
     let lacks_rates = is_sorted_by(&cx.query, &[RATE]) && unknown < all.len() && all.iter().all(|it| it.rate.is_none());
     html! {
@@ -111,7 +111,7 @@ fn sorting_notices(cx: &Cx, all: &[Row]) -> Markup {
     }
 }
 
-fn row(cx: &Cx, row: &Row) -> Markup {
+fn row(cx: &Cx, row: &Row) -> Html {
     let history = &cx.session.history;
     let subject = row.subject();
     history.view(&subject, row.sample);
@@ -129,7 +129,7 @@ fn row(cx: &Cx, row: &Row) -> Markup {
     }
 }
 
-pub(super) fn group_link(group: &GroupListing) -> Markup {
+pub(super) fn group_link(group: &GroupListing) -> Html {
     html! { (link("/group", &group.id)) @if let Some(badge) = badge(group) { " " span.badge { (escape(badge)) } } }
 }
 

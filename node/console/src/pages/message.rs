@@ -1,6 +1,6 @@
 //! One message in full, and the form that sends it again.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Consumed, Record};
 use tidelog_html::{escape, escape_block};
 
@@ -42,7 +42,7 @@ pub(super) async fn decode(cx: &Cx, record: &Consumed) -> [Decoding; 2] {
 }
 
 /// Shows the start of a key, value or header on one line.
-pub(super) fn preview(data: Option<&[u8]>, decoding: &Decoding, format: &str, limit: usize) -> Markup {
+pub(super) fn preview(data: Option<&[u8]>, decoding: &Decoding, format: &str, limit: usize) -> Html {
     let decoded = match data {
         None => return html! { span.badge { "null" } },
         // With the id in a header, a Protobuf message without fields has no bytes.
@@ -92,7 +92,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::of_topic(&record.topic, body))
 }
 
-fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -> Markup {
+fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -> Html {
     let Some(data @ [_, ..]) = data else {
         return html! { div.caption { h2 { (title) } (preview(data, decoding, "", SHOWN_BYTES_MAX)) } };
     };
@@ -125,7 +125,7 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -
     }
 }
 
-fn headers(record: &Consumed) -> Markup {
+fn headers(record: &Consumed) -> Html {
     let rows = html! {
         @for (name, value) in record.headers.iter().take(HEADERS_MAX) {
             tr {
@@ -142,7 +142,7 @@ fn headers(record: &Consumed) -> Markup {
     }
 }
 
-fn resend_form(cx: &Cx, record: &Consumed) -> Markup {
+fn resend_form(cx: &Cx, record: &Consumed) -> Html {
     let form = html! {
         form.body.stack method="post" action=(record_url(record, "")) {
             p.muted { "Writes a new message with exactly the same key, value and headers." }

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::Consumed;
 use tidelog_client::scan::PARTITIONS_MAX;
 use tidelog_service::http::StatusCode;
@@ -38,7 +38,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     }
 }
 
-fn toolbar(query: &Params) -> Markup {
+fn toolbar(query: &Params) -> Html {
     html! {
         form.toolbar role="search" {
             (hidden("name", query.text("name")))
@@ -64,7 +64,7 @@ fn restart(query: &Params, path: &str, change: (&str, &str)) -> String {
     query.url(path, &[("cursor", ""), ("after", ""), ("scanned", ""), ("skipped", ""), change])
 }
 
-async fn results(cx: &Cx) -> Result<Markup, Problem> {
+async fn results(cx: &Cx) -> Result<Html, Problem> {
     let (query, is_live, selected) = (&cx.query, cx.query.has("live"), partitions(&cx.query)?);
     let mut search = Search::new(query, selected.clone(), Decoder::of(cx))?;
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
@@ -140,7 +140,7 @@ fn tail_progress(query: &Params, search: &Search) -> Result<(String, Option<Stri
 }
 
 /// Says so if the page covers only the first of the selected partitions.
-fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Markup {
+fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Html {
     let rest = selected.start + PARTITIONS_MAX..selected.end;
     html! {
         @if !rest.is_empty() {
@@ -155,7 +155,7 @@ fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Markup {
 }
 
 /// Also returns the reason if the schema registry has failed, so that some rows are not decoded.
-async fn rows(cx: &Cx, records: &[Consumed]) -> (Markup, Option<Problem>) {
+async fn rows(cx: &Cx, records: &[Consumed]) -> (Html, Option<Problem>) {
     let mut rows = Vec::new();
     let mut outage = None;
     for record in records {
@@ -170,7 +170,7 @@ async fn rows(cx: &Cx, records: &[Consumed]) -> (Markup, Option<Problem>) {
     (html! { @for row in rows { (row) } }, outage)
 }
 
-fn row(record: &Consumed, [key, value]: &[Decoding; 2], format: &str) -> Markup {
+fn row(record: &Consumed, [key, value]: &[Decoding; 2], format: &str) -> Html {
     html! {
         tr.message {
             td.number { a href=(record_url(record, format)) { (record.offset.0) } }

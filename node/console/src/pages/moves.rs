@@ -1,6 +1,6 @@
 //! The part of the cluster page that shows the running moves and the balancer, and the form that cancels a move.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Failure, Moves, PartitionMove, Reassignment, call};
 use tidelog_html::escape;
 use tidelog_protocol::kafka::ErrorCode;
@@ -14,7 +14,7 @@ use crate::view::listing::Listing;
 use crate::view::widgets::{card, link, warning};
 
 /// Shows nothing unless a move is running or the balancer needs help. Stalled moves come first.
-pub(super) fn section(cx: &Cx, moves: &Moves) -> Result<Markup, Problem> {
+pub(super) fn section(cx: &Cx, moves: &Moves) -> Result<Html, Problem> {
     let mut running: Vec<&PartitionMove> = moves.running.iter().collect();
     running.sort_by_key(|it| !it.is_stalled);
     let table = Listing::named("moves", &cx.query, running)
@@ -40,7 +40,7 @@ fn former_brokers(running: &PartitionMove) -> String {
     list(running.target.iter().filter(|broker| !running.adding.contains(broker)).chain(&running.removing))
 }
 
-fn row(cx: &Cx, running: &PartitionMove) -> Markup {
+fn row(cx: &Cx, running: &PartitionMove) -> Html {
     let remaining = running.remaining_bytes.map(|left| bytes(i64::try_from(left).unwrap_or(i64::MAX)));
     html! {
         tr {

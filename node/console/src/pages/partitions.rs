@@ -2,7 +2,7 @@
 
 use std::slice::from_ref;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Operation, Partition, Topic};
 
 use crate::activity::topic_sample;
@@ -80,7 +80,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::of_topic(name, html! { (live(state)) @if cx.can_write() { (form(cx, &topic)) } }))
 }
 
-fn form(cx: &Cx, topic: &Topic) -> Markup {
+fn form(cx: &Cx, topic: &Topic) -> Html {
     let form = html! {
         form.body.stack method="post" {
             p.muted { "Partitions cannot be removed. Adding some changes the partition that each key is written to." }

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::Record;
 use tidelog_client::call::{self, Produced};
 use tidelog_schemas::Value;
@@ -46,7 +46,7 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
 }
 
 /// The stylesheet shows these fields while the field above them has the encoding "Schema".
-fn schema_fields(form: &Params, topic: &str, part: Part, label: &str) -> Markup {
+fn schema_fields(form: &Params, topic: &str, part: Part, label: &str) -> Html {
     let field = part.name();
     html! {
         div.row.subject {

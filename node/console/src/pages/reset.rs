@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{GroupDescription, GroupOperation, GroupType, Operation, Topic, call};
 use tidelog_protocol::id::Offset;
 use tidelog_service::availability::Unavailable;
@@ -28,7 +28,7 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
     page(cx, html! { p.muted { "The preview changes nothing. You can edit each offset in it before you commit." } })
 }
 
-fn page(cx: &Cx, preview: Markup) -> Result<View, Problem> {
+fn page(cx: &Cx, preview: Html) -> Result<View, Problem> {
     let body = html! {
         form.toolbar method="post" {
             (input(&cx.form, "Topic", "topic", "All"))
@@ -150,7 +150,7 @@ async fn plan(
     Ok((planned, ranges))
 }
 
-fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>, ranges: &Ranges) -> Markup {
+fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>, ranges: &Ranges) -> Html {
     let rows = html! {
         @for ((key, offset), range) in planned.iter().zip(ranges.values()) {
             @let (topic, partition) = key;

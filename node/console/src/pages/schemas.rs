@@ -1,6 +1,6 @@
 //! The subjects of the schema registry, their versions, and the differences between two versions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value as Json;
 use tidelog_html::{escape, escape_block};
 use tidelog_schemas::client::{Query, encoded};
@@ -52,7 +52,7 @@ pub(super) fn readable_text(version: &Json) -> String {
     if matches!(type_of(version), Some(SchemaType::Avro | SchemaType::Json)) { indent(text) } else { text.to_owned() }
 }
 
-fn deletion_form(cx: &Cx, subject: &str, version: i64) -> Markup {
+fn deletion_form(cx: &Cx, subject: &str, version: i64) -> Html {
     let version = version.to_string();
     let one = format!("Version {version}");
     let scopes = [(version.as_str(), one.as_str()), (ALL_VERSIONS, "All versions")];
@@ -161,7 +161,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let other = cx.query.number("compare")?.or_else(|| live.iter().copied().rfind(|it| *it < number));
     let comparison = match other.filter(|other| *other != number) {
         Some(other) => compare(registry, &subject, &version, other, &config).await?,
-        None => Markup::default(),
+        None => Html::default(),
     };
     let body = html! {
         @if !live.contains(&number) { (warning("This version is soft-deleted. Records that use it still decode.")) }
@@ -181,7 +181,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new(&subject, body).with_actions(actions))
 }
 
-fn chooser(subject: &str, live: &[i64], current: i64, other: Option<i64>) -> Markup {
+fn chooser(subject: &str, live: &[i64], current: i64, other: Option<i64>) -> Html {
     let mut numbers: Vec<i64> = live.iter().rev().take(VERSIONS_MAX).copied().chain([current]).chain(other).collect();
     numbers.sort_unstable_by(|a, b| b.cmp(a));
     numbers.dedup();
@@ -203,7 +203,7 @@ fn chooser(subject: &str, live: &[i64], current: i64, other: Option<i64>) -> Mar
     }
 }
 
-async fn compare(registry: &Schemas, subject: &str, new: &Json, other: i64, config: &Json) -> Result<Markup, Problem> {
+async fn compare(registry: &Schemas, subject: &str, new: &Json, other: i64, config: &Json) -> Result<Html, Problem> {
     let old = registry.read(version_path(subject, format_args!("{other}?deleted=true"))).await?;
     let number = new["version"].as_i64().unwrap_or(0);
     let query = |version: i64| Query::Referenced { subject: subject.to_owned(), version: version as i32 };
@@ -234,7 +234,7 @@ async fn compare(registry: &Schemas, subject: &str, new: &Json, other: i64, conf
     Ok(card(&format!("Differences from version {other}"), content))
 }
 
-fn text(version: &Json) -> Markup {
+fn text(version: &Json) -> Html {
     let whole = readable_text(version);
     let end = whole.match_indices('\n').nth(LINES_MAX).map_or(whole.len(), |(at, _)| at);
     let shown = escape_block(&whole[..end]);
@@ -250,7 +250,7 @@ fn text(version: &Json) -> Markup {
     }
 }
 
-fn references(query: &Params, version: &Json) -> Result<Markup, Problem> {
+fn references(query: &Params, version: &Json) -> Result<Html, Problem> {
     let all: Vec<&Json> = version["references"].as_array().into_iter().flatten().collect();
     let table = Listing::named("references", query, all)
         .text("Name", |it| it["name"].as_str().unwrap_or_default())

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value as Json, json};
 use tidelog_html::{escape, escape_block};
 use tidelog_service::http::{Response, StatusCode};
@@ -55,10 +55,10 @@ fn client(cx: &Cx) -> Result<Client, Problem> {
 }
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
-    page(cx, &cx.query, Markup::default()).await
+    page(cx, &cx.query, Html::default()).await
 }
 
-async fn page(cx: &Cx, values: &Params, results: Markup) -> Result<View, Problem> {
+async fn page(cx: &Cx, values: &Params, results: Html) -> Result<View, Problem> {
     let client = client(cx)?;
     let request = Request::statement("SHOW QUERIES; SHOW STREAMS; SHOW TABLES;", &Session::default());
     let entities = run_blocking(move || client.execute(&request)).await.map_err(|failure| match failure.status {
@@ -80,7 +80,7 @@ async fn page(cx: &Cx, values: &Params, results: Markup) -> Result<View, Problem
     Ok(View::new("SQL", body))
 }
 
-fn editor(values: &Params) -> Markup {
+fn editor(values: &Params) -> Html {
     let starts = [("earliest", "From the start"), ("latest", "Only new records")];
     html! {
         script type="module" src="/assets/sql.js" {}
@@ -100,7 +100,7 @@ fn text(json: &Json) -> String {
     escape(json.as_str().unwrap_or_default()).into_owned()
 }
 
-fn query_table(cx: &Cx, queries: Vec<&Json>) -> Result<Markup, Problem> {
+fn query_table(cx: &Cx, queries: Vec<&Json>) -> Result<Html, Problem> {
     let mut listing = Listing::named("queries", &cx.query, queries);
     for (index, heading) in QUERY_COLUMNS.into_iter().enumerate() {
         listing = listing.column(heading, |it| Some(query_row(it).swap_remove(index)).filter(|cell| !cell.is_empty()));
@@ -113,7 +113,7 @@ fn query_table(cx: &Cx, queries: Vec<&Json>) -> Result<Markup, Problem> {
 }
 
 /// Lists streams and tables, each with the name of its kind.
-fn source_table(cx: &Cx, sources: Vec<(&str, &Json)>) -> Result<Markup, Problem> {
+fn source_table(cx: &Cx, sources: Vec<(&str, &Json)>) -> Result<Html, Problem> {
     let table = Listing::named("sources", &cx.query, sources)
         .column("Name", |(_, it)| text(&it["name"]))
         .text("Kind", |(kind, _)| kind)
@@ -124,7 +124,7 @@ fn source_table(cx: &Cx, sources: Vec<(&str, &Json)>) -> Result<Markup, Problem>
     Ok(table.render("No stream or table has been declared.", |&(kind, source)| source_row(cx, kind, source)))
 }
 
-fn query_rows(query: &Json) -> Markup {
+fn query_rows(query: &Json) -> Html {
     let cells = query_row(query);
     let status = &query["tidelog"];
     html! {
@@ -148,7 +148,7 @@ fn query_rows(query: &Json) -> Markup {
 }
 
 /// The name links to the editor, with a query that the user can run.
-fn source_row(cx: &Cx, kind: &str, source: &Json) -> Markup {
+fn source_row(cx: &Cx, kind: &str, source: &Json) -> Html {
     let quoted = source["name"].as_str().unwrap_or_default().replace('`', "``");
     let query = format!("SELECT * FROM `{quoted}` EMIT CHANGES;");
     html! {
@@ -291,7 +291,7 @@ pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
     Ok(page(cx, &cx.form, render(&parts)).await?.into())
 }
 
-fn render(parts: &[Part]) -> Markup {
+fn render(parts: &[Part]) -> Html {
     let rows = |headings: &[String], rest: &[Part]| {
         html! {
             @for part in rest.iter().take_while(|part| !matches!(part, Part::Table(_))) {

@@ -1,6 +1,6 @@
 //! The forms that empty or delete a topic, and their guard for the state of services.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Failure, Operation, Topic, call};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_service::http::StatusCode;
@@ -38,11 +38,11 @@ pub(super) async fn require_no_owner(cx: &Cx, client: &mut Client<'_>, topic: &s
 }
 
 /// The box is never checked in advance, not even after a rejected form.
-pub(super) fn force_box(owner: Option<Owner>) -> Markup {
+pub(super) fn force_box(owner: Option<Owner>) -> Html {
     html! { @if owner.is_some_and(Owner::is_running) { (checkbox(&Params::default(), FORCE, "force")) } }
 }
 
-pub(super) fn forms(topic: &Topic, owner: Option<Owner>, is_only_compacted: bool) -> Markup {
+pub(super) fn forms(topic: &Topic, owner: Option<Owner>, is_only_compacted: bool) -> Html {
     let fields = html! { (hidden("id", &topic.id.to_string())) (force_box(owner)) };
     let emptying = Confirmation {
         title: "Empty topic",

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::slice::from_ref;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{GroupListing, GroupMember, call};
 
 use super::groups::{find, group_link};
@@ -123,7 +123,7 @@ async fn read_members(client: &mut Client<'_>, groups: &[(GroupListing, i32)]) -
     members
 }
 
-fn row(reader: &Reader<'_>, partitions: usize) -> Markup {
+fn row(reader: &Reader<'_>, partitions: usize) -> Html {
     html! {
         tr {
             td { (group_link(reader.group)) }

@@ -1,6 +1,6 @@
 //! The configs of a topic, and the form that changes them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_broker::controller::configs::{Support, definition};
 use tidelog_client::call::{self, TopicConfigs};
 use tidelog_client::{ConfigEntry, Operation};
@@ -50,7 +50,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::of_topic(name, body))
 }
 
-fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden: bool) -> Markup {
+fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden: bool) -> Html {
     let (value, new, old) = (value.as_deref().unwrap_or_default(), format!("new.{name}"), format!("old.{name}"));
     let (own, default) = if is_overridden { (value, "") } else { ("", value) };
     html! {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Operation, Topic};
 use tidelog_service::state_topics::{Owner, ServiceTopics};
 
@@ -96,7 +96,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new("Topics", body).with_actions(html! { a.button.primary href="/topics/new" { "Create topic" } }))
 }
 
-fn row(cx: &Cx, topic: &Topic, mark: Option<&str>, measured: &Measured) -> Markup {
+fn row(cx: &Cx, topic: &Topic, mark: Option<&str>, measured: &Measured) -> Html {
     let subject = Subject::Topic(topic.name.clone());
     cx.session.history.view(&subject, topic_sample(topic, &measured.ends));
     let rates = cx.session.history.rates(&subject);

@@ -1,6 +1,6 @@
 //! The open transactions, which hold back `read_committed` consumers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{TransactionDescription, TransactionFilter, TransactionListing, call};
 use tidelog_html::escape;
 use tidelog_service::availability::TRANSACTIONS_TOPIC;
@@ -87,7 +87,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new("Open transactions", body))
 }
 
-fn row(row: &Row<'_>, now: i64) -> Markup {
+fn row(row: &Row<'_>, now: i64) -> Html {
     let listing = row.listing;
     let details = row.details.as_ref();
     html! {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{decimal, duration, or_dash};
 use super::widgets::card;
@@ -20,7 +20,7 @@ fn ceiling(points: &Points) -> f64 {
 }
 
 /// Draws at least two points into a square that the stylesheet stretches.
-fn plot(label: &str, points: &Points) -> Markup {
+fn plot(label: &str, points: &Points) -> Html {
     let (span, top, first) = (span(points), ceiling(points), points[0]);
     let line = points.iter().map(|(at, value)| {
         format!("{:.1},{:.1}", 100.0 * (*at - first.0).div_duration_f64(span), 100.0 - 100.0 * value / top)
@@ -41,16 +41,16 @@ pub(crate) fn latest(points: &Points) -> String {
 }
 
 /// A table cell with a small chart and the current value.
-pub(crate) fn sparkline(label: &str, points: &Points, current: &str) -> Markup {
+pub(crate) fn sparkline(label: &str, points: &Points, current: &str) -> Html {
     html! { td.number { div.sparkline { @if points.len() > 1 { (plot(label, points)) } span { (current) } } } }
 }
 
 /// Explains a list that is sorted by rate but has no rates yet.
-pub(crate) fn awaiting_rates() -> Markup {
+pub(crate) fn awaiting_rates() -> Html {
     html! { p.notice.warn { "A rate needs two measurements. It appears when this page reloads in a few seconds." } }
 }
 
-pub(crate) fn chart(title: &str, points: &Points) -> Markup {
+pub(crate) fn chart(title: &str, points: &Points) -> Html {
     let content = html! {
         @if points.len() > 1 {
             div.chart {

@@ -1,6 +1,6 @@
 //! Shows the lines in which two texts differ.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 /// The unchanged lines around a change.
@@ -55,7 +55,7 @@ fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(Edit, &'a str)> {
 }
 
 /// Shows the changed lines with a few others around them, and at most `lines_max` in all.
-pub(crate) fn diff(old: &str, new: &str, lines_max: usize) -> Markup {
+pub(crate) fn diff(old: &str, new: &str, lines_max: usize) -> Html {
     let all = edits(&Vec::from_iter(old.lines()), &Vec::from_iter(new.lines()));
     let is_near_change = |at: &usize| {
         let around = at.saturating_sub(CONTEXT_LINES)..all.len().min(at + CONTEXT_LINES + 1);

@@ -1,21 +1,21 @@
 //! Form controls. Each shows the value that `values` has for its name, so a rejected form keeps the user's input.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::widgets::card;
 use crate::params::Params;
 
-fn field(label: &str, name: &str, control: Markup) -> Markup {
+fn field(label: &str, name: &str, control: Html) -> Html {
     html! { div.field data-field=(name) { label for=(name) { (label) } (control) } }
 }
 
-pub(crate) fn input(values: &Params, label: &str, name: &str, placeholder: &str) -> Markup {
+pub(crate) fn input(values: &Params, label: &str, name: &str, placeholder: &str) -> Html {
     let value = values.text(name);
     field(label, name, html! { input #(name) name=(name) value=(value) placeholder=(placeholder) spellcheck="false"; })
 }
 
-pub(crate) fn textarea(values: &Params, label: &str, name: &str, rows: u8, placeholder: &str) -> Markup {
+pub(crate) fn textarea(values: &Params, label: &str, name: &str, rows: u8, placeholder: &str) -> Html {
     // The HTML parser drops a line feed at the start, so this adds one to protect that of the value.
     let control = html! {
         textarea #(name) name=(name) rows=(rows) placeholder=(placeholder) spellcheck="false" {
@@ -26,7 +26,7 @@ pub(crate) fn textarea(values: &Params, label: &str, name: &str, rows: u8, place
 }
 
 /// `options` holds values and their labels.
-pub(crate) fn select(values: &Params, label: &str, name: &str, options: &[(&str, &str)]) -> Markup {
+pub(crate) fn select(values: &Params, label: &str, name: &str, options: &[(&str, &str)]) -> Html {
     let control = html! {
         select #(name) name=(name) {
             @for (value, text) in options { option value=(value) selected[values.text(name) == *value] { (text) } }
@@ -35,11 +35,11 @@ pub(crate) fn select(values: &Params, label: &str, name: &str, options: &[(&str,
     field(label, name, control)
 }
 
-pub(crate) fn checkbox(values: &Params, label: &str, name: &str) -> Markup {
+pub(crate) fn checkbox(values: &Params, label: &str, name: &str) -> Html {
     html! { label.check { input type="checkbox" name=(name) checked[values.has(name)]; (label) } }
 }
 
-pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Confirmation<'a> {
 }
 
 impl Confirmation<'_> {
-    pub(crate) fn render(&self, fields: Markup) -> Markup {
+    pub(crate) fn render(&self, fields: Html) -> Html {
         let form = html! {
             form.body.stack method="post" action=[self.action.as_deref()] {
                 p.muted { (self.consequence) " To confirm, type " code { (escape(self.name)) } "." }
@@ -74,8 +74,8 @@ impl Confirmation<'_> {
 }
 
 /// A form that deletes the page's subject once the user has typed its name.
-pub(crate) fn deletion(kind: &str, name: &str, consequence: &str) -> Markup {
+pub(crate) fn deletion(kind: &str, name: &str, consequence: &str) -> Html {
     let title = &format!("Delete {kind}");
     let form = Confirmation { title, operation: "delete", label: "Name to confirm", name, consequence, action: None };
-    form.render(Markup::default())
+    form.render(Html::default())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use regex::Regex;
 
 /// A string with the colon that follows a name, a number or keyword, or the punctuation between them. Together they
@@ -11,7 +11,7 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"(?s)"(\\.|[^"])*"?:?|[-+.0-9a-zE]+|[^-+.0-9a-zE"]+"#).expect("the pattern is valid")
 });
 
-pub(crate) fn highlight(json: &str) -> Markup {
+pub(crate) fn highlight(json: &str) -> Html {
     html! {
         @for token in TOKEN.find_iter(json).map(|token| token.as_str()) {
             @match token.as_bytes() {

@@ -1,6 +1,6 @@
 //! The frame around every page: navigation, heading and notices.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::{Asset, Page, escape, escape_block};
 use tidelog_service::http::{Response, StatusCode};
 
@@ -62,20 +62,20 @@ impl From<View> for Reply {
 #[derive(Default)]
 pub(crate) struct View {
     title: String,
-    actions: Markup,
-    body: Markup,
+    actions: Html,
+    body: Html,
     has_topic_tabs: bool,
     /// The tabs of any other page.
-    tabs: Markup,
+    tabs: Html,
     problem: Option<Problem>,
 }
 
 impl View {
-    pub(crate) fn new(title: &str, body: Markup) -> Self {
+    pub(crate) fn new(title: &str, body: Html) -> Self {
         Self { title: title.to_owned(), body, ..Self::default() }
     }
 
-    pub(crate) fn of_topic(name: &str, body: Markup) -> Self {
+    pub(crate) fn of_topic(name: &str, body: Html) -> Self {
         Self { has_topic_tabs: true, ..Self::new(name, body) }
     }
 
@@ -86,11 +86,11 @@ impl View {
     }
 
     /// Adds buttons beside the heading. A read-only console omits them.
-    pub(crate) fn with_actions(self, actions: Markup) -> Self {
+    pub(crate) fn with_actions(self, actions: Html) -> Self {
         Self { actions, ..self }
     }
 
-    pub(crate) fn with_tabs(self, tabs: Markup) -> Self {
+    pub(crate) fn with_tabs(self, tabs: Html) -> Self {
         Self { tabs, ..self }
     }
 
@@ -133,7 +133,7 @@ impl View {
     }
 }
 
-fn sidebar(cx: &Cx, current: &str) -> Markup {
+fn sidebar(cx: &Cx, current: &str) -> Html {
     html! {
         header.sidebar {
             a.brand href="/" { img src="/assets/logo.svg" alt="" width="28" height="28"; "tidelog" }
@@ -154,7 +154,7 @@ fn sidebar(cx: &Cx, current: &str) -> Markup {
     }
 }
 
-fn topic_tabs(cx: &Cx, path: &str, name: &str) -> Markup {
+fn topic_tabs(cx: &Cx, path: &str, name: &str) -> Html {
     let current = TOPIC_TABS.iter().rfind(|tab| path.starts_with(tab.0));
     html! {
         nav.tabs aria-label="Topic" {

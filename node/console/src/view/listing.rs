@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::form::hidden;
 use super::format::count;
@@ -30,12 +30,12 @@ pub(crate) fn filter_fields<T, const N: usize>(query: &Params, items: &mut Vec<T
     }
 }
 
-pub(crate) fn filter_form(query: &Params, label: &str) -> Markup {
-    filter_form_with(query, label, Markup::default())
+pub(crate) fn filter_form(query: &Params, label: &str) -> Html {
+    filter_form_with(query, label, Html::default())
 }
 
 /// A filter form with further controls after the search field.
-pub(crate) fn filter_form_with(query: &Params, label: &str, controls: Markup) -> Markup {
+pub(crate) fn filter_form_with(query: &Params, label: &str, controls: Html) -> Html {
     html! {
         form.filter role="search" {
             @for name in KEPT { @if query.has(name) { (hidden(name, query.text(name))) } }
@@ -140,7 +140,7 @@ struct Head<'a> {
     query: &'a Params,
     /// Sets the list apart from the others on its page. Empty for the main list.
     id: &'static str,
-    cells: Vec<Markup>,
+    cells: Vec<Html>,
     is_sorted: bool,
 }
 
@@ -175,7 +175,7 @@ impl Head<'_> {
         current
     }
 
-    fn finish<T>(self, rows: Vec<T>, pager: Markup) -> Result<Table<T>, Problem> {
+    fn finish<T>(self, rows: Vec<T>, pager: Html) -> Result<Table<T>, Problem> {
         let sort = self.parameter("sort");
         if self.query.has(&sort) && !self.is_sorted {
             return Err(self.query.invalid(&sort, "the list has no such column"));
@@ -229,7 +229,7 @@ impl<'a, T> Listing<'a, T> {
 
     /// Returns all rows, for a list that is never long.
     pub(crate) fn whole(self) -> Result<Table<T>, Problem> {
-        self.head.finish(self.items, Markup::default())
+        self.head.finish(self.items, Html::default())
     }
 
     /// Returns the rows of the selected page.
@@ -258,13 +258,13 @@ impl<'a, T> Listing<'a, T> {
 pub(crate) struct Table<T> {
     pub(crate) rows: Vec<T>,
     id: &'static str,
-    head: Markup,
-    pager: Markup,
+    head: Html,
+    pager: Html,
 }
 
 impl<T> Table<T> {
     /// Renders the table with `row` for each item, or the text `empty` if there are none.
-    pub(crate) fn render(&self, empty: &str, row: impl Fn(&T) -> Markup) -> Markup {
+    pub(crate) fn render(&self, empty: &str, row: impl Fn(&T) -> Html) -> Html {
         let rows = html! { @for item in &self.rows { (row(item)) } };
         let id = (!self.id.is_empty()).then_some(self.id);
         html! { div.listing id=[id] { (table_with_head(&self.head, rows, empty)) (self.pager) } }

@@ -1,6 +1,6 @@
 //! Cards, tables, badges and notices.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use tidelog_client::Partition;
 use tidelog_html::escape;
 
@@ -8,26 +8,26 @@ use super::format::count;
 use crate::params::named;
 
 /// Marks the part of a page that the script reloads periodically.
-pub(crate) fn live(content: Markup) -> Markup {
+pub(crate) fn live(content: Html) -> Html {
     html! { div #live .stack { (content) } }
 }
 
-pub(crate) fn card(title: &str, content: Markup) -> Markup {
+pub(crate) fn card(title: &str, content: Html) -> Html {
     html! { section.card { h2 { (escape(title)) } (content) } }
 }
 
 /// One figure in a `dl.stats`.
-pub(crate) fn stat(label: &str, value: impl Render) -> Markup {
+pub(crate) fn stat(label: &str, value: impl ToHtml) -> Html {
     html! { div { dt { (label) } dd { (value) } } }
 }
 
 /// A table in a fixed order. A column whose heading starts with `#` holds numbers.
-pub(crate) fn table(columns: &[&str], rows: Markup, empty: &str) -> Markup {
+pub(crate) fn table(columns: &[&str], rows: Html, empty: &str) -> Html {
     table_with_head(&table_head(columns), rows, empty)
 }
 
 /// A table that scrolls sideways by itself, or the text `empty` if there are no rows.
-pub(crate) fn table_with_head(head: &Markup, rows: Markup, empty: &str) -> Markup {
+pub(crate) fn table_with_head(head: &Html, rows: Html, empty: &str) -> Html {
     html! {
         @if rows.0.is_empty() {
             p.empty { (empty) }
@@ -37,17 +37,17 @@ pub(crate) fn table_with_head(head: &Markup, rows: Markup, empty: &str) -> Marku
     }
 }
 
-pub(crate) fn table_head(columns: &[&str]) -> Markup {
+pub(crate) fn table_head(columns: &[&str]) -> Html {
     html! { thead { tr { @for it in columns { th.number[it.starts_with('#')] { (it.trim_start_matches('#')) } } } } }
 }
 
 /// A link to the page of a topic, group or connector.
-pub(crate) fn link(path: &str, name: &str) -> Markup {
+pub(crate) fn link(path: &str, name: &str) -> Html {
     html! { a.name href=(named(path, name)) { @if name.trim().is_empty() { em { "blank name" } } (escape(name)) } }
 }
 
 /// The state of a broker, group, transaction, connector or task.
-pub(crate) fn state(state: &str) -> Markup {
+pub(crate) fn state(state: &str) -> Html {
     let tone = match state {
         "up" | "Stable" | "RUNNING" => "ok",
         "Ongoing" => "info",
@@ -59,7 +59,7 @@ pub(crate) fn state(state: &str) -> Markup {
 }
 
 /// The state of the worst of these partitions.
-pub(crate) fn health(partitions: &[Partition]) -> Markup {
+pub(crate) fn health(partitions: &[Partition]) -> Html {
     let offline = partitions.iter().filter(|it| it.leader.is_none()).count();
     let behind = partitions.iter().filter(|it| it.in_sync.len() < it.replicas.len()).count();
     let (tone, affected, text) = match (offline, behind) {
@@ -80,11 +80,11 @@ pub(crate) fn health_rank(partitions: &[Partition]) -> i32 {
     partitions.iter().map(rank).min().unwrap_or(2)
 }
 
-pub(crate) fn warning(text: &str) -> Markup {
+pub(crate) fn warning(text: &str) -> Html {
     html! { p.notice.warn { (escape(text)) } }
 }
 
 /// Shows why a page is incomplete, if it is.
-pub(crate) fn optional_warning(text: Option<&str>) -> Markup {
+pub(crate) fn optional_warning(text: Option<&str>) -> Html {
     text.map(warning).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use tidelog_protocol::time::Timestamp;
 use tidelog_sasl::Verdict;
 
 use super::settings::{OAuthSettings, RESERVED_USER};
+use super::signatures::install_provider;
 
 const TOKEN_BYTES_MAX: usize = 512 * 1024;
 
@@ -108,6 +109,7 @@ impl<'a> Token<'a> {
     }
 
     fn claims(&self, keys: &[SigningKey], validation: &Validation) -> Result<Value, String> {
+        install_provider();
         let mut reason = "the token's signing key is not among those from sasl.oauthbearer.jwks.endpoint.url";
         for key in keys.iter().filter(|key| self.names(key)) {
             match decode(self.text, &key.key, validation).map_err(jsonwebtoken::errors::Error::into_kind) {

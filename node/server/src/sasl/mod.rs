@@ -5,6 +5,8 @@ mod jwks;
 #[cfg(not(madsim))]
 mod jwt;
 pub(crate) mod settings;
+#[cfg(not(madsim))]
+mod signatures;
 mod users;
 
 pub(crate) use jwks::TokenVerifier;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 use tidelog_protocol::id::RaftGroupId;
 
@@ -28,7 +28,7 @@ struct Diagram<'a> {
 }
 
 /// `position` gives an event's position in the page's list.
-pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize) -> Markup {
+pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize) -> Html {
     let recorded = &recording.recorded;
     let events: Vec<&Event> = recording.key_events.iter().map(|key| &recorded.events[key.event]).collect();
     if events.is_empty() {
@@ -96,7 +96,7 @@ impl Diagram<'_> {
         lane.map_or(self.width() / 2, |lane| lane * self.lane_width + self.lane_width / 2)
     }
 
-    fn heading(&self) -> Markup {
+    fn heading(&self) -> Html {
         let label = |lane: &Process| match lane {
             Process::Client(client) => self.recording.clients.get(*client as usize).map_or("", String::as_str),
             Process::Broker(_) | Process::Worker(_) | Process::Cluster => "",
@@ -116,7 +116,7 @@ impl Diagram<'_> {
     }
 
     /// Draws one row. The neighbouring rows are at the times `previous` and `next`.
-    fn row(&self, event: &Event, previous: Option<u64>, next: Option<u64>) -> Markup {
+    fn row(&self, event: &Event, previous: Option<u64>, next: Option<u64>) -> Html {
         let halves = [(event.at.saturating_sub(1).max(previous.unwrap_or(0)), "0", "50%"), (event.at, "50%", "100%")];
         html! {
             svg width=(self.width()) height="100%" aria-hidden="true" {
@@ -128,7 +128,7 @@ impl Diagram<'_> {
     }
 
     /// Draws the role of each broker at a time, and the faults that affect it.
-    fn lifelines(&self, at: u64, top: &str, bottom: &str) -> Markup {
+    fn lifelines(&self, at: u64, top: &str, bottom: &str) -> Html {
         let replicas = self.recording.replicas(self.group, at);
         html! {
             @for lane in &self.lanes {
@@ -145,7 +145,7 @@ impl Diagram<'_> {
         }
     }
 
-    fn call_bar(&self, call: &Call, at: u64, previous: Option<u64>, next: Option<u64>) -> Markup {
+    fn call_bar(&self, call: &Call, at: u64, previous: Option<u64>, next: Option<u64>) -> Html {
         let is_open = |at: u64| call.sent <= at && call.returned.is_none_or(|returned| at <= returned);
         let top = if previous.is_some_and(is_open) { 0 } else { 20 };
         let bottom = if next.is_some_and(is_open) { 100 } else { 80 };
@@ -162,7 +162,7 @@ impl Diagram<'_> {
         }
     }
 
-    fn symbol(&self, event: &Event) -> Markup {
+    fn symbol(&self, event: &Event) -> Html {
         let x = self.x(event.process);
         match (event.kind, event.peer.map(|peer| self.x(peer))) {
             (Kind::Drop, Some(peer)) => lost_message(x, peer),
@@ -179,16 +179,16 @@ impl Diagram<'_> {
     }
 }
 
-fn arrow(from: usize, to: usize) -> Markup {
+fn arrow(from: usize, to: usize) -> Html {
     let (tip, back) = if to > from { (to - 4, -7) } else { (to + 4, 7) };
     html! { path.symbol d=(format!("M{from} 0H{tip}l{back} -3.5v7L{tip} 0")) {} }
 }
 
-fn lost_message(from: usize, to: usize) -> Markup {
+fn lost_message(from: usize, to: usize) -> Html {
     html! { path.symbol.hollow d=(format!("M{from} 0H{}m-4 -4l8 8m0 -8l-8 8", (from + 3 * to) / 4)) {} }
 }
 
-fn marker(x: usize, kind: Kind) -> Markup {
+fn marker(x: usize, kind: Kind) -> Html {
     html! {
         @match kind {
             Kind::Write | Kind::Sync => {
@@ -200,7 +200,7 @@ fn marker(x: usize, kind: Kind) -> Markup {
     }
 }
 
-fn legend() -> Markup {
+fn legend() -> Html {
     let line = |class: &str| html! { line class={ "lifeline " (class) } x1="10" x2="10" y1="-7" y2="7" {} };
     let bar = |class: &str| html! { rect class={ "call " (class) } x="6" y="-6" width="8" height="12" {} };
     let items = [

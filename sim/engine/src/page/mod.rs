@@ -10,7 +10,7 @@ mod time;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::{Asset, Page, STYLESHEET, escape};
 use tidelog_properties::Subject;
 
@@ -81,7 +81,7 @@ pub(crate) fn source_hash(source: &str) -> String {
     format!("'sha256-{}'", BASE64.encode(ring::digest::digest(&ring::digest::SHA256, source.as_bytes())))
 }
 
-fn headline(recording: &Recording) -> Markup {
+fn headline(recording: &Recording) -> Html {
     let (outcome, details) = (&recording.outcome, &recording.details);
     html! {
         header {
@@ -101,12 +101,12 @@ fn headline(recording: &Recording) -> Markup {
     }
 }
 
-pub(crate) fn warnings(warnings: &[String]) -> Markup {
+pub(crate) fn warnings(warnings: &[String]) -> Html {
     html! { @for warning in warnings { p.consequence { span.badge.warn { "warning" } " " (escape(warning)) } } }
 }
 
 /// Renders the ends of the logs of the user's programs.
-fn logs(recording: &Recording) -> Markup {
+fn logs(recording: &Recording) -> Html {
     html! {
         @if !recording.logs.is_empty() {
             div #logs {
@@ -122,7 +122,7 @@ fn logs(recording: &Recording) -> Markup {
 }
 
 /// Renders the state of each replica at the violation.
-fn replicas(recording: &Recording) -> Markup {
+fn replicas(recording: &Recording) -> Html {
     let Some(violation) = recording.violation() else { return html! {} };
     let (group, details) = (recording.main_group(), &recording.details);
     let offender =
@@ -154,7 +154,7 @@ fn replicas(recording: &Recording) -> Markup {
     }
 }
 
-fn origin(recording: &Recording, provenance: &Provenance) -> Markup {
+fn origin(recording: &Recording, provenance: &Provenance) -> Html {
     let download = format!("data:text/plain;base64,{}", BASE64.encode(&provenance.saved_run));
     html! {
         p #origin {
@@ -166,7 +166,7 @@ fn origin(recording: &Recording, provenance: &Provenance) -> Markup {
     }
 }
 
-fn event_list(data: &data::EventData) -> Markup {
+fn event_list(data: &data::EventData) -> Html {
     let keys = [("j", "next"), ("k", "previous"), ("c", "cause"), ("e", "effect"), ("f", "fault"), ("v", "violation")];
     html! {
         section #events data-events=(data.encoded) aria-label="Events" {
@@ -197,7 +197,7 @@ fn event_list(data: &data::EventData) -> Markup {
     }
 }
 
-fn findings(recording: &Recording) -> Markup {
+fn findings(recording: &Recording) -> Html {
     let findings = &recording.outcome.findings;
     html! {
         @if !findings.is_empty() {

@@ -1,6 +1,6 @@
 //! The whole run as a horizontal strip: its faults, its key events, and the plot of `tidelog-sim explain`.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::time::duration;
@@ -12,7 +12,7 @@ use crate::report::explanation::{Explanation, Sample};
 const PLOT_HEIGHT: u64 = 36;
 const MARGIN: u64 = 4;
 
-pub(super) fn render(recording: &Recording, explanation: Option<&Explanation>) -> Markup {
+pub(super) fn render(recording: &Recording, explanation: Option<&Explanation>) -> Html {
     let (events, end) = (&recording.recorded.events, recording.outcome.sim_micros.max(1));
     let x = |at: u64| {
         let hundredths = u128::from(at.min(end)) * 10_000 / u128::from(end);
@@ -55,7 +55,7 @@ pub(super) fn render(recording: &Recording, explanation: Option<&Explanation>) -
     }
 }
 
-fn plot(explanation: &Explanation, x: impl Fn(u64) -> String) -> Markup {
+fn plot(explanation: &Explanation, x: impl Fn(u64) -> String) -> Html {
     let y = |sample: &Sample| MARGIN + PLOT_HEIGHT - sample.failures * PLOT_HEIGHT / explanation.runs.max(1);
     html! {
         g #plot {

@@ -1,6 +1,6 @@
 //! The list of ACLs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Acl, AclFilter, ErrorCode, Failure, call};
 use tidelog_html::escape;
 use tidelog_protocol::security::{AclPermission, PatternType, ResourceType};
@@ -25,7 +25,7 @@ pub(super) async fn read(cx: &Cx, filter: AclFilter) -> Result<Option<Vec<Acl>>,
     }
 }
 
-pub(super) fn no_authorizer() -> Markup {
+pub(super) fn no_authorizer() -> Html {
     warning(
         "This cluster has no authorizer, so every client may do everything. To use ACLs, start every broker with \
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.",
@@ -36,7 +36,7 @@ pub(crate) async fn list(cx: &Cx) -> View {
     tab("ACLs", body(cx).await)
 }
 
-async fn body(cx: &Cx) -> Result<Markup, Problem> {
+async fn body(cx: &Cx) -> Result<Html, Problem> {
     let Some(mut acls) = read(cx, filter_of(&cx.query)?).await? else { return Ok(no_authorizer()) };
     filter_fields(&cx.query, &mut acls, |it| {
         [it.principal.as_str(), it.resource_name.as_str(), it.host.as_str(), it.operation.name(), it.permission.name()]
@@ -73,7 +73,7 @@ fn filter_of(query: &Params) -> Result<AclFilter, Problem> {
     Ok(filter)
 }
 
-pub(super) fn table(query: &Params, mut acls: Vec<Acl>, empty: &str) -> Result<Markup, Problem> {
+pub(super) fn table(query: &Params, mut acls: Vec<Acl>, empty: &str) -> Result<Html, Problem> {
     acls.sort_by(|left, right| left.principal.cmp(&right.principal));
     let table = Listing::new(query, acls)
         .text("Principal", |it| &it.principal)
@@ -87,7 +87,7 @@ pub(super) fn table(query: &Params, mut acls: Vec<Acl>, empty: &str) -> Result<M
     Ok(table.render(empty, row))
 }
 
-fn row(acl: &Acl) -> Markup {
+fn row(acl: &Acl) -> Html {
     let user = acl.principal.strip_prefix("User:").filter(|name| !matches!(*name, "" | "*"));
     let tone = if acl.permission == AclPermission::Allow { "ok" } else { "error" };
     html! {
@@ -110,7 +110,7 @@ fn row(acl: &Acl) -> Markup {
     }
 }
 
-pub(super) fn help() -> Markup {
+pub(super) fn help() -> Html {
     html! {
         p.muted {
             "A Deny overrides every Allow, and the brokers' " code { "super.users" } " may do everything. To change "

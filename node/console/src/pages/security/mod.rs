@@ -4,7 +4,7 @@ pub(crate) mod acls;
 pub(crate) mod quotas;
 pub(crate) mod users;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::problem::Problem;
 use crate::view::layout::View;
@@ -16,7 +16,7 @@ const QUOTAS: &str = "/security/quotas";
 const TABS: [(&str, &str); 3] = [(USERS, "Users"), (ACLS, "ACLs"), (QUOTAS, "Quotas")];
 
 /// Shows one of the tabs. They stay on a page that fails, because they need different rights.
-fn tab(title: &str, body: Result<Markup, Problem>) -> View {
+fn tab(title: &str, body: Result<Html, Problem>) -> View {
     let tabs = html! {
         nav.tabs aria-label="Security" {
             @for (path, name) in TABS { a href=(path) aria-current=[(name == title).then_some("true")] { (name) } }
@@ -24,7 +24,7 @@ fn tab(title: &str, body: Result<Markup, Problem>) -> View {
     };
     let view = match body {
         Ok(body) => View::new(title, body),
-        Err(problem) => View::new(title, Markup::default()).with_problem(problem),
+        Err(problem) => View::new(title, Html::default()).with_problem(problem),
     };
     view.with_tabs(tabs)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{QuotaEntity, call};
 use tidelog_html::escape;
 
@@ -90,14 +90,14 @@ pub(crate) async fn list(cx: &Cx) -> View {
     tab("Quotas", body(cx).await)
 }
 
-async fn body(cx: &Cx) -> Result<Markup, Problem> {
+async fn body(cx: &Cx) -> Result<Html, Problem> {
     let mut quotas = read(cx).await?;
     filter_fields(&cx.query, &mut quotas, |it| [it.user.text(), it.client.text(), it.kind.as_str()]);
     let table = table(Listing::new(&cx.query, quotas), "No quotas found.")?;
     Ok(html! { (filter_form(&cx.query, "User, client id or quota")) div.card { (table) } (help()) })
 }
 
-pub(super) fn table(listing: Listing<'_, Quota>, empty: &str) -> Result<Markup, Problem> {
+pub(super) fn table(listing: Listing<'_, Quota>, empty: &str) -> Result<Html, Problem> {
     let table = listing
         .text("User", |it| it.user.text())
         .text("Client id", |it| it.client.text())
@@ -107,7 +107,7 @@ pub(super) fn table(listing: Listing<'_, Quota>, empty: &str) -> Result<Markup, 
     Ok(table.render(empty, row))
 }
 
-fn row(quota: &Quota) -> Markup {
+fn row(quota: &Quota) -> Html {
     html! {
         tr {
             td {
@@ -131,7 +131,7 @@ fn row(quota: &Quota) -> Markup {
     }
 }
 
-pub(super) fn help() -> Markup {
+pub(super) fn help() -> Html {
     html! {
         p.muted {
             "A quota holds on each broker, and the most specific one applies. With " em { "default" } ", each user or "

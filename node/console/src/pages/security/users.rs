@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_client::{Acl, AclFilter, call};
 use tidelog_html::escape;
 use tidelog_protocol::security::ScramMechanism::{self, Sha256, Sha512};
@@ -28,7 +28,7 @@ pub(crate) async fn list(cx: &Cx) -> View {
     tab("Users", body(cx).await)
 }
 
-async fn body(cx: &Cx) -> Result<Markup, Problem> {
+async fn body(cx: &Cx) -> Result<Html, Problem> {
     let mut users: Vec<(String, Credentials)> = read(cx).await?.into_iter().collect();
     filter(&cx.query, &mut users, |(name, _)| name);
     let table = Listing::new(&cx.query, users)
@@ -47,7 +47,7 @@ async fn body(cx: &Cx) -> Result<Markup, Problem> {
     Ok(html! { (filter_form(&cx.query, "User name")) div.card { (rows) } (help()) })
 }
 
-fn help() -> Markup {
+fn help() -> Html {
     html! {
         p.muted {
             "Users with a certificate, a token or a password in the brokers' settings need no SCRAM credential. To "
@@ -86,7 +86,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::new(name, html! { (credentials) (own_acls) (own_quotas) }))
 }
 
-fn credential_stats(name: &str, credentials: Option<&Credentials>) -> Markup {
+fn credential_stats(name: &str, credentials: Option<&Credentials>) -> Html {
     let describe = |mechanism: ScramMechanism| match credentials.and_then(|it| it.get(&mechanism)) {
         Some(iterations) => format!("{} iterations", count(iterations)),
         None => "No credential".to_owned(),
@@ -100,7 +100,7 @@ fn credential_stats(name: &str, credentials: Option<&Credentials>) -> Markup {
     }
 }
 
-fn acl_card(cx: &Cx, name: &str, mut all: Vec<Acl>) -> Result<Markup, Problem> {
+fn acl_card(cx: &Cx, name: &str, mut all: Vec<Acl>) -> Result<Html, Problem> {
     all.retain(|acl| acl.principal == acls::ALL_USERS || acl.principal.strip_prefix("User:") == Some(name));
     let table = acls::table(&cx.query, all, "No ACL applies to this user.")?;
     Ok(html! { (card("ACLs", table)) (acls::help()) })

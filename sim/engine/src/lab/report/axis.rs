@@ -1,6 +1,6 @@
 //! The axes of the charts. All arithmetic is in integers, so that a page is the same on every machine.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::random::logarithm::log2;
 
@@ -40,7 +40,7 @@ impl Axis {
     }
 
     /// Draws the grid lines and their labels in a chart of this width.
-    pub(super) fn render(&self, width: u64, label: impl Fn(u64) -> String) -> Markup {
+    pub(super) fn render(&self, width: u64, label: impl Fn(u64) -> String) -> Html {
         html! {
             @for &tick in &self.ticks {
                 line.grid x1=(LEFT) x2=(width - RIGHT) y1=(self.y(tick)) y2=(self.y(tick)) {}

@@ -1,6 +1,6 @@
 //! The tables of means and of differences on a page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::comparison::{Comparison, Finding};
 use super::samples::{Quantity, Sample};
@@ -10,7 +10,7 @@ const COLUMNS_MAX: usize = 6;
 /// The most comparisons on a page.
 const COMPARISONS_MAX: usize = 48;
 
-pub(super) fn means(samples: &[Sample], quantities: &[Quantity]) -> Markup {
+pub(super) fn means(samples: &[Sample], quantities: &[Quantity]) -> Html {
     html! {
         section #means {
             h2 { "Mean and 95% interval of each measure" }
@@ -32,18 +32,18 @@ pub(super) fn means(samples: &[Sample], quantities: &[Quantity]) -> Markup {
 }
 
 /// Names a point with a line for each swept key.
-pub(super) fn heading(sample: &Sample) -> Markup {
+pub(super) fn heading(sample: &Sample) -> Html {
     html! {
         @if sample.settings.is_empty() { "All seeds" }
         @for part in sample.name_parts() { div { (part) } }
     }
 }
 
-fn row_heading(quantity: Quantity) -> Markup {
+fn row_heading(quantity: Quantity) -> Html {
     html! { th scope="row" title=(quantity.measure.about()) { (quantity.name()) } }
 }
 
-fn mean(sample: &Sample, quantity: Quantity) -> Markup {
+fn mean(sample: &Sample, quantity: Quantity) -> Html {
     html! {
         td.number {
             @if let Some(estimate) = sample.mean(quantity) {
@@ -56,7 +56,7 @@ fn mean(sample: &Sample, quantity: Quantity) -> Markup {
     }
 }
 
-pub(super) fn differences(comparisons: &[Comparison]) -> Markup {
+pub(super) fn differences(comparisons: &[Comparison]) -> Html {
     if comparisons.is_empty() {
         return html! {};
     }
@@ -75,7 +75,7 @@ pub(super) fn differences(comparisons: &[Comparison]) -> Markup {
     }
 }
 
-fn difference_table(comparisons: &[Comparison]) -> Markup {
+fn difference_table(comparisons: &[Comparison]) -> Html {
     let differs = |row: usize| comparisons.iter().any(|it| it.differences[row].finding != Finding::Equal);
     let rows = &comparisons[0].differences;
     html! {
@@ -105,7 +105,7 @@ fn difference_table(comparisons: &[Comparison]) -> Markup {
     }
 }
 
-fn difference(comparison: &Comparison, row: usize) -> Markup {
+fn difference(comparison: &Comparison, row: usize) -> Html {
     let difference = &comparison.differences[row];
     html! {
         td.number {

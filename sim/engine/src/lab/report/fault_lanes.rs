@@ -1,6 +1,6 @@
 //! Draws the faults of one point as they happened: a shade behind the plot, and below it a lane for each fault.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::RunResult;
@@ -81,7 +81,7 @@ impl<'a> FaultLanes<'a> {
     }
 
     /// Shades a plot from `top` to `bottom`.
-    pub(super) fn shade(&self, top: u64, bottom: u64) -> Markup {
+    pub(super) fn shade(&self, top: u64, bottom: u64) -> Html {
         let opacities = self.opacities();
         let mut stretches = Vec::new();
         let mut left = LEFT;
@@ -99,7 +99,7 @@ impl<'a> FaultLanes<'a> {
     }
 
     /// Draws the lanes, from `top` downwards.
-    pub(super) fn render(&self, top: u64) -> Markup {
+    pub(super) fn render(&self, top: u64) -> Html {
         html! {
             @for (number, &(label, is_chosen)) in (0..).zip(self.lanes.iter().take(LANES_MAX)) {
                 @let rows_top = top + number * LANE_HEIGHT + CAPTION_HEIGHT;
@@ -144,7 +144,7 @@ impl<'a> FaultLanes<'a> {
     }
 
     /// Draws a row for each seed.
-    fn rows(&self, label: &str, top: u64) -> Markup {
+    fn rows(&self, label: &str, top: u64) -> Html {
         let runs: Vec<&RunResult> = self.runs.iter().filter(|run| run.is_valid()).take(ROWS_MAX).collect();
         let y = |row: usize| top + row as u64 * ROWS_HEIGHT / runs.len() as u64;
         html! {

@@ -4,7 +4,7 @@
 //! Lines join the medians only on a linear axis, where a straight relation is a straight line, and never cross a point
 //! that has no value.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::axis::{Axis, short_count};
@@ -73,7 +73,7 @@ impl<'a> Layout<'a> {
     }
 }
 
-pub(super) fn render(report: &Report<'_>) -> Markup {
+pub(super) fn render(report: &Report<'_>) -> Html {
     let layout = Layout::new(report);
     let mut measures = Vec::new();
     for &quantity in &report.quantities {
@@ -122,7 +122,7 @@ pub(super) fn render(report: &Report<'_>) -> Markup {
     }
 }
 
-fn chart(layout: &Layout<'_>, shown: &[usize], quantity: Quantity, axis: &Axis) -> Markup {
+fn chart(layout: &Layout<'_>, shown: &[usize], quantity: Quantity, axis: &Axis) -> Html {
     let measure = quantity.measure;
     let label = |tick: u64| match tick {
         _ if quantity.is_chance() => format!("{}%", tick / PERCENT),
@@ -138,7 +138,7 @@ fn chart(layout: &Layout<'_>, shown: &[usize], quantity: Quantity, axis: &Axis) 
     }
 }
 
-fn marks(layout: &Layout<'_>, series: usize, quantity: Quantity, axis: &Axis) -> Markup {
+fn marks(layout: &Layout<'_>, series: usize, quantity: Quantity, axis: &Axis) -> Html {
     let mark = |slot| Some((slot, layout.mark_x(slot, series), layout.spread(slot, series, quantity)?));
     let marks: Vec<_> = layout.horizontal.order().into_iter().map(mark).collect();
     html! {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::{Asset, Page, STYLESHEET, escape};
 
 use super::comparison::Comparison;
@@ -28,7 +28,7 @@ pub fn comparison_page(comparisons: &[Comparison], notes: &[String]) -> String {
     render("tidelog-sim compare", body)
 }
 
-fn render(title: &str, body: Markup) -> String {
+fn render(title: &str, body: Html) -> String {
     let policy = format!(
         "default-src 'none'; style-src {} {}; base-uri 'none'; form-action 'none'",
         source_hash(STYLESHEET),
@@ -60,7 +60,7 @@ impl Report<'_> {
         render(&format!("{title} - tidelog-sim lab"), body)
     }
 
-    fn header(&self, title: &str, version: &str) -> Markup {
+    fn header(&self, title: &str, version: &str) -> Html {
         let failed: Vec<_> = self.runs.iter().filter(|run| run.outcome.code() != 0).collect();
         html! {
             header {
@@ -96,7 +96,7 @@ impl Report<'_> {
         }
     }
 
-    fn summary(&self) -> Markup {
+    fn summary(&self) -> Html {
         let points = 0..self.experiment.points().len();
         let is_swept = !self.experiment.keys().is_empty();
         let is_measured = |measure: &&Measure| points.clone().any(|point| self.spread(point, **measure).is_some());
@@ -132,7 +132,7 @@ impl Report<'_> {
         }
     }
 
-    fn run_table(&self) -> Markup {
+    fn run_table(&self) -> Html {
         html! {
             details #runs {
                 summary { "Runs and their replay commands" }
@@ -164,7 +164,7 @@ impl Report<'_> {
     }
 
     /// Lists every effective setting, with all the values that it has in the sweep.
-    fn settings(&self) -> Markup {
+    fn settings(&self) -> Html {
         let mut keys = Vec::new();
         let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (key, value) in self.experiment.points().iter().flat_map(|point| point.spec.settings()) {

@@ -1,6 +1,6 @@
 //! The horizontal axis of the charts of measures. Numbers and durations lie to scale, and other values side by side.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidelog_html::escape;
 
 use super::axis::{LEFT, RIGHT};
@@ -69,7 +69,7 @@ impl SweepAxis {
     }
 
     /// Draws a tick for each value, and the labels that have room, below a plot that ends at `bottom`.
-    pub(super) fn render(&self, bottom: u64) -> Markup {
+    pub(super) fn render(&self, bottom: u64) -> Html {
         let mut labels = Vec::new();
         let mut free_until = u64::MAX;
         for slot in self.order().into_iter().rev() {
@@ -90,7 +90,7 @@ impl SweepAxis {
     }
 
     /// Lists the values that the axis only numbers.
-    pub(super) fn legend(&self) -> Markup {
+    pub(super) fn legend(&self) -> Html {
         html! {
             @if self.is_numbered {
                 ul.legend {

@@ -1,6 +1,6 @@
 //! The charts of latency and of lag over time, one for each point. The charts of one kind share both axes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::axis::{Axis, LEFT, RIGHT, TOP, round_step, short_count};
 use super::fault_lanes::{FaultLanes, ROWS_MAX};
@@ -73,11 +73,11 @@ impl Column<'_> {
     }
 }
 
-pub(super) fn render(report: &Report<'_>) -> Markup {
+pub(super) fn render(report: &Report<'_>) -> Html {
     html! { (section(report, &LATENCY)) (section(report, &LAG)) }
 }
 
-fn section(report: &Report<'_>, kind: &Kind) -> Markup {
+fn section(report: &Report<'_>, kind: &Kind) -> Html {
     let timelines = report.runs.iter().filter(|run| run.is_valid()).map(|run| &run.measurements.timeline);
     let length = timelines.clone().map(Vec::len).max().unwrap_or(0);
     let intervals = timelines.flatten();
@@ -126,7 +126,7 @@ fn section(report: &Report<'_>, kind: &Kind) -> Markup {
 }
 
 /// Draws one point on a horizontal axis of `length` intervals.
-fn chart(report: &Report<'_>, point: usize, kind: &Kind, axis: &Axis, length: usize) -> Markup {
+fn chart(report: &Report<'_>, point: usize, kind: &Kind, axis: &Axis, length: usize) -> Html {
     let duration = length as u64 * Interval::LENGTH;
     let x = |micros: u64| LEFT + micros.min(duration) * (WIDTH - LEFT - RIGHT) / duration;
     let merged = length.div_ceil(COLUMNS_MAX);
