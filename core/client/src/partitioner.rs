@@ -14,14 +14,12 @@ const R: u32 = 24;
 /// The 32-bit Murmur2 hash (Austin Appleby) with Kafka's seed, signed as in Java.
 pub(super) fn murmur2(data: &[u8]) -> i32 {
     let mut h = SEED ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in words.by_ref() {
-        let mut k = word.iter().rev().fold(0, |k, byte| (k << 8) | u32::from(*byte));
-        k = k.wrapping_mul(M);
+    let (words, rest) = data.as_chunks();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> R;
         h = h.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         h ^= rest.iter().rev().fold(0, |k, byte| (k << 8) | u32::from(*byte));
         h = h.wrapping_mul(M);

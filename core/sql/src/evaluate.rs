@@ -147,7 +147,7 @@ fn construct(expr: &Expr, row: &[Value], cx: &mut Context) -> Result<Value, Data
     cx.charge(match expr.op {
         Op::Array => Value::array(values),
         Op::Struct => Value::structure(values),
-        _ => Value::map(values.chunks_exact(2).map(|entry| (entry[0].clone(), entry[1].clone())).collect()),
+        _ => Value::map(values.as_chunks().0.iter().map(|[key, value]| (key.clone(), value.clone())).collect()),
     })
 }
 

@@ -36,7 +36,7 @@ fn windowed_keys_have_the_layout_of_kafka_streams() {
         task.push(0, 0, 11, "x", "{}");
         task.push(0, 0, 13, "x", "{}");
         let [.., record] = &task.step().records[..] else { panic!("{window}") };
-        let expected: Vec<u8> = [b'x'].into_iter().chain(times.iter().flat_map(|time| time.to_be_bytes())).collect();
+        let expected: Vec<u8> = b"x".iter().copied().chain(times.iter().flat_map(|time| time.to_be_bytes())).collect();
         assert_eq!(record.key.as_deref(), Some(&expected[..]));
         assert_eq!(record.partitioning_key(), Some(&b"x"[..]));
     }

@@ -197,7 +197,7 @@ impl TargetType {
                 .filter(|text| text.ends_with(|it: char| it.is_ascii_digit() || it == '.'));
             let name = text.trim_start_matches(['+', '-']);
             let is_name = name == "NaN" || name == "Infinity";
-            Some(plain.unwrap_or(text)).filter(|_| is_name || !name.starts_with(['i', 'I', 'n', 'N']))
+            (is_name || !name.starts_with(['i', 'I', 'n', 'N'])).then_some(plain.unwrap_or(text))
         };
         Some(match self {
             Self::Int8 => Value::Int8(text.parse().ok()?),

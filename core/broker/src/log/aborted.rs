@@ -93,7 +93,7 @@ pub(super) fn decode_aborted(bytes: &[u8]) -> Option<Vec<AbortedTxn>> {
         marker_offset: Offset(entry.get_i64()),
         last_stable: Offset(entry.get_i64()),
     };
-    let entries: Vec<AbortedTxn> = bytes.chunks_exact(ABORTED_BYTES).map(decode).collect();
+    let entries: Vec<AbortedTxn> = bytes.as_chunks::<ABORTED_BYTES>().0.iter().map(|entry| decode(entry)).collect();
     // Reads find their entries by binary search, and would miss aborted transactions that are out of order.
     let ascending = entries.is_sorted_by(|a, b| a.marker_offset < b.marker_offset);
     (ascending && bytes.len().is_multiple_of(ABORTED_BYTES)).then_some(entries)

@@ -519,7 +519,7 @@ fn flatten_pairs(groups: &[(RaftGroupId, Term)]) -> Vec<u64> {
 }
 
 fn pairs(values: &[u64]) -> Vec<(RaftGroupId, Term)> {
-    values.chunks_exact(2).map(|pair| (RaftGroupId(pair[0]), Term(pair[1]))).collect()
+    values.as_chunks().0.iter().map(|&[group, term]| (RaftGroupId(group), Term(term))).collect()
 }
 
 struct Payloads {

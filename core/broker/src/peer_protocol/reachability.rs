@@ -50,11 +50,11 @@ impl ReachabilityStatus {
     }
 
     pub(super) fn from_wire(wire: &Wire) -> Self {
-        let replica = |pair: &[u64]| Some((RaftGroupId(pair[0]), NodeId(pair[1].try_into().ok()?)));
+        let replica = |pair: &[u64; 2]| Some((RaftGroupId(pair[0]), NodeId(pair[1].try_into().ok()?)));
         let relayed = wire.relayed.iter().map(|relayed| Relayed {
             node: NodeId(relayed.node),
             leading: pairs(&relayed.leading),
-            out_of_sync: relayed.out_of_sync.chunks_exact(2).filter_map(replica).collect(),
+            out_of_sync: relayed.out_of_sync.as_chunks().0.iter().filter_map(replica).collect(),
         });
         Self { silent: wire.silent.iter().copied().map(NodeId).collect(), relayed: relayed.collect() }
     }

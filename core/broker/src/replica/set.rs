@@ -289,11 +289,10 @@ impl Replicas {
             self.window_bytes -= replica.raft.window_bytes();
             let files = replica.machine.log.files().chain(replica.transfer.files()).collect();
             (files, Tokens::of(replica.raft.abandon()))
-        } else if let Some(mut recovering) = self.recovering.remove(&group) {
+        } else {
+            let mut recovering = self.recovering.remove(&group)?;
             self.reclaimer.remove_log(&mut recovering.machine.log);
             (recovering.machine.log.files().collect(), Tokens::default())
-        } else {
-            return None;
         };
         self.dirty.remove(group);
         self.disk_pending.remove(group);

@@ -204,6 +204,6 @@ fn read(stored: &[u8]) -> Option<Record> {
         timestamp: timestamp.as_i64(),
         key: bytes(key),
         value: bytes(value),
-        headers: headers.chunks_exact(2).map(|header| (header[0].as_str().to_owned(), bytes(&header[1]))).collect(),
+        headers: headers.as_chunks().0.iter().map(|[name, value]| (name.as_str().to_owned(), bytes(value))).collect(),
     })
 }

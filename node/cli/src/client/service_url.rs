@@ -199,7 +199,6 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
-    use clap::{Args as _, FromArgMatches as _};
     use tidelog_server::options::Options;
 
     use super::*;

@@ -29,7 +29,7 @@ pub(crate) fn table(columns: &[&str], rows: Html, empty: &str) -> Html {
 /// A table that scrolls sideways by itself, or the text `empty` if there are no rows.
 pub(crate) fn table_with_head(head: &Html, rows: Html, empty: &str) -> Html {
     html! {
-        @if rows.0.is_empty() {
+        @if rows.clone().into_string().is_empty() {
             p.empty { (empty) }
         } @else {
             div.scroll tabindex="0" { table { (head) tbody { (rows) } } }

@@ -171,7 +171,7 @@ impl PeerListener {
         let slots = PortSlots::new(connections_max);
         let mut acceptor = Acceptor::new(socket, "brokers");
         let _panic_guard = self.inbox.report_panics("peer-listener");
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let (stream, peer) = acceptor.accept().await;
             let slot = slots.take(peer.ip()).await;
             let listener = self.clone();

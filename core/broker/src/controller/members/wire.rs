@@ -49,7 +49,7 @@ fn raw_links(links: &BrokenLinks) -> Vec<u32> {
 
 /// Accepts only the order that [`raw_links`] writes.
 fn parse_links(ends: &[u32]) -> Option<BrokenLinks> {
-    let links = BrokenLinks::new(ends.chunks_exact(2).map(|pair| (NodeId(pair[0]), NodeId(pair[1]))));
+    let links = BrokenLinks::new(ends.as_chunks().0.iter().map(|&[one, other]| (NodeId(one), NodeId(other))));
     (raw_links(&links) == ends).then_some(links)
 }
 

@@ -232,9 +232,7 @@ impl Source {
         let mut cursor = live.cursor;
         let split = cursor.advance(&mut |at, max_bytes| file.read(at, max_bytes), live.is_superseded);
         match split.map_err(|error| in_file(&self.name, error))? {
-            None => {
-                (self.live, self.previous) = (None, Some(Previous::Unfinished(cursor)).filter(|_| !cursor.is_unread()))
-            }
+            None => (self.live, self.previous) = (None, (!cursor.is_unread()).then_some(Previous::Unfinished(cursor))),
             Some(Split::Again) => self.live = Some(LiveFile { cursor, ..live }),
             Some(Split::End) => return self.on_live_end(file, LiveFile { cursor, ..live }, info, out),
             // No checksum reveals that a file was copied and truncated before its first line was read.
@@ -261,7 +259,7 @@ impl Source {
     ) -> FileResult<Next> {
         if live.is_superseded {
             info.into_iter().for_each(|info| self.rotation.finish(info, live.cursor));
-            (self.live, self.previous) = (None, Some(Previous::Finished(live.cursor)).filter(|_| !live.was_vacated));
+            (self.live, self.previous) = (None, (!live.was_vacated).then_some(Previous::Finished(live.cursor)));
             return Ok(Next::Work);
         }
         let is_at_path = file.is_at_path()?;

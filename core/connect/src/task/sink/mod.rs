@@ -416,7 +416,7 @@ impl Sink {
     fn release_partitions(&mut self, now: Instant, actions: &mut Actions) {
         let Some(deadline) = self.revoke_deadline else { return };
         let Some(own_flush) = &mut self.own_flush else {
-            self.revoke_deadline = Some(deadline).filter(|_| now < deadline && !self.is_done());
+            self.revoke_deadline = (now < deadline && !self.is_done()).then_some(deadline);
             return;
         };
         if !self.putting {

@@ -1,5 +1,5 @@
 use tidelog_client::{CallId, Config, Effect, Input, Operation, Outcome};
-use tidelog_protocol::kafka::{ApiVersionsRequest, RequestBody};
+use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::time::Now;
 
 use super::mailbox::Loan;
@@ -33,7 +33,7 @@ fn function_continues_after_its_call_and_its_timer() {
     });
     let [call] = step(0, |cx| it.wake(cx)).calls[..] else { panic!("one call") };
     assert_eq!(it.waiting_for(), "a flush (test)");
-    assert_eq!(step(10, |cx| it.completed(call, Ok(Outcome::Done), cx)).wake, Some(60));
+    assert_eq!(step(10, |cx| it.completed(call, Ok(Outcome::Assigned { progress: Vec::new() }), cx)).wake, Some(60));
     assert_eq!(step(20, |cx| it.wake(cx)).wake, Some(60), "an early wake-up does not end a wait");
     assert!(!it.idle());
     step(60, |cx| it.wake(cx));
@@ -60,7 +60,7 @@ fn kill_drops_the_function_and_its_tasks_but_keeps_the_state() {
 #[test]
 fn request_ends_when_its_connection_closes() {
     let mut it = workload((), async |(), process| {
-        let request = RequestBody::ApiVersions(ApiVersionsRequest::default());
+        let request = RequestBody::ApiVersions(Default::default());
         assert!(process.connect(1).request(0, &request).await.is_none());
     });
     let [Effect::Connect { conn, .. }] = step(0, |cx| it.wake(cx)).effects[..] else { panic!("one connection") };

@@ -165,7 +165,7 @@ impl RestClient {
     /// Returns when the next request of the script, for the pipeline, and of a burst is due.
     fn times(&self) -> [Option<u64>; 3] {
         let is_script_ready = !self.script.is_empty() && self.pending.values().all(|pending| !pending.is_scripted);
-        let random = |at: u64, interval: u64| Some(at).filter(|_| interval > 0 && at < self.setup.faults_end);
+        let random = |at: u64, interval: u64| (interval > 0 && at < self.setup.faults_end).then_some(at);
         let spec = &self.setup.spec;
         [
             is_script_ready.then_some(self.script_at),
