@@ -1,10 +1,10 @@
 module tidelog/fluentd
 
-go 1.26.0
+go 1.27.0
 
 require github.com/fluent/fluent-logger-golang v1.10.2
 
 require (
-	github.com/philhofer/fwd v1.2.0 // indirect
-	github.com/tinylib/msgp v1.3.0 // indirect
+	github.com/philhofer/fwd v1.2.1 // indirect
+	github.com/tinylib/msgp v1.6.5 // indirect
 )
