@@ -9,7 +9,6 @@ tmp=target clients=.ci/clients
 # Sets NODE_PATH to a directory with axe-core, eslint and TypeScript.
 need_browser_packages() {
   local lists=(.ci/browser/package.json .ci/browser/package-lock.json) directory=$cache/browser-js
-  command -v npm > /dev/null || apt_install nodejs npm
   export NODE_PATH=$directory/node_modules
   installed "$directory" "${lists[@]}" && return
   mkdir -p "$directory"

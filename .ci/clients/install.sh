@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # What the smoke test needs and this machine may not have. Each `need_*` installs only what is missing, quietly.
+# Python 3.15, Go 1.27, Java 25, Maven 3.10 and Node.js 26 must be on the PATH.
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/tidelog-smoke
 python=python3
@@ -19,12 +20,7 @@ need_kcat() {
     command -v kcat >/dev/null || apt_install kcat
 }
 
-need_python() {
-    command -v python3 >/dev/null || apt_install python3
-}
-
 need_confluent_kafka() {
-    need_python
     python3 -c 'import confluent_kafka' 2>/dev/null || need_python_clients
 }
 
@@ -45,15 +41,10 @@ need_python_clients() {
 # need_python_packages DIRECTORY NAME: the same for the requirements.txt of another directory of .ci/clients.
 need_python_packages() {
     local list=$clients/$1/requirements.txt venv=$cache/$2
-    need_python
     python=$venv/bin/python
     installed "$venv" "$list" && return
     mkdir -p "$cache"
-    # Without python3-venv, Debian's Python has the module but cannot finish a venv with it.
-    python3 -m venv --clear "$venv" >"$tmp/venv.log" 2>&1 || {
-        apt_install python3-venv
-        python3 -m venv --clear "$venv"
-    }
+    python3 -m venv --clear "$venv"
     "$python" -m pip install --quiet --disable-pip-version-check --requirement "$list"
     installed_from "$list" >"$venv/installed-from"
 }
@@ -66,7 +57,6 @@ need_js_clients() {
 # need_npm_packages DIRECTORY: the same for another directory of .ci/clients.
 need_npm_packages() {
     local lists=("$clients/$1/package.json" "$clients/$1/package-lock.json")
-    command -v npm >/dev/null || apt_install nodejs npm
     export NODE_PATH=$cache/$1/node_modules
     installed "$cache/$1" "${lists[@]}" && return
     rm -rf "${cache:?}/$1"
@@ -76,13 +66,11 @@ need_npm_packages() {
     installed_from "${lists[@]}" >"$cache/$1/installed-from"
 }
 
-# Leaves in $go_clients a program that has all clients for Go; nothing if this machine's Go is too old to get itself the one they need.
+# Leaves in $go_clients a program that has all clients for Go.
 need_go_clients() {
     local sources=("$clients"/go/*)
     go_clients=$cache/go/clients
     installed "$cache/go" "${sources[@]}" && return
-    command -v go >/dev/null || apt_install golang-go
-    [ -n "$(go env GOTOOLCHAIN)" ] || { echo "$(go version) is too old for the clients in Go: 1.21 or later is needed"; go_clients=; return; }
     mkdir -p "$cache/go"
     (cd "$clients/go" && GOMODCACHE=$cache/go/modules go build -modcacherw -o "$go_clients" .)
     installed_from "${sources[@]}" >"$cache/go/installed-from"
@@ -95,14 +83,12 @@ need_java() {
     classes=$cache/classes
     installed "$classes" "$clients/java/pom.xml" "${sources[@]}" && return
     rm -rf "$classes"
-    javac "${fast_jvm[@]/#/-J}" -Xlint:all -Werror -cp "$jars/*" -d "$classes" "${sources[@]}"
+    javac "${fast_jvm[@]/#/-J}" --release 25 -Xlint:all -Werror -cp "$jars/*" -d "$classes" "${sources[@]}"
     installed_from "$clients/java/pom.xml" "${sources[@]}" >"$classes/installed-from"
 }
 
 # need_jars POM: leaves in $jars what it names.
 need_jars() {
-    command -v javac >/dev/null || apt_install default-jdk-headless
-    command -v mvn >/dev/null || apt_install maven
     jars=$cache/jars-$(sha256sum "$1" | cut -c1-12)
     if [ ! -d "$jars" ]; then
         mkdir -p "$cache"
@@ -124,7 +110,6 @@ need_confluent_jars() {
     jars=$cache/jars-${wheel/==/-}
     [ ! -d "$jars" ] || return 0
     need_python_clients
-    command -v javac >/dev/null || apt_install default-jdk-headless
     command -v unzip >/dev/null || apt_install unzip
     rm -rf "$jars.new"
     "$python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: --dest "$tmp/wheel" $wheel
@@ -140,7 +125,6 @@ need_go_schema_client() {
     local sources=("$clients"/schemas/{go.mod,go.sum,main.go})
     go_clients=$cache/go-schemas/client
     installed "$cache/go-schemas" "${sources[@]}" && return
-    command -v go >/dev/null || apt_install golang-go
     mkdir -p "$cache/go-schemas"
     (cd "$clients/schemas" && GOMODCACHE=$cache/go/modules go build -modcacherw -o "$go_clients" .)
     installed_from "${sources[@]}" >"$cache/go-schemas/installed-from"

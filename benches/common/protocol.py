@@ -5,7 +5,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from crc32c import crc32c
 
@@ -28,7 +28,6 @@ IOV_MAX = 1024
 #: The id of a producer without idempotence.
 NO_PRODUCER_ID = -1
 NO_TAGS = b"\0"
-T = TypeVar("T")
 #: The brokers of each partition, with the preferred leader first.
 Assignment = Sequence[Sequence[int]]
 
@@ -42,7 +41,7 @@ def check(code: int) -> None:
         raise (RetriableError if code in RETRIABLE else BenchmarkError)(f"the broker returned error code {code}")
 
 
-def retry(attempt: Callable[[], T]) -> T:
+def retry[T](attempt: Callable[[], T]) -> T:
     started = time.monotonic()
     while True:
         try:

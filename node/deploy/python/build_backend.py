@@ -1,11 +1,9 @@
 """Builds the wheel, which has the program `tidelog` and the Python package of that name.
 
 pip calls this module as a build backend (PEP 517), and it then compiles the program. The script that builds the
-archive runs it with a finished program. It needs only the standard library of Python 3.9, so neither downloads a
+archive runs it with a finished program. It needs only the standard library of Python 3.15, so neither downloads a
 Python package. The same program and sources give the same wheel, with the same zlib.
 """
-
-from __future__ import annotations
 
 import argparse
 import base64
@@ -35,7 +33,7 @@ Summary: A log that speaks the Kafka wire protocol, and a pytest plugin that run
 License-Expression: Apache-2.0
 License-File: LICENSE
 Classifier: Framework :: Pytest
-Requires-Python: >=3.9
+Requires-Python: >=3.15
 """
 
 

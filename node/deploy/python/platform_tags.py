@@ -1,7 +1,5 @@
 """Reads from a program's headers which systems can run it, so the tags are also right for a cross-compiled one."""
 
-from __future__ import annotations
-
 import re
 import struct
 

@@ -66,7 +66,7 @@ class Broker(Server):
         self.voters = {1: free_address()}
         self.peer_flags: list[str] = []
 
-    def with_peer_port(self, node_id: int, *members: "Broker") -> Self:
+    def with_peer_port(self, node_id: int, *members: Broker) -> Self:
         """Makes this a node that joins through `members`, or without any, a single node that others can join."""
         self.node_id = node_id
         self.voters = {node_id: next(iter(self.voters.values()))}
@@ -130,14 +130,14 @@ class Broker(Server):
                 producer.flush(TIMEOUT)
         assert producer.flush(TIMEOUT) == 0 and not any(errors), errors[:3]
 
-    def _consumer(self) -> "Consumer":
+    def _consumer(self) -> Consumer:
         from confluent_kafka import Consumer
 
         settings = {"group.id": "test-reader", "enable.auto.commit": False, "fetch.wait.max.ms": 100}
         return Consumer({**self.client_settings(), **settings})
 
     @staticmethod
-    def _partitions(consumer: "Consumer", topic: str) -> "list[TopicPartition]":
+    def _partitions(consumer: Consumer, topic: str) -> list[TopicPartition]:
         from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
         found = consumer.list_topics(timeout=TIMEOUT).topics.get(topic)

@@ -38,9 +38,7 @@ def jars(*artifacts: str) -> Path:
 
 def go_clients() -> str:
     """Returns the program that has all clients for Go."""
-    program = need("need_go_clients", variable="go_clients")
-    assert program, "the clients in Go need Go 1.21 or later"
-    return program
+    return need("need_go_clients", variable="go_clients")
 
 
 def node_js(script: str) -> list[str]:

@@ -34,7 +34,7 @@ def java(*classpath: Path, options: Sequence[str] = FAST_START) -> list[str]:
 def compile_java(source: str, pom: str) -> tuple[Path, Path]:
     """Compiles a file of .ci/clients/java with the jars of a POM there, and returns the class path."""
     classes = scratch_directory()
-    options = [*(f"-J{option}" for option in FAST_START), "-proc:none", "-Xlint:all,-path", "-Werror"]
+    options = [*(f"-J{option}" for option in FAST_START), "--release=25", "-Xlint:all,-path", "-Werror"]
     run("javac", *options, "-cp", f"{jars(pom)}/*", "-d", classes, CLIENTS / "java" / source)
     return classes, jars(pom)
 

@@ -20,14 +20,13 @@ import time
 import urllib.parse
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, ClassVar, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 #: How long any one step may take, in seconds. It is generous because CI shares its cores.
 TIMEOUT = 120
 START_TIMEOUT = 600
 KEEP_DIRECTORIES = os.environ.get("SMOKE_KEEP") == "1"
 
-T = TypeVar("T")
 Settings = Mapping[str, object]
 
 _used_ports: set[int] = set()
@@ -77,7 +76,7 @@ def scratch_directory() -> Path:
     return directory
 
 
-def wait_until(
+def wait_until[T](
     check: Callable[[], T | None],
     what: str = "the condition",
     timeout: float = TIMEOUT,
@@ -143,7 +142,7 @@ class Server:
     """
 
     #: The servers that were started, and were not killed or waited for since.
-    started: ClassVar[list["Server"]] = []
+    started: ClassVar[list[Server]] = []
     #: The account to run as, if the tests run as root.
     user: str | None = None
     #: The seconds in which the server must become ready.

@@ -1,7 +1,5 @@
 """The connectors that the SDK's tests run in a child process. They log their calls, so a test sees them as frames."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import os

@@ -2,13 +2,11 @@
 
 Subclass `Source` or `Sink`, and pass the class to `run`. The SDK talks to the worker, and calls the connector's methods
 one at a time on the calling thread. Any of them may be `async`: these all run on one event loop, which also runs the
-connector's own tasks while the SDK waits for the worker. It needs Python 3.9 or later and only the standard library.
+connector's own tasks while the SDK waits for the worker. It needs Python 3.15 or later and only the standard library.
 
 Start the plugin with `python3 tidelog_connect.py connector.py`. Standard output then goes to standard error before the
 connector is imported, so nothing that it prints can disturb the worker.
 """
-
-from __future__ import annotations
 
 import base64
 import dataclasses
@@ -31,13 +29,12 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterat
 from dataclasses import dataclass, field
 from datetime import datetime as _datetime  # `from tidelog_connect import *` must not replace the module.
 from types import CodeType
-from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar, Literal, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar, Literal, NamedTuple, NoReturn
 
 if TYPE_CHECKING:
     import asyncio
 
 Object = dict[str, Any]
-_T = TypeVar("_T")
 
 _PROTOCOL = 1
 _FRAME_BYTES_MAX = 16 * 1024 * 1024
@@ -551,7 +548,7 @@ class _Link(logging.Handler):
             return {"type": "timeout"}, b""
         return received or os._exit(0)
 
-    def call(self, name: str, method: Callable[..., _T], *arguments: object) -> _T:
+    def call[T](self, name: str, method: Callable[..., T], *arguments: object) -> T:
         """Runs the connector's code, and reports it in the answers to pings meanwhile."""
         self.current_call, self.never_awaited = (name, time.monotonic()), None
         try:
@@ -569,7 +566,7 @@ class _Link(logging.Handler):
             raise ConnectError(f"{name} has returned a generator, whose work would never run: use a loop instead")
         return result
 
-    def iterate(self, name: str, result: Any, kind: type[_T]) -> Iterator[_T]:
+    def iterate[T](self, name: str, result: Any, kind: type[T]) -> Iterator[T]:
         """Returns the items of what `poll` or `flush_due` has returned, without checking their types."""
         if isinstance(result, AsyncIterable):
             return self.iterate_async(result)
@@ -579,7 +576,7 @@ class _Link(logging.Handler):
             raise ConnectError(f"{name} must return {kind.__name__} objects or None, not {type(result).__name__}")
         return iter(result if isinstance(result, Iterable) else ())
 
-    def iterate_async(self, items: AsyncIterable[_T]) -> Iterator[_T]:
+    def iterate_async[T](self, items: AsyncIterable[T]) -> Iterator[T]:
         iterator = items.__aiter__()
         while True:
             try:

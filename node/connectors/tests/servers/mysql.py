@@ -46,7 +46,7 @@ class MariaDb(Server):
             return True
         return False
 
-    def connect(self, database: str | None = None) -> "pymysql.Connection[Any]":
+    def connect(self, database: str | None = None) -> pymysql.Connection[Any]:
         """Returns a connection in autocommit mode, on which double quotes enclose identifiers."""
         return pymysql.connect(
             host="127.0.0.1", port=self.port, user=USER, password=PASSWORD, database=database, autocommit=True,

@@ -71,7 +71,7 @@ class Postgres(Server):
         self.send_signal(signal.SIGINT)
         assert self.wait() == 0
 
-    def copy_files(self, source: "Postgres") -> None:
+    def copy_files(self, source: Postgres) -> None:
         """Replaces the data with that of another server. Both must be stopped."""
         shutil.rmtree(self.data)
         subprocess.run(["cp", "-a", source.data, self.data], check=True)

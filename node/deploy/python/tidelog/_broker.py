@@ -1,10 +1,8 @@
 """The object through which a test connects to its broker and controls it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
-from typing import Any, Literal
+from typing import Any, Literal, Self
 from urllib.parse import quote
 
 from . import _control, _process
@@ -41,7 +39,7 @@ class TestBroker:
         self._cleanup = contextlib.ExitStack()
         self._process: _process.Process | None = None
 
-    def __enter__(self) -> TestBroker:  # noqa: PYI034 (Python 3.9 has no Self)
+    def __enter__(self) -> Self:
         if self._process:
             raise RuntimeError("This test broker is already running. Create another TestBroker for a second one.")
         self._process = self._cleanup.enter_context(_process.run(self._flags, self._cwd))

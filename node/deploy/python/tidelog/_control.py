@@ -1,7 +1,5 @@
 """Sends requests to the control API of a test broker."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Starts and stops the process of `tidelog test-broker`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

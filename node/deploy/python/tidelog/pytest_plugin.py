@@ -1,7 +1,5 @@
 """Fixtures that run a test broker. No process starts until a test needs one, and each xdist worker has its own."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import warnings

@@ -29,7 +29,7 @@ class Field:
     #: The types of the field in all versions, which share this set.
     history: set[str]
     is_nullable: bool
-    members: list["Field"]
+    members: list[Field]
     aliases: tuple[str, ...] = ()
     symbols: int = 2
     #: Whether there is a second branch, `boolean`. No value takes it, because the other versions could not hold it.

@@ -1,7 +1,5 @@
 """Connectors on the Python SDK, for the tests of the plugin host. The setting `fault` breaks one rule."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

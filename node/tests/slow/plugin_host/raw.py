@@ -1,7 +1,5 @@
 """A source without an SDK, which sends one record. The setting `fault` or the first argument breaks the protocol."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
