@@ -37,7 +37,7 @@ impl Java {
                 let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
                 return Err(format!("cannot compile {}: {}", source.display(), stderr.trim()));
             }
-            Err(error) => return Err(format!("cannot run javac: {error}; install JDK 17 or later")),
+            Err(error) => return Err(format!("cannot run javac: {error}; install JDK 25 or later")),
         }
         Ok(Self { classpath: format!("{}:{libraries}", directory.display()) })
     }

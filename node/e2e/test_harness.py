@@ -1,7 +1,6 @@
 """The guarantees of the harness itself."""
 
-import os
-import select
+import contextlib
 import signal
 import sys
 from pathlib import Path
@@ -25,7 +24,8 @@ def test_child_does_not_ignore_a_hangup_under_nohup() -> None:
 def test_failed_block_shows_the_log_and_kills_descendants(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(AssertionError, match="timed out"), Program("sh", "-c", "sleep 600 & echo $!; wait") as shell:
         child = int(wait_until(shell.log))
-        descriptor = os.pidfd_open(child)
         wait_until(lambda: False, timeout=0)
     assert f"ends with:\n{child}" in capsys.readouterr().err
-    assert select.select([descriptor], [], [], 0)[0], "the child is still running"
+    # A child that has ended is a zombie until it is reaped, and then has no entry.
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        assert Path(f"/proc/{child}/stat").read_text().split()[2] in ("Z", "X"), "the child is still running"
