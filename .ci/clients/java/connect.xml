@@ -1,6 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Kafka's Connect worker with the file connectors and a logger. This file only resolves jars.
-       The connectors of 4.4.0 could not be downloaded, and those of 4.3.1 do not load in a newer worker. -->
+  <!-- Kafka's Connect worker with the file connectors and a logger. This file only resolves jars. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>connect</artifactId>
@@ -10,12 +9,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-runtime</artifactId>
-      <version>4.3.1</version>
+      <version>4.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
-      <version>4.3.1</version>
+      <version>4.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

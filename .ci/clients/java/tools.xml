@@ -29,6 +29,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams-examples</artifactId>
+      <!-- Maven Central has no later release. -->
       <version>4.3.1</version>
     </dependency>
   </dependencies>

@@ -10,9 +10,8 @@ from .install import CLIENTS, jars
 from .process import Server, Settings, free_address, run, scratch_directory, write_properties
 from .worker import Worker
 
-LOGGER = "org.slf4j:slf4j-simple:1.7.36"
-#: Version 4.4.0 could not be downloaded. This one does not load in a newer worker, so `JavaWorker` has it too.
-MIRROR_MAKER = "org.apache.kafka:connect-mirror:4.3.1"
+LOGGER = ("org.slf4j:slf4j-api:2.0.20", "org.slf4j:slf4j-simple:2.0.20")
+MIRROR_MAKER = "org.apache.kafka:connect-mirror:4.4.0"
 DEBEZIUM = "io.debezium:debezium-connector-postgres:3.7.1.Final"
 JSON_CONVERTER = "org.apache.kafka.connect.json.JsonConverter"
 CLUSTER_ID = "dGlkZWxvZy1jb25uZWN0cw"
@@ -96,7 +95,7 @@ class JavaWorker(Worker):
         super().__init__(bootstrap, {**converters, **own, **(settings or {})})
         classpath = [it for it in plugins if isinstance(it, Path)]
         if artifacts := [it for it in plugins if isinstance(it, str)]:
-            classpath.append(jars("org.apache.kafka:connect-runtime:4.3.1", LOGGER, *artifacts))
+            classpath.append(jars("org.apache.kafka:connect-runtime:4.4.0", *LOGGER, *artifacts))
         self.java = java(*classpath, options=FAST_START if fast_start else WORKER_JVM)
 
     def command(self) -> Sequence[object]:
