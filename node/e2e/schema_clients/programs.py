@@ -21,6 +21,7 @@ def command(client: str) -> list[str]:
     classes = scratch_directory()
     source = CLIENTS / "java/schemas/Serializers.java"
     run("javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn", "-cp", f"{confluent}/*", "-d", classes, source)
+    # Later releases need a newer protobuf-java than Confluent's serializers have.
     return [*java(classes, confluent, jars("com.google.api.grpc:proto-google-common-protos:2.22.1")), "Serializers"]
 
 

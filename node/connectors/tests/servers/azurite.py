@@ -11,7 +11,7 @@ from harness import CACHE, Server
 
 from servers.object_store import ObjectStore, fetch, require
 
-VERSION = "3.37.0"
+VERSION = "3.38.0"
 ACCOUNT, KEY = "testaccount", base64.b64encode(b"azure-s3cret").decode()
 
 

@@ -10,6 +10,7 @@ from typing import Any
 from harness import CACHE, Server, scratch_directory
 
 PEERS = Path(__file__).with_name("fluentd_peers")
+# The logger needs version 2 of msgpack.
 NODE_PACKAGES = ["@fluent-org/logger@1.0.10", "@msgpack/msgpack@2.8.0"]
 
 
