@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Resolves the jars that Debezium's ExtractNewRecordState needs. -->
+  <!-- Resolves the jars that Debezium's ExtractNewRecordState needs, in a release with delete.handling.mode. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>debezium</artifactId>

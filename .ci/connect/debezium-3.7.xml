@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Resolves the jars that Debezium's transforms need. -->
+  <!-- Resolves the jars that Debezium's transforms need, in the release whose results tidelog reproduces. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>debezium</artifactId>

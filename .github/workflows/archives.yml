@@ -40,7 +40,7 @@ jobs:
           mkdir "$RUNNER_TEMP/unpacked"
           tar -xzf target/archives/*.tar.gz -C "$RUNNER_TEMP/unpacked" --strip-components 1
           "$RUNNER_TEMP/unpacked/bin/tidelog" --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           path: target/archives/*
@@ -53,7 +53,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - name: Create a draft release

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Confluent's registry client 7.5.3, as Flink bundles it. This file only resolves jars. -->
+  <!-- Confluent's registry client 7.5.3, as the Flink of flink-sql.xml bundles it. This file only resolves jars. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>avro-verdicts</artifactId>

@@ -1,5 +1,6 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Flink with its SQL Gateway, and the connector and formats that streaming SQL uses. It only resolves jars. -->
+  <!-- Apache Flink with its SQL Gateway, and the connector and formats that streaming SQL uses. It only resolves jars.
+       Flink has the release that the Kafka connector is built for. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>flink-sql</artifactId>

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Flink with its Kafka connector. This file only resolves jars. -->
+  <!-- Apache Flink in the release that its Kafka connector is built for. This file only resolves jars. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidelog</groupId>
   <artifactId>flink</artifactId>

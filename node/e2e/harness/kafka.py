@@ -12,6 +12,7 @@ from .worker import Worker
 
 LOGGER = ("org.slf4j:slf4j-api:2.0.20", "org.slf4j:slf4j-simple:2.0.20")
 MIRROR_MAKER = "org.apache.kafka:connect-mirror:4.4.0"
+#: The release whose records the Postgres source reproduces.
 DEBEZIUM = "io.debezium:debezium-connector-postgres:3.7.1.Final"
 JSON_CONVERTER = "org.apache.kafka.connect.json.JsonConverter"
 CLUSTER_ID = "dGlkZWxvZy1jb25uZWN0cw"

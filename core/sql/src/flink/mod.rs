@@ -1,4 +1,4 @@
-//! Translates the plan of a persistent query into a script for Apache Flink 2.2.
+//! Translates the plan of a persistent query into a script for Apache Flink 2.3.
 //!
 //! Flink's defaults differ from the native engine's in nulls, overflow, rounding and encodings, so the script spells
 //! each of them out. Whatever is translated is compared with the native engine by `node/e2e/flink`. All else is
