@@ -96,12 +96,14 @@ pub(super) struct Container {
 
 impl Container {
     pub(super) fn new(part: Part, schema: Option<&Arc<Schema>>, settings: Settings) -> Result<Self, MappingError> {
-        let mut options = Options::default();
-        options.is_enhanced = settings.is_enhanced;
-        options.omits_metadata = !settings.has_metadata;
-        options.allows_optional_keys = settings.allows_optional_keys;
-        options.scrubs_names = true;
-        options.ignores_defaults = true;
+        let options = Options {
+            is_enhanced: settings.is_enhanced,
+            omits_metadata: !settings.has_metadata,
+            allows_optional_keys: settings.allows_optional_keys,
+            scrubs_names: true,
+            ignores_defaults: true,
+            ..Options::default()
+        };
         // Tombstones have no rows among the values, and query engines need a record instead of a union with null.
         let schema = schema.map(|schema| match schema.kind {
             Kind::Struct(_) if part == Part::Value => Arc::new(Schema { optional: false, ..Schema::clone(schema) }),
