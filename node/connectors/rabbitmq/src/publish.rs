@@ -49,7 +49,7 @@ pub(crate) fn encode(record: &SinkRecord, route: &Route, settings: &SinkSettings
     let mut bytes = frames::encode_method(AMQPClass::Basic(basic::AMQPMethod::Publish(publish)))?;
     let (start, properties) = (bytes.len(), properties(record, settings)?);
     let header = AMQPContentHeader { class_id: BASIC_CLASS, body_size: body.len() as u64, properties };
-    bytes = frames::append(bytes, &AMQPFrame::Header(CHANNEL, BASIC_CLASS, Box::new(header)))?;
+    bytes = frames::append(bytes, &AMQPFrame::Header(CHANNEL, header))?;
     check_size("the frame with the headers", bytes.len() - start, limits.frame_bytes)?;
     body.chunks(limits.frame_bytes - FRAME_OVERHEAD)
         .try_fold(bytes, |bytes, chunk| frames::append(bytes, &AMQPFrame::Body(CHANNEL, chunk.to_vec())))

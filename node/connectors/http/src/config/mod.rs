@@ -6,6 +6,7 @@ mod confluent;
 mod connection;
 mod request;
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tidelog_connectors_common::settings::{Checked, Reader, boolean, list, long, reader, string, tolerates_errors};
@@ -82,8 +83,8 @@ impl Polling {
             format: Format::Json,
             interval,
             catchup_interval: interval,
-            processed: StatusCodes(vec![200..=299]),
-            skipped: StatusCodes(vec![304..=304]),
+            processed: StatusCodes(vec![RangeInclusive::new(200, 299)]),
+            skipped: StatusCodes(vec![RangeInclusive::new(304, 304)]),
             retried: status_codes(config, "retry.on.status.codes"),
             max_retries: config.number("max.retries", 0..=u32::MAX),
             backoff: millis(config, "retry.backoff.ms"),
