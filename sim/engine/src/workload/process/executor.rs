@@ -220,6 +220,8 @@ impl Workload {
         {
             self.function = Function::Returned;
             self.process.set_unfinished(false);
+            // The moment that the kill waits for will never come.
+            self.process.0.status.borrow_mut().deferred_kill = None;
         }
         let mailbox = &self.process.0.mailbox;
         self.tasks.extend(mailbox.borrow_mut().spawned.drain(..));

@@ -87,3 +87,12 @@ fn drained_workload_is_idle_only_while_it_rests() {
     step(20, |cx| it.wake(cx));
     assert!(it.idle());
 }
+
+#[test]
+fn deferred_kill_spares_a_function_that_has_returned() {
+    let mut it = workload((), async |(), process| process.wait(1_000).await).deferring_kills();
+    step(0, |cx| it.wake(cx));
+    assert!((0..100).any(|now| it.defer_kill(now, 5)));
+    assert_eq!(step(1_000, |cx| it.wake(cx)).wake, None);
+    assert_eq!(it.exits_for(), None);
+}
