@@ -8,6 +8,7 @@
 
 mod connections;
 mod executor;
+mod in_flight;
 mod mailbox;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use tidelog_protocol::time::{Duration, Now};
 
 pub(crate) use self::connections::{Connection, OwnClient};
 pub(crate) use self::executor::Workload;
+pub(crate) use self::in_flight::InFlight;
 pub(crate) use self::mailbox::Pending;
 use self::mailbox::{Loan, Mailbox, Status};
 use super::history::Recorder;
@@ -77,6 +79,11 @@ impl Process {
     /// hold up the run meanwhile. The simulator may end the rest early, when it has something for the workload to do.
     pub(crate) fn rest(&self, micros: u64) -> Pending<()> {
         self.0.mailbox.borrow_mut().timer(micros, true)
+    }
+
+    /// Rests until the simulator has something for the workload to do.
+    pub(crate) fn rest_until_woken(&self) -> Pending<()> {
+        self.rest(u64::MAX)
     }
 
     /// Rests until the virtual time `at`, also if the simulator ends a rest early.
