@@ -12,7 +12,7 @@ mod share_consumer;
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{Config, Failure, ShareConfig};
+use tidelog_client::{Config, ShareConfig};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::Duration;
 
@@ -57,11 +57,11 @@ pub(crate) fn own_config(name: &str, spec: &LabSpec, seed: u64) -> Config {
 }
 
 pub(crate) fn topic_creator(spec: &LabSpec, seed: u64) -> Box<dyn Program> {
-    Box::new(admin::TopicCreator::new(own_config("lab-admin", spec, seed), &spec.topics))
+    admin::workload(own_config("lab-admin", spec, seed), spec.topics.clone())
 }
 
 pub(crate) fn final_read(spec: &LabSpec, seed: u64) -> Box<dyn Program> {
-    Box::new(reader::FinalRead::new(own_config("lab-reader", spec, seed), spec))
+    reader::workload(own_config("lab-reader", spec, seed), spec)
 }
 
 /// Creates the producers and consumers of a file, and registers the consumers in the ledger.
@@ -73,8 +73,7 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
         let name = producer.name.clone();
         let location = producer.location;
         let topic = spec.topics[producer.topic].clone();
-        let program =
-            Box::new(producer::RateProducer::new(index, producer, topic, spec.warms_up_producers(), &mut rng));
+        let program = producer::workload(index, producer, topic, spec.warms_up_producers(), &mut rng);
         programs.push(NamedProgram { name, program, location, member: None });
     }
     let mut subscribers = BTreeMap::new();
@@ -107,13 +106,13 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
                 ..Member::default()
             });
             let topic = spec.topics[consumer.topic].clone();
-            let program: Box<dyn Program> = match &consumer.share_group {
+            let program = match &consumer.share_group {
                 Some(group) => {
                     let mut config = ShareConfig::new(group, vec![topic.name]);
                     config.keeps_heartbeat_interval = true;
-                    Box::new(share_consumer::SteadyShareConsumer::new(member, own, config))
+                    share_consumer::workload(member, &own, config)
                 }
-                None => Box::new(consumer::SteadyConsumer::new(member, own, topic)),
+                None => consumer::workload(member, &own, topic),
             };
             programs.push(NamedProgram {
                 name: consumer.name.clone(),
@@ -124,12 +123,4 @@ pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<Na
         }
     }
     programs
-}
-
-/// Formats the result of [`Program::waiting_for`].
-fn waiting_for(awaited: &str, label: &str, last_failure: Option<&Failure>) -> String {
-    match last_failure {
-        Some(failure) => format!("{awaited} ({label}; last failure: {failure})"),
-        None => format!("{awaited} ({label})"),
-    }
 }

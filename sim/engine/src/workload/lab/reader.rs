@@ -1,65 +1,102 @@
 //! The final read of a lab run. It reads the committed records of one partition after another, so that a partition
 //! without a majority does not hide the others.
 
-use std::collections::VecDeque;
-
-use tidelog_client::{Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
+use tidelog_client::{Assignment, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use super::RETRY_BACKOFF;
 use crate::scenario::lab::LabSpec;
 use crate::workload::ledger::{Partition, SendResult};
-use crate::workload::program::{PendingCalls, Program, WorkloadContext};
+use crate::workload::process::{Process, Workload};
+use crate::workload::program::WorkloadContext;
 
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    SetIsolation,
-    FindEnd,
-    Assign { end: i64 },
-    Poll { start: i64, position: i64, end: i64 },
+pub(super) fn workload(config: Config, spec: &LabSpec) -> Box<Workload> {
+    let mut reads = Vec::new();
+    for (position, topic) in spec.topics.iter().enumerate() {
+        for index in 0..topic.partitions {
+            reads.push(PartitionRead { topic: topic.name.clone(), partition: (position, index), counted: 0 });
+        }
+    }
+    let config = Config { fetch_max_wait: Duration::from_millis(10), ..config };
+    let gives_up = spec.allow_data_loss;
+    Workload::new("final consumer", config, reads, async move |reads, reader| read_all(&reader, reads, gives_up).await)
 }
 
-#[derive(Debug)]
-struct Unread {
+/// With `gives_up`, a partition that fails is skipped instead of retried.
+async fn read_all(reader: &Process, reads: &mut [PartitionRead], gives_up: bool) {
+    if reads.is_empty() {
+        return;
+    }
+    let isolate = Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted };
+    reader.call(isolate).await.expect("the client accepts every isolation level");
+    let mut pause = 1;
+    for read in reads {
+        reader.waits_for(format!("the records of {}-{}", read.topic, read.partition.1));
+        loop {
+            reader.wait(pause).await;
+            let result = read.attempt(reader).await;
+            pause = if result.is_ok() { 1 } else { RETRY_BACKOFF };
+            if result.is_ok() || gives_up {
+                break;
+            }
+        }
+    }
+}
+
+struct PartitionRead {
     topic: String,
     partition: Partition,
     /// The offset up to which an earlier attempt has counted the records.
     counted: i64,
 }
 
-#[derive(Debug)]
-pub(super) struct FinalRead {
-    config: Config,
-    left: VecDeque<Unread>,
-    /// Whether a partition that fails is skipped instead of retried.
-    gives_up: bool,
-    step: Step,
-    pending: PendingCalls<()>,
-    last_failure: Option<Failure>,
-}
+impl PartitionRead {
+    async fn attempt(&mut self, reader: &Process) -> Result<(), Failure> {
+        let end = self.find_end(reader).await?;
+        let assignment =
+            Assignment { topic: self.topic.clone(), partition: self.partition.1, from: OffsetSpec::Earliest };
+        let start = match reader.call(Operation::Assign { partitions: vec![assignment] }).await? {
+            Outcome::Assigned { progress } => progress[0].position.0,
+            other => panic!("unexpected outcome for an assignment: {other:?}"),
+        };
+        reader.history(|history| history.assigned(&self.topic, self.partition.1));
+        let mut position = start;
+        loop {
+            reader.wait(1).await;
+            let max_wait = Duration::from_millis(if position < end { 200 } else { 0 });
+            let (records, next) = match reader.call(Operation::Poll { max_records: 5_000, max_wait }).await? {
+                Outcome::Polled { records, progress } => (records, progress[0].position.0),
+                other => panic!("unexpected outcome for a poll: {other:?}"),
+            };
+            reader.with(|cx| self.record(records, position, next, cx));
+            if next >= end {
+                reader.shared(|shared| shared.lab.log_starts.insert(self.partition, start));
+                return Ok(());
+            }
+            position = next;
+        }
+    }
 
-impl FinalRead {
-    pub(super) fn new(config: Config, spec: &LabSpec) -> Self {
-        let partitions = spec.topics.iter().enumerate().flat_map(|(position, topic)| {
-            (0..topic.partitions).map(move |index| Unread {
-                topic: topic.name.clone(),
-                partition: (position, index),
-                counted: 0,
-            })
-        });
-        Self {
-            config: Config { fetch_max_wait: Duration::from_millis(10), ..config },
-            left: partitions.collect(),
-            gives_up: spec.allow_data_loss,
-            step: Step::SetIsolation,
-            pending: PendingCalls::default(),
-            last_failure: None,
+    /// The markers of a committed transaction may still be on their way, so the read ends at the high watermark.
+    async fn find_end(&self, reader: &Process) -> Result<i64, Failure> {
+        let list = Operation::ListOffsetsWithIsolation {
+            topic: self.topic.clone(),
+            partition: self.partition.1,
+            at: OffsetSpec::Latest,
+            level: IsolationLevel::ReadUncommitted,
+        };
+        loop {
+            let outcome = reader.call(list.clone()).await?;
+            reader.wait(1).await;
+            if let Outcome::Offset { offset: Some(end), .. } = outcome {
+                return Ok(end.0);
+            }
         }
     }
 
     /// Passes the lab's own records to the ledger and to the history.
-    fn on_records(&mut self, mut records: Vec<Consumed>, from: i64, next: i64, cx: &mut WorkloadContext<'_>) {
-        let Unread { topic, partition, counted } = &mut self.left[0];
+    fn record(&mut self, mut records: Vec<Consumed>, from: i64, next: i64, cx: &mut WorkloadContext<'_>) {
+        let Self { topic, partition, counted } = self;
         let ledger = &mut cx.shared.lab;
         records.retain_mut(|record| {
             let Some(id) = ledger.identify(partition.0, record) else { return false };
@@ -78,85 +115,5 @@ impl FinalRead {
         *counted = next.max(*counted);
         let op = cx.recorder.poll(topic, partition.1, from, true);
         cx.recorder.polled(op, records.iter(), next);
-    }
-
-    /// Returns the step that follows a successful call.
-    fn on_outcome(&mut self, outcome: Outcome, cx: &mut WorkloadContext<'_>) -> Step {
-        match (self.step, outcome) {
-            (Step::FindEnd, Outcome::Offset { offset: Some(end), .. }) => Step::Assign { end: end.0 },
-            (Step::Assign { end }, Outcome::Assigned { progress }) => {
-                cx.recorder.assigned(&self.left[0].topic, self.left[0].partition.1);
-                let start = progress[0].position.0;
-                Step::Poll { start, position: start, end }
-            }
-            (Step::Poll { start, position, end }, Outcome::Polled { records, progress }) => {
-                let next = progress[0].position.0;
-                self.on_records(records, position, next, cx);
-                if next < end {
-                    return Step::Poll { start, position: next, end };
-                }
-                cx.shared.lab.log_starts.extend(self.left.pop_front().map(|read| (read.partition, start)));
-                Step::FindEnd
-            }
-            _ => Step::FindEnd,
-        }
-    }
-}
-
-impl Program for FinalRead {
-    fn label(&self) -> String {
-        "final consumer".to_owned()
-    }
-
-    fn config(&self) -> Config {
-        self.config.clone()
-    }
-
-    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        let Some(unread) = self.left.front() else { return };
-        let topic = unread.topic.clone();
-        let partition = unread.partition.1;
-        let operation = match self.step {
-            Step::SetIsolation => Operation::SetIsolationLevel { level: IsolationLevel::ReadCommitted },
-            // The markers of a committed transaction may still be on their way, so the read ends at the high watermark.
-            Step::FindEnd => {
-                let level = IsolationLevel::ReadUncommitted;
-                Operation::ListOffsetsWithIsolation { topic, partition, at: OffsetSpec::Latest, level }
-            }
-            Step::Assign { .. } => {
-                Operation::Assign { partitions: vec![Assignment { topic, partition, from: OffsetSpec::Earliest }] }
-            }
-            Step::Poll { position, end, .. } => {
-                let max_wait = Duration::from_millis(if position < end { 200 } else { 0 });
-                Operation::Poll { max_records: 5_000, max_wait }
-            }
-        };
-        self.pending.begin((), operation, cx);
-    }
-
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
-        self.pending.end(call);
-        cx.wake = Some(if result.is_ok() { cx.now } else { cx.now + RETRY_BACKOFF });
-        match result {
-            Ok(outcome) => self.step = self.on_outcome(outcome, cx),
-            Err(failure) => {
-                self.last_failure = Some(failure);
-                self.step = Step::FindEnd;
-                if self.gives_up {
-                    self.left.pop_front();
-                }
-            }
-        }
-    }
-
-    fn drain(&mut self) {}
-
-    fn idle(&self) -> bool {
-        self.left.is_empty()
-    }
-
-    fn waiting_for(&self) -> String {
-        let name = self.left.front().map(|it| format!("{}-{}", it.topic, it.partition.1)).unwrap_or_default();
-        super::waiting_for(&format!("the records of {name}"), &self.label(), self.last_failure.as_ref())
     }
 }

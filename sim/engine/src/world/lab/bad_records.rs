@@ -12,7 +12,7 @@ use super::LabRun;
 use super::periods::Effect;
 use crate::scenario::lab::bad_records::BadRecord;
 use crate::workload::lab::own_config;
-use crate::workload::lab::record_writer::{FAULT_HEADER, RecordWriter, registration};
+use crate::workload::lab::record_writer::{self, FAULT_HEADER, registration};
 use crate::workload::outside_connections::Caller;
 use crate::world::clients::Clients;
 use crate::world::cluster::Cluster;
@@ -39,8 +39,7 @@ impl LabRun {
         // The record must outlast the other faults.
         let delivery_timeout = Duration(self.spec.duration + self.spec.settle);
         let config = Config { delivery_timeout, ..own_config("lab-faults", &self.spec, rt.scenario.seed) };
-        self.bad_records.writer =
-            Some(self.add_helper(rt, network, clients, Box::new(RecordWriter::new(config, records))));
+        self.bad_records.writer = Some(self.add_helper(rt, network, clients, record_writer::workload(config, records)));
     }
 
     pub(super) fn write_bad_record(&mut self, cluster: &mut Cluster, position: usize) {
